@@ -84,7 +84,8 @@ pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) 
     context.show(&value, || {
         context.complete(&format!(
             "clean rooms of {contract} that meet `cgs policy show {contract}` can open data that are encrypted with {file}: {}\n\
-             You keep {file}: nobody can read it from the service, you included\n\
+             Keep {file}: the service returns it to no member, not even to you. The host of a node without a TEE can read it \
+             (check the nodes with `cgs service verify`)\n\
              in the clean room: cgs data open {id} ENCRYPTED_FILE --to FOLDER",
             described.1
         ))
