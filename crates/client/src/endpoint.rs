@@ -442,12 +442,11 @@ fn http_client(
     route: &Route,
 ) -> Result<reqwest::Client> {
     route
-        .configure(reqwest::Client::builder())
+        .configure(proxy::client_builder())
         .connector_layer(contact.clone())
         .tls_backend_preconfigured(tls)
         .tls_info(true)
         .https_only(true)
-        .redirect(reqwest::redirect::Policy::none())
         .connect_timeout(connect_timeout)
         .tcp_user_timeout(SILENCE_LIMIT)
         .tcp_keepalive(KEEPALIVE)

@@ -5,7 +5,7 @@ use std::{pin::Pin, sync::Arc, time::Duration};
 use crypto::Certificate;
 use http::{HeaderMap, HeaderValue, Method, header};
 use oauth2::{AsyncHttpClient, HttpRequest, HttpResponse};
-use reqwest::{Client, redirect::Policy};
+use reqwest::Client;
 use rustls::{ClientConfig, crypto::aws_lc_rs};
 use rustls_pki_types::CertificateDer;
 use rustls_platform_verifier::Verifier;
@@ -70,9 +70,8 @@ impl HttpClient {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth();
-        let client = Client::builder()
+        let client = proxy::client_builder()
             .tls_backend_preconfigured(tls)
-            .redirect(Policy::none())
             .timeout(TIMEOUT)
             .proxy(proxy::for_any_server())
             .build();

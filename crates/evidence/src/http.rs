@@ -256,9 +256,7 @@ impl Trust {
     fn builder(self) -> Result<ClientBuilder> {
         // A server that is told no encoding may choose any (RFC 9110 section 12.5.3).
         let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
-        let builder = Client::builder()
-            .default_headers(headers)
-            .redirect(reqwest::redirect::Policy::none());
+        let builder = proxy::client_builder().default_headers(headers);
         match self {
             Self::System => {
                 let tls = proxy::tls_for_public_servers().map_err(impossible)?;

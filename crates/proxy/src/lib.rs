@@ -17,12 +17,19 @@ use crypto::Zeroizing;
 use reqwest::{
     ClientBuilder,
     header::{DATE, HeaderMap, RETRY_AFTER},
+    redirect::Policy,
 };
 
 use connect::Tunnel;
 pub use connect::tls_for_public_servers;
 pub use settings::direct_on_this_machine;
 use settings::{Target, proxy_for};
+
+/// Returns the builder from which every HTTP client starts. It follows no redirects, and it sends no `Referer` header if the
+/// caller enables them: that header would pass the previous URL, including any token in its query, to another server.
+pub fn client_builder() -> ClientBuilder {
+    ClientBuilder::new().redirect(Policy::none()).referer(false)
+}
 
 /// An environment variable that does not name a usable proxy. The text never has its value, which may contain a password.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -10,7 +10,7 @@ use http::{
     StatusCode,
     header::{ACCEPT, ACCEPT_ENCODING, HeaderMap, HeaderValue, WWW_AUTHENTICATE},
 };
-use reqwest::{Client, RequestBuilder, redirect::Policy};
+use reqwest::{Client, RequestBuilder};
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
@@ -48,11 +48,9 @@ static CLIENTS: LazyLock<Result<[Client; 2], String>> = LazyLock::new(|| {
             (ACCEPT, HeaderValue::from_static("application/json")),
             (ACCEPT_ENCODING, HeaderValue::from_static("identity")),
         ]);
-        // A redirect would take the token to another server.
-        let builder = Client::builder()
+        let builder = proxy::client_builder()
             .tls_backend_preconfigured(tls)
             .default_headers(headers)
-            .redirect(Policy::none())
             .timeout(TIMEOUT);
         let builder = if uses_proxy {
             builder.proxy(proxy::for_any_server())

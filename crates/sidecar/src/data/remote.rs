@@ -122,7 +122,7 @@ fn address(url: &str, path: &str) -> String {
 fn client(is_secure: bool) -> Result<Client, String> {
     let tls = proxy::tls_for_public_servers().map_err(|why| why.to_string())?;
     let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
-    Client::builder()
+    proxy::client_builder()
         .tls_backend_preconfigured(tls)
         .default_headers(headers)
         // The files prove themselves, so stores may send their clients on.
@@ -351,7 +351,40 @@ impl Seek for RemoteReader {
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        io::{BufRead, BufReader, Write},
+        net::TcpListener,
+        thread::{self, JoinHandle},
+    };
+
     use super::*;
+
+    /// Serves one request with this status line and headers. Returns the server's URL, and the request head that it receives.
+    fn serve_once(response: String) -> (String, JoinHandle<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let server = thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            write!(stream, "HTTP/1.1 {response}\r\ncontent-length: 0\r\n\r\n").unwrap();
+            head.join("\n").to_lowercase()
+        });
+        (url, server)
+    }
+
+    #[tokio::test]
+    async fn redirect_does_not_pass_the_storage_token_to_another_server() {
+        let (mirror_url, mirror) = serve_once("200 OK".into());
+        let (store_url, store) = serve_once(format!("302 Found\r\nlocation: {mirror_url}/claims.age"));
+        let request = client(false)
+            .unwrap()
+            .get(format!("{store_url}/claims.age?sig=hunter2"));
+        assert_eq!(request.send().await.unwrap().status(), StatusCode::OK);
+        assert!(store.join().unwrap().contains("hunter2"));
+        let head = mirror.join().unwrap();
+        assert!(!head.contains("referer") && !head.contains("hunter2"), "{head}");
+    }
 
     #[test]
     fn a_file_has_its_place_in_the_address() {
