@@ -24,5 +24,6 @@ pub mod query;
 pub mod receipt;
 pub mod segment;
 pub mod snapshot;
+pub mod yaml;
 
 pub use drive::{drive, drive_some};

@@ -38,6 +38,11 @@ fn query() {
 }
 
 #[test]
+fn yaml() {
+    drive("yaml", fuzz::yaml::run);
+}
+
+#[test]
 fn chunk() {
     drive("chunk", fuzz::chunk::run);
 }

@@ -18,11 +18,17 @@ const MAX_NESTING: usize = 128;
 /// text. Programs that read the latter build all of it.
 const MAX_VALUE_BYTES: usize = 4 << 20;
 const MAX_TEXT_BYTES: usize = 16 << 20;
+/// Most scalars and collections in a document that becomes a value, with aliases replaced. A value that takes two bytes of text can
+/// take hundreds of bytes of memory, so the byte limit alone is not enough.
+const MAX_VALUES: usize = 250_000;
 /// The key that adds the members of other mappings.
 const MERGE: &str = "<<";
 
 /// Parses one document.
-pub(crate) fn read(text: &str) -> Result<Value, String> {
+///
+/// # Errors
+/// A sentence that gives the line and column.
+pub fn read(text: &str) -> Result<Value, String> {
     let document = Reader::new(text, Reading::Values).document()?;
     document.ok_or_else(|| "the YAML document is empty".into())
 }
@@ -60,13 +66,67 @@ enum Reading {
     Check,
 }
 
+/// The size of a node or a document, with aliases replaced by their content.
+#[derive(Debug, Clone, Copy, Default)]
+struct Size {
+    bytes: usize,
+    values: usize,
+}
+
+impl Size {
+    /// Returns the size of one scalar with this much text, or of an empty collection.
+    fn of_value(text_bytes: usize) -> Self {
+        Self {
+            bytes: 1 + text_bytes,
+            values: 1,
+        }
+    }
+
+    fn plus(self, other: Self) -> Self {
+        Self {
+            bytes: self.bytes.saturating_add(other.bytes),
+            values: self.values.saturating_add(other.values),
+        }
+    }
+
+    fn minus(self, other: Self) -> Self {
+        Self {
+            bytes: self.bytes - other.bytes,
+            values: self.values - other.values,
+        }
+    }
+
+    /// Returns the limit that this size exceeds, as the end of a sentence.
+    fn excess(self, reading: Reading) -> Option<String> {
+        let (max_bytes, max_values) = match reading {
+            Reading::Check => (MAX_TEXT_BYTES, usize::MAX),
+            Reading::Values | Reading::Texts => (MAX_VALUE_BYTES, MAX_VALUES),
+        };
+        if self.bytes > max_bytes {
+            return Some(format!("more than {max_bytes} bytes"));
+        }
+        (self.values > max_values).then(|| format!("more than {max_values} values"))
+    }
+}
+
+/// A copy of a node with an anchor, for later aliases.
+struct AnchoredNode {
+    value: Value,
+    size: Size,
+    /// Levels of collections in the node; 0 for a scalar.
+    height: usize,
+}
+
 struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
     reading: Reading,
-    /// Complete nodes with an anchor, with their size.
-    anchors: BTreeMap<usize, (usize, Value)>,
-    /// Size of the document so far, in bytes.
-    size: usize,
+    anchors: BTreeMap<usize, AnchoredNode>,
+    /// Total size of the copies in `anchors`. Nested anchors copy the same content once each, even if no alias refers to them.
+    anchored_size: Size,
+    /// Size of the document so far.
+    size: Size,
+    /// Deepest nesting within the current node, counted from the root and with aliases replaced.
+    deepest: usize,
     /// Line and column of the present event.
     at: (usize, usize),
 }
@@ -77,7 +137,9 @@ impl<'a> Reader<'a> {
             parser: Parser::new_from_str(text),
             reading,
             anchors: BTreeMap::new(),
-            size: 0,
+            anchored_size: Size::default(),
+            size: Size::default(),
+            deepest: 0,
             at: (1, 1),
         }
     }
@@ -121,32 +183,60 @@ impl<'a> Reader<'a> {
         format!("line {}, column {}: {why}", self.at.0, self.at.1)
     }
 
-    fn grow(&mut self, by: usize) -> Result<(), String> {
-        let limit = if self.is_check() {
-            MAX_TEXT_BYTES
-        } else {
-            MAX_VALUE_BYTES
-        };
-        self.size = self.size.saturating_add(by);
-        if self.size <= limit {
-            return Ok(());
+    fn grow(&mut self, by: Size) -> Result<(), String> {
+        self.size = self.size.plus(by);
+        match self.size.excess(self.reading) {
+            Some(excess) => Err(self.failed(&format!("with its aliases replaced, the document has {excess}"))),
+            None => Ok(()),
         }
-        Err(self.failed(&format!(
-            "with its aliases replaced, the document is longer than {limit} bytes"
-        )))
+    }
+
+    /// Records that the document nests this many collections at the current position.
+    fn nest(&mut self, levels: usize) -> Result<(), String> {
+        self.deepest = self.deepest.max(levels);
+        if levels > MAX_NESTING {
+            return Err(self.failed(&format!("more than {MAX_NESTING} levels are nested here")));
+        }
+        Ok(())
+    }
+
+    /// Returns a copy of an anchored node. The limits are checked before the copy is made.
+    fn alias(&mut self, anchor: usize, depth: usize) -> Result<Value, String> {
+        let Some(&AnchoredNode { size, height, .. }) = self.anchors.get(&anchor) else {
+            return Err(self.failed("the alias refers to a node that contains it"));
+        };
+        self.grow(size)?;
+        self.nest(depth + height)?;
+        Ok(self
+            .anchors
+            .get(&anchor)
+            .map(|node| node.value.clone())
+            .unwrap_or_default())
+    }
+
+    /// Stores a copy of a node for later aliases. The limits are checked before the copy is made.
+    fn anchor(&mut self, anchor: usize, value: &Value, size: Size, height: usize) -> Result<(), String> {
+        // A check keeps only scalars, and each scalar has at most one anchor.
+        if !self.is_check() {
+            self.anchored_size = self.anchored_size.plus(size);
+        }
+        if let Some(excess) = self.anchored_size.excess(self.reading) {
+            return Err(self.failed(&format!(
+                "the nodes with anchors have {excess} in total; remove unused anchors"
+            )));
+        }
+        let value = value.clone();
+        self.anchors.insert(anchor, AnchoredNode { value, size, height });
+        Ok(())
     }
 
     fn node(&mut self, event: Event<'a>, depth: usize) -> Result<Value, String> {
-        let before = self.size;
+        let size_before = self.size;
+        let deepest_before = std::mem::replace(&mut self.deepest, depth);
         let (anchor, value) = match event {
-            Event::Alias(anchor) => {
-                let known = self.anchors.get(&anchor).cloned();
-                let (size, value) = known.ok_or_else(|| self.failed("the alias refers to a node that contains it"))?;
-                self.grow(size)?;
-                return Ok(value);
-            }
+            Event::Alias(anchor) => (0, self.alias(anchor, depth)?),
             Event::Scalar(text, style, anchor, tag) => {
-                self.grow(1 + text.len())?;
+                self.grow(Size::of_value(text.len()))?;
                 let value = match self.reading {
                     Reading::Check => Ok(text.into()),
                     // As in quotation marks.
@@ -171,21 +261,20 @@ impl<'a> Reader<'a> {
             value
         };
         if anchor > 0 {
-            self.anchors.insert(anchor, (self.size - before, value.clone()));
+            self.anchor(anchor, &value, self.size.minus(size_before), self.deepest - depth)?;
         }
+        self.deepest = self.deepest.max(deepest_before);
         Ok(value)
     }
 
     /// Begins a list or a mapping.
     fn begin(&mut self, depth: usize, tag: Option<&Tag>) -> Result<(), String> {
-        if depth >= MAX_NESTING {
-            return Err(self.failed(&format!("more than {MAX_NESTING} levels are nested here")));
-        }
+        self.nest(depth + 1)?;
         match tag {
             Some(tag) if !self.is_check() => {
                 Err(self.failed(&format!("the tag {} is not supported", quote(&tag.suffix))))
             }
-            _ => self.grow(1),
+            _ => self.grow(Size::of_value(0)),
         }
     }
 
@@ -406,6 +495,43 @@ mod tests {
         }
         for why in [read(&text).unwrap_err(), check(&text).unwrap_err()] {
             assert!(why.contains("with its aliases replaced"), "{why}");
+        }
+    }
+
+    #[test]
+    fn nested_anchors_cannot_multiply_the_memory() {
+        let nested = |levels: usize| {
+            let anchors: String = (0..levels).map(|level| format!("&n{level} [")).collect();
+            format!("x: {anchors}{}{}\n", "x,".repeat(10_000), "]".repeat(levels))
+        };
+        assert!(read(&nested(3)).is_ok());
+        for why in [read(&nested(120)).unwrap_err(), texts(&nested(120)).unwrap_err()] {
+            assert!(why.contains("anchors have more than 250000 values"), "{why}");
+        }
+    }
+
+    #[test]
+    fn aliases_cannot_multiply_small_values() {
+        let text = format!("a: &a [{}]\nb: [{}]\n", "{k: },".repeat(500), "*a,".repeat(500));
+        let why = read(&text).unwrap_err();
+        assert!(why.contains("the document has more than 250000 values"), "{why}");
+    }
+
+    #[test]
+    fn aliases_count_towards_the_nesting_limit() {
+        // With the outer mapping, the last entry nests one more level than there are entries.
+        let chain = |entries: usize| {
+            let links: String = (1..entries).map(|n| format!("a{n}: &a{n} [*a{}]\n", n - 1)).collect();
+            format!("a0: &a0 []\n{links}")
+        };
+        assert!(read(&chain(MAX_NESTING - 1)).is_ok());
+        let text = chain(MAX_NESTING);
+        for why in [
+            read(&text).unwrap_err(),
+            texts(&text).unwrap_err(),
+            check(&text).unwrap_err(),
+        ] {
+            assert!(why.contains("more than 128 levels"), "{why}");
         }
     }
 

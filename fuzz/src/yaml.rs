@@ -1,0 +1,38 @@
+//! Fuzz target for the YAML reader, which parses contracts that other members wrote.
+
+use deployment::yaml;
+use serde_json::Value;
+
+/// The reader's documented limits.
+const MAX_NESTING: usize = 128;
+const MAX_VALUES: usize = 250_000;
+
+/// Reads the input in each of the reader's three modes.
+///
+/// # Panics
+/// If the reader returns a value that exceeds its limits, or if the modes disagree about the document's shape.
+pub fn run(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let is_structured = yaml::check(&text);
+    for value in [yaml::read(&text), yaml::texts(&text)].iter().flatten() {
+        assert!(height(value) <= MAX_NESTING, "{} levels", height(value));
+        assert!(count(value) <= MAX_VALUES, "{} values", count(value));
+        if let Ok(is_structured) = is_structured {
+            assert_eq!(is_structured, height(value) > 0);
+        }
+    }
+}
+
+fn children(value: &Value) -> impl Iterator<Item = &Value> {
+    let items = value.as_array().into_iter().flatten();
+    items.chain(value.as_object().into_iter().flat_map(|members| members.values()))
+}
+
+/// Returns the levels of nested collections.
+fn height(value: &Value) -> usize {
+    usize::from(value.is_array() || value.is_object()) + children(value).map(height).max().unwrap_or(0)
+}
+
+fn count(value: &Value) -> usize {
+    1 + children(value).map(count).sum::<usize>()
+}
