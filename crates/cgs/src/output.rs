@@ -205,9 +205,12 @@ fn terminal_width() -> Option<usize> {
     terminal_size::terminal_size_of(io::stdout()).map(|(width, _)| usize::from(width.0))
 }
 
+/// Widest column to which cells are padded. A longer cell is printed in full and does not widen the other rows.
+const MAX_COLUMN_WIDTH: usize = 120;
+
 /// Fills a cell with blanks to a width in columns of a terminal. Characters of some scripts take two.
 fn pad(cell: &str, width: usize) -> String {
-    format!("{cell}{:1$}", "", width.saturating_sub(cell.width()))
+    cell.to_owned() + &" ".repeat(width.min(MAX_COLUMN_WIDTH).saturating_sub(cell.width()))
 }
 
 /// Column widths of a table that is printed row by row: each as wide as its widest cell so far.
@@ -358,6 +361,17 @@ mod tests {
         table.row(["größer".into(), String::new()]);
         table.row(["x".into(), "Open".into()]);
         assert_eq!(table.to_string(), "ID      STATE\ngrößer\nx       Open\n");
+    }
+
+    #[test]
+    fn very_long_cell_is_printed_without_widening_other_rows() {
+        let long = "x".repeat(70_000);
+        let mut table = Table::pairs();
+        table.row([long.clone(), "first\nline".into()]);
+        table.row(["short".into(), "second".into()]);
+        let expected = format!("{long}  first\n{:120}line\n{:120}  second\n", "", "short");
+        assert_eq!(table.to_string(), expected);
+        assert!(Columns::default().line([long, "last".into()]).starts_with("xxx"));
     }
 
     #[test]

@@ -135,6 +135,8 @@ pub(crate) fn common_ends(one: &[&str], other: &[&str]) -> (usize, usize) {
 
 /// Spaces per level.
 const INDENT: usize = 2;
+/// Most spaces before a line. Without a limit, a deeply nested list would grow to more than a hundred times its size.
+const MAX_INDENT: usize = 16 * INDENT;
 
 /// Renders a document: a string as plain text, any other value as JSON with one member per line.
 ///
@@ -229,7 +231,7 @@ fn block(out: &mut String, text: &str, indent: usize) {
 
 fn line(out: &mut String, indent: usize) {
     out.push('\n');
-    out.extend(std::iter::repeat_n(' ', indent));
+    out.extend(std::iter::repeat_n(' ', indent.min(MAX_INDENT)));
 }
 
 #[cfg(test)]
@@ -237,6 +239,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn deep_nesting_does_not_multiply_the_rendered_size() {
+        let text = format!("{}{}0{}", "[".repeat(120), "0,".repeat(1000), "]".repeat(120));
+        let document: Value = serde_json::from_str(&text).unwrap();
+        let rendered = lines(&document);
+        assert!(rendered.len() < 20 * text.len(), "{} bytes", rendered.len());
+        assert_eq!(serde_json::from_str::<Value>(&rendered).unwrap(), document);
+    }
     use crate::texts;
 
     #[test]

@@ -20,10 +20,13 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     }
 }
 
+/// Most spaces before a line. Both the indentation and the number of lines can depend on another member's text.
+const MAX_INDENT: usize = 120;
+
 /// Indents all lines but the first, for the same reason.
 #[must_use]
 pub fn set_in(text: &str, by: usize) -> String {
-    text.replace('\n', &format!("\n{:by$}", ""))
+    text.replace('\n', &format!("\n{}", " ".repeat(by.min(MAX_INDENT))))
 }
 
 /// Escapes characters that a terminal would interpret or hide: escape sequences, changes of direction, and invisible
