@@ -133,6 +133,7 @@ fn callers(route: &ApiRoute) -> String {
     match (route.handler, route.policies) {
         (RouteHandler::Signed(..), _) => "member, signed".into(),
         (RouteHandler::Attested(_), []) if route.verb != RouteMethod::Get => "clean room".into(),
+        (_, []) if route.is_closed_by_members_only() => "anybody, unless members-only".into(),
         (_, []) => "anybody".into(),
         (_, policies) => policies.iter().map(name).collect::<Vec<_>>().join(", "),
     }

@@ -8,7 +8,7 @@ use std::{
 use attestation::{Check, did, statement::MAX_VERSION};
 use clap::builder::NonEmptyStringValueParser;
 use client::{
-    KeyReference, StatementEntry, TxId,
+    ClientError, KeyReference, StatementEntry, TxId,
     receipts::{self, Proven, VerifyError},
 };
 use crypto::{
@@ -290,8 +290,8 @@ fn sign_with(place: &Path, header: &StatementHeader<'_>, payload: &[u8]) -> Resu
         let key = key_files::of_signer(place)?;
         return Ok(header.sign(key.curve(), payload, |data| key.sign(data))?);
     };
-    let reference = reference.map_err(client::ClientError::from)?;
-    let opened = signer::open(&reference, &|| client::passphrase_for(place)).map_err(client::ClientError::from)?;
+    let reference = reference.map_err(ClientError::from)?;
+    let opened = signer::open(&reference, &|| client::passphrase_for(place)).map_err(ClientError::from)?;
     let mut failure = None;
     let signed = header.sign(opened.key.public().curve(), payload, |data| {
         opened.key.sign(data).map_err(|why| {
@@ -299,7 +299,7 @@ fn sign_with(place: &Path, header: &StatementHeader<'_>, payload: &[u8]) -> Resu
             crypto::CryptoError::Signing
         })
     });
-    failure.map_or_else(|| Ok(signed?), |why| Err(client::ClientError::from(why).into()))
+    failure.map_or_else(|| Ok(signed?), |why| Err(ClientError::from(why).into()))
 }
 
 /// Reads a signed statement. Other tools sign as well, in a form that no transparency ledger of this kind takes.
@@ -317,7 +317,14 @@ pub(crate) fn read(file: &Path) -> Result<Vec<u8>> {
 async fn register(args: &RegisterArgs, session: &Session, context: &Context) -> Result {
     let statement = read(&args.statement)?;
     let transaction = session.register_statement(statement.clone()).await?;
-    let registered = session.registered_statement(transaction).await?;
+    let registered = match session.registered_statement(transaction).await {
+        // Under members-only governance, a publisher that has not signed in can fetch only the receipt.
+        Err(ClientError::Refused { status: 401, .. }) => {
+            let receipt = session.cose_receipt(transaction).await?;
+            Sign1::from_bytes(&statement)?.with_receipts(&[receipt])?
+        }
+        registered => registered?,
+    };
     let registered = with_other_receipts(registered, &statement)?;
     save(
         Some(args.file.as_ref().unwrap_or(&args.statement)),

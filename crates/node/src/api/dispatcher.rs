@@ -27,8 +27,8 @@ use crate::{
         node::{self, FileEndpoint},
         openapi,
         routes::{
-            self, ApiRoute, AttestedHandler, OperatorAccess, RouteMatch, RouteMethod, RouteTable, SignedBody,
-            TxHandler, WaitingRequest, key_broker,
+            self, AnonymousAccess, ApiRoute, AttestedHandler, OperatorAccess, RouteMatch, RouteMethod, RouteTable,
+            SignedBody, TxHandler, WaitingRequest, key_broker,
         },
     },
     clock::{now, now_millis},
@@ -148,6 +148,13 @@ impl Dispatcher {
             RouteMatch::Route(route, params) => {
                 self.check_operator(route, &request.peer.interface)?;
                 let committed = self.with_new_keys(route, &request.headers, committed).await;
+                let credentials = RequestCredentials {
+                    certificate: request.peer.certificate.as_ref(),
+                    headers: &request.headers,
+                };
+                if route.is_closed_by_members_only() && is_outsider(&credentials, &committed.state) {
+                    return Err(for_members_only());
+                }
                 if let routes::RouteHandler::Stream(history) = route.handler {
                     return self.stream(route, history, params, request).map(Dispatched::Stream);
                 }
@@ -228,9 +235,10 @@ impl Dispatcher {
             certificate: request.peer.certificate.as_ref(),
             headers: &request.headers,
         };
-        if route.is_internal && is_for_members_only(&committed.state) {
-            authn::authenticate(routes::AUTHENTICATED, &credentials, &mut &committed.state)
-                .map_err(|_| for_members_only())?;
+        if let AnonymousAccess::Reduced(handler) = route.anonymous
+            && is_outsider(&credentials, &committed.state)
+        {
+            return handler(&self.context, &input);
         }
         let authenticate = |state: &State| authn::authenticate(route.policies, &credentials, &mut &*state);
         match route.handler {
@@ -406,10 +414,18 @@ fn table() -> RouteTable {
     RouteTable::new(routes.into_iter())
 }
 
+/// Returns whether members-only governance is on and the caller is neither a member nor a registered user. A valid token is not
+/// enough, because a trusted issuer also serves people who have nothing to do with the consortium.
+fn is_outsider(credentials: &RequestCredentials<'_>, state: &State) -> bool {
+    is_for_members_only(state)
+        && authn::authenticate(routes::AUTHENTICATED, credentials, &mut &*state)
+            .and_then(|caller| application::authorise(&mut Tx::new(state.clone()), &caller))
+            .is_err()
+}
+
 /// 401 `SignInNeeded`
 fn for_members_only() -> ApiError {
-    let message = "This service tells strangers only what they need to judge and verify it. Members and users sign in, with a client \
-                   certificate or a token.";
+    let message = "This service uses members-only governance. Sign in as a member or registered user, with a client certificate or a token.";
     ApiError::new(401, "SignInNeeded", message)
 }
 

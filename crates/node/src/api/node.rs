@@ -37,7 +37,7 @@ use crate::{
     info::APPLICATION_NAME,
 };
 pub(crate) use network::{JoinEndpoint, join};
-pub(crate) use process::{resumed, witnesses};
+pub(crate) use process::{public_recoveries, public_witnesses, resumed, witnesses};
 
 const CODE: &str = "InvalidQueryParameterValue";
 

@@ -228,6 +228,20 @@ pub enum ServedAfterRestart {
     Nobody,
 }
 
+/// What a route offers under members-only governance (D51) to a caller that has not signed in as a member or registered user.
+#[derive(Clone, Copy, Default)]
+pub enum AnonymousAccess {
+    /// Nothing.
+    #[default]
+    Private,
+    /// The handler verifies a proof in the request: attestation evidence, a signature or the key of a node.
+    WithProof,
+    /// The whole response, which clients need to find, assess or verify the service.
+    Public,
+    /// The response of this handler, which omits what verification does not need.
+    Reduced(NodeHandler),
+}
+
 /// Effect that the features in the configuration of an interface have on its callers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OperatorAccess {
@@ -250,8 +264,8 @@ pub struct ApiRoute {
     pub path: &'static str,
     /// The authentication policies, in the order in which they are tried; empty for anonymous access.
     pub policies: &'static [AuthnPolicy],
-    /// Whether it has matters of the consortium: strangers get none if the members have voted so.
-    pub is_internal: bool,
+    /// What callers get without signing in under members-only governance, if `policies` admit them at all.
+    pub anonymous: AnonymousAccess,
     /// Whom it serves until the members have confirmed a restart. Only handlers that write can refuse others.
     pub after_restart: ServedAfterRestart,
     /// How the configuration of the interface changes who may call.
@@ -281,7 +295,7 @@ impl ApiRoute {
             verb,
             path,
             policies: &[],
-            is_internal: false,
+            anonymous: AnonymousAccess::Private,
             after_restart: ServedAfterRestart::Everyone,
             operator_access: OperatorAccess::Fixed,
             since: None,
@@ -339,9 +353,21 @@ impl ApiRoute {
         self
     }
 
-    /// Marks a route without authentication that has matters of the consortium.
-    const fn internal(mut self) -> Self {
-        self.is_internal = true;
+    /// Serves everybody, even under members-only governance.
+    const fn public(mut self) -> Self {
+        self.anonymous = AnonymousAccess::Public;
+        self
+    }
+
+    /// Under members-only governance, serves callers that have not signed in with another handler.
+    const fn public_part(mut self, handler: NodeHandler) -> Self {
+        self.anonymous = AnonymousAccess::Reduced(handler);
+        self
+    }
+
+    /// Declares that the handler verifies a proof in the request, so that callers need not sign in.
+    const fn with_proof(mut self) -> Self {
+        self.anonymous = AnonymousAccess::WithProof;
         self
     }
 
@@ -391,12 +417,12 @@ impl ApiRoute {
     const fn optional_evidence(mut self) -> Self {
         self.operation.request = Some(BodySchema::Named("Evidence"));
         self.operation.request_is_optional = true;
-        self
+        self.with_proof()
     }
 
     /// A release to a clean room: the request has evidence and a key, for which the response is encrypted.
     const fn released(self) -> Self {
-        self.request("AttestedRequest").response("Wrapped")
+        self.request("AttestedRequest").response("Wrapped").with_proof()
     }
 
     /// A JSON response with this schema, for handlers without its type.
@@ -458,6 +484,13 @@ impl ApiRoute {
     const fn guarantee(mut self, guarantee: Guarantee) -> Self {
         self.guarantee = guarantee;
         self
+    }
+
+    /// Returns whether members-only governance refuses callers that the route's own policies would admit without signing in.
+    #[must_use]
+    pub fn is_closed_by_members_only(&self) -> bool {
+        let admits_anonymous = self.policies.is_empty() || self.policies.contains(&AuthnPolicy::NoAuth);
+        admits_anonymous && matches!(self.anonymous, AnonymousAccess::Private)
     }
 
     /// Returns whether a request is refused until the members have confirmed a restart (D31).

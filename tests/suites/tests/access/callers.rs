@@ -9,6 +9,9 @@ use suites::{Answer, Api, CleanRoom, Member, Result, World};
 
 use crate::access::table::CALLERS;
 
+/// The name of the caller that presents no credentials.
+pub const ANONYMOUS: &str = "no one";
+
 /// A caller.
 pub struct Caller<'a> {
     /// Description for failure messages.
@@ -48,7 +51,7 @@ pub fn callers(world: &World) -> Result<[Caller<'_>; CALLERS]> {
         })
     };
     Ok([
-        certified("no one", None)?,
+        certified(ANONYMOUS, None)?,
         certified("a stranger", Some(&world.stranger))?,
         certified("an invited member", Some(&world.invited))?,
         certified("an active member", Some(world.consortium.first()))?,

@@ -6,7 +6,7 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use callers::{Caller, callers};
+use callers::{ANONYMOUS, Caller, callers};
 use reqwest::Method;
 use serde_json::{Value, json};
 use suites::{Answer, Result, World, action};
@@ -14,16 +14,29 @@ use table::{Outcome, Row, rows};
 
 #[tokio::test]
 async fn every_route_admits_exactly_the_callers_in_the_table() -> Result<()> {
-    let world = World::start("access").await?;
-    let rows = rows()?;
+    sweep(&World::start("access").await?, false).await
+}
+
+/// Plays the whole table again after the vote, so that a route is public only if its row says so.
+#[tokio::test]
+async fn d51_members_only_governance_closes_every_route_that_is_not_declared_public() -> Result<()> {
+    let world = World::start("access-members-only").await?;
+    let option = json!({"option": "members-only-governance", "status": "enabled"});
+    world.pass(&[action("set_cgs_runtime_options", &option)]).await?;
+    sweep(&world, true).await
+}
+
+/// Calls every route as every kind of caller, and compares the outcomes with the table.
+async fn sweep(world: &World, is_members_only: bool) -> Result<()> {
+    let rows = rows(is_members_only)?;
     let known: BTreeSet<String> = rows.iter().map(|row| row.route.clone()).collect();
     assert_eq!(
-        served(&world).await?,
+        served(world).await?,
         known,
         "routes that are served, and those that have a row"
     );
-    let mut words = words(&world).await?;
-    let callers = callers(&world)?;
+    let mut words = words(world).await?;
+    let callers = callers(world)?;
     let mut wrong = Vec::new();
     let mut asked = 0;
     for row in &rows {
@@ -37,9 +50,12 @@ async fn every_route_admits_exactly_the_callers_in_the_table() -> Result<()> {
                     .map_or("none", |member| member.id.as_str())
                     .to_owned(),
             );
-            let answer = ask(&world, row, caller, &words).await?;
+            let answer = ask(world, row, caller, &words).await?;
+            let body = String::from_utf8_lossy(&answer.body);
+            if is_members_only && caller.name == ANONYMOUS && body.contains(&world.consortium.first().id) {
+                wrong.push(format!("{}: an anonymous caller got a member id: {body:.300}", row.route));
+            }
             if outcome(&answer) != *expected {
-                let body = String::from_utf8_lossy(&answer.body);
                 wrong.push(format!(
                     "{}: {} got {} instead of {expected:?}: {body:.300}",
                     row.route, caller.name, answer.status
@@ -54,55 +70,6 @@ async fn every_route_admits_exactly_the_callers_in_the_table() -> Result<()> {
         wrong.len(),
         wrong.join("\n")
     );
-    Ok(())
-}
-
-/// What the members decide on is theirs, once they have voted so. The rest lets anybody judge the service before trusting it.
-#[tokio::test]
-async fn d51_strangers_read_what_judges_the_service_and_nothing_else() -> Result<()> {
-    const MATTERS: [&str; 9] = [
-        "/gov/members/keys",
-        "/gov/members/proposals",
-        "/gov/members/proposals/<proposal>/actions",
-        "/gov/members/state-digests/<member>",
-        "/gov/proposals/<proposal>",
-        "/gov/service/members",
-        "/gov/service/users",
-        "/gov/service/jwk",
-        "/app/contracts/c/deploymentspec",
-    ];
-    const PROOFS: [&str; 7] = [
-        "/gov/service/info",
-        "/gov/service/constitution",
-        "/gov/service/join-policy",
-        "/gov/service/nodes",
-        "/node/quotes",
-        "/node/network",
-        "/app/jwks",
-    ];
-    let world = World::start("access-strangers").await?;
-    let words = words(&world).await?;
-    let status = async |api: &suites::Api, path: &str| -> Result<u16> {
-        let path = fill(path, &words) + "?api-version=2024-07-01";
-        Ok(api.get(&path).await?.status)
-    };
-    let (nobody, member) = (world.node.api(None)?, world.member()?);
-    for path in MATTERS {
-        assert_eq!(
-            status(&nobody, path).await?,
-            status(&member, path).await?,
-            "{path} before the vote"
-        );
-    }
-    let option = json!({"option": "members-only-governance", "status": "enabled"});
-    world.pass(&[action("set_cgs_runtime_options", &option)]).await?;
-    for path in MATTERS {
-        assert_eq!(status(&nobody, path).await?, 401, "{path}");
-        assert_ne!(status(&member, path).await?, 401, "{path}");
-    }
-    for path in PROOFS {
-        assert_eq!(status(&nobody, path).await?, 200, "{path}");
-    }
     Ok(())
 }
 

@@ -24,19 +24,19 @@ pub struct Row {
     pub body: String,
 }
 
-/// Returns all rows in order.
-pub fn rows() -> Result<Vec<Row>> {
+/// Returns all rows in order, with the outcomes for a service with or without members-only governance.
+pub fn rows(is_members_only: bool) -> Result<Vec<Row>> {
     let text = std::fs::read_to_string(repository().join("tests/data/access.tsv"))?;
     let lines = || text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let usual = lines().filter_map(|line| line.strip_prefix("let ")?.split_once(" = "));
     let usual: BTreeMap<String, String> = usual.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     lines()
         .filter(|line| !line.starts_with("let "))
-        .map(|line| row(line, &usual).ok_or_else(|| format!("the table has a line that is no row: {line}").into()))
+        .map(|line| row(line, &usual, is_members_only).ok_or_else(|| format!("the table has a line that is no row: {line}").into()))
         .collect()
 }
 
-fn row(line: &str, usual: &BTreeMap<String, String>) -> Option<Row> {
+fn row(line: &str, usual: &BTreeMap<String, String>, is_members_only: bool) -> Option<Row> {
     let mut parts = line.splitn(4, '|').map(str::trim);
     let mut words = parts.next()?.split_whitespace();
     let route = format!("{} {}", words.next()?, words.next()?);
@@ -47,7 +47,7 @@ fn row(line: &str, usual: &BTreeMap<String, String>) -> Option<Row> {
     );
     let outcomes: Option<Vec<Outcome>> = words
         .flat_map(str::chars)
-        .map(|letter| outcome(letter, &let_in))
+        .map(|letter| outcome(letter, &let_in, is_members_only))
         .collect();
     let outcomes = outcomes.filter(|outcomes| outcomes.len() == CALLERS)?;
     let mut parameters = usual.clone();
@@ -70,9 +70,10 @@ fn row(line: &str, usual: &BTreeMap<String, String>) -> Option<Row> {
     })
 }
 
-fn outcome(letter: char, let_in: &Outcome) -> Option<Outcome> {
+fn outcome(letter: char, let_in: &Outcome, is_members_only: bool) -> Option<Outcome> {
     let (status, code) = match letter {
-        '.' => return Some(let_in.clone()),
+        'o' if is_members_only => (401, "SignInNeeded"),
+        '.' | 'o' => return Some(let_in.clone()),
         '1' => (401, "InvalidAuthenticationInfo"),
         'H' => (401, ""),
         'S' => (401, "TokenVerifierError"),

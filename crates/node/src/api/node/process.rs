@@ -102,6 +102,23 @@ pub(crate) fn recoveries(context: &NodeContext, _: &Input) -> HandlerResult<Valu
     with_tx_id(json(&body), &tx)
 }
 
+/// `GET /node/service/recoveries` under members-only governance, for callers that have not signed in. They get the proof that leads from
+/// one service identity to the next, but not who has rehearsed a recovery or who holds a share.
+pub(crate) fn public_recoveries(context: &NodeContext, _: &Input) -> HandlerResult {
+    let mut tx = context.committed_tx();
+    let mut status = recovery::status(&mut tx)?;
+    let mut recoveries = status.get_mut("recoveries").map(Value::take).unwrap_or_default();
+    for record in recoveries
+        .as_array_mut()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_object_mut)
+    {
+        record.shift_remove("shares");
+    }
+    with_tx_id(Output::json(&json!({ "recoveries": recoveries })), &tx)
+}
+
 /// How the service resumes after a restart, and what its clients can rely on (D31).
 #[derive(Debug, Serialize, JsonSchema)]
 #[schemars(inline)]
@@ -320,13 +337,23 @@ pub(crate) struct Witnesses {
 
 /// `GET /node/service/witnesses`. A clean room receives them through its host, and recognises the service by them after a recovery.
 pub(crate) fn witnesses(context: &NodeContext, _: &Input) -> HandlerResult<Witnesses> {
+    sign_witnesses(context, true)
+}
+
+/// `GET /node/service/witnesses` under members-only governance, for callers that have not signed in. Verification needs the members'
+/// certificates, but not their names.
+pub(crate) fn public_witnesses(context: &NodeContext, _: &Input) -> HandlerResult {
+    sign_witnesses(context, false).map(ApiReply::untyped)
+}
+
+fn sign_witnesses(context: &NodeContext, with_names: bool) -> HandlerResult<Witnesses> {
     let mut tx = context.committed_tx();
     let node = context.service.node();
     let certificates = node.certificates.current();
     let list = json!({
         "serviceKey": certificates.service.public_key().map_err(ApiError::internal)?.id(),
         "recoveryThreshold": service::configuration(&mut tx)?.recovery_threshold,
-        "members": active_members(&mut tx)?,
+        "members": active_members(&mut tx, with_names)?,
     });
     let key = &context.service.identity().node_key;
     let signed = sign_governance(
@@ -344,7 +371,7 @@ pub(crate) fn witnesses(context: &NodeContext, _: &Input) -> HandlerResult<Witne
     with_tx_id(json(&witnesses), &tx)
 }
 
-fn active_members(tx: &mut Tx) -> Result<Vec<Value>, ApiError> {
+fn active_members(tx: &mut Tx, with_names: bool) -> Result<Vec<Value>, ApiError> {
     let mut active = Vec::new();
     for (id, info) in members::all(tx)?
         .into_iter()
@@ -357,7 +384,11 @@ fn active_members(tx: &mut Tx) -> Result<Vec<Value>, ApiError> {
         member.insert("certificate".into(), String::from_utf8_lossy(&certificate).into());
         member.insert("isOperator".into(), has("isOperator").into());
         member.insert("isCounted".into(), info.is_counted().into());
-        member.extend(info.name().map(|name| ("name".to_owned(), name.into())));
+        member.extend(
+            info.name()
+                .filter(|_| with_names)
+                .map(|name| ("name".to_owned(), name.into())),
+        );
         active.push(member.into());
     }
     Ok(active)

@@ -136,11 +136,9 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .summary("Returns the terms in force of an accepted contract, and what is left of its limits."),
     read_post("/contracts/{contractId}/deploymentspec", contracts::get_spec)
         .auth(&[])
-        .internal()
         .summary("Returns the deployment specification that was voted for a contract."),
     read_post("/contracts/{contractId}/deploymentinfo", contracts::get_info)
         .auth(&[])
-        .internal()
         .summary("Returns the deployment information that was voted for a contract."),
     attested(
         Post,
@@ -157,6 +155,8 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         runtime_options::enable_contract,
     )
     .auth(MEMBERS)
+    .query(&["if_unchanged_since"])
+    .errors(&[412])
     .summary("Restores the caller's consent to the execution of a contract."),
     write(
         Post,
@@ -179,7 +179,9 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         secrets::put_secret,
     )
     .auth(OPTIONAL_AUTH)
-    .errors(&[409])
+    .query(&["if_unchanged_since"])
+    .errors(&[409, 412])
+    .with_proof()
     .summary("Stores a secret for the clean rooms of a contract."),
     attested(
         Post,
@@ -202,10 +204,12 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         "/contracts/{contractId}/cleanroompolicy/delegates",
         delegates::list_delegates,
     )
+    .query(&["inactive"])
     .summary("Lists the delegates of the clean rooms of a contract."),
     read_post(DELEGATE, delegates::get_delegate)
         .summary("Returns the attestation policy of a delegate."),
     attested_body(Put, DELEGATE, delegates::put_delegate)
+        .with_proof()
         .summary("Delegates access to a secret or an identity to another clean room."),
     get(
         "/contracts/{contractId}/memberdocuments",
@@ -261,6 +265,8 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         "/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/enable",
         runtime_options::enable_document,
     )
+    .query(&["if_unchanged_since"])
+    .errors(&[412])
     .summary("Restores the caller's consent to the use of a user document."),
     write(
         Post,
@@ -330,15 +336,18 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     )
     .response("Wrapped")
     .errors(&[405])
+    .with_proof()
     .summary("Issues a certificate to a clean room of the contract."),
     read_post("/contracts/{contractId}/ca/status", ca::get_status)
         .summary("Returns the certificate authority of a contract."),
     get("/oidc/.well-known/openid-configuration", oidc::get_discovery)
         .auth(&[])
+        .public()
         .summary("Returns the OpenID Connect discovery document."),
     attested(Get, "/oidc/keys", oidc::get_keys)
         .after_restart(Everyone)
         .errors(&[405])
+        .public()
         .summary("Returns the JSON Web Key Set with which tokens are verified."),
     attested(Post, "/oidc/generateSigningKey", oidc::generate_key)
         .auth(MEMBERS)
@@ -362,6 +371,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     attested_body(Post, "/contracts/{contractId}/signing/sign", signing::sign)
         .response("Wrapped")
         .errors(&[405])
+        .with_proof()
         .summary("Signs a payload for a clean room of the contract."),
     history("/contracts/{contractId}/events", &events::HISTORY)
         .query(&["id", "scope", "from_seqno", "to_seqno", "max_seqno_per_page"])
@@ -370,10 +380,12 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .auth(OPTIONAL_JWT)
         .query(&["id", "scope"])
         .no_content()
+        .with_proof()
         .summary("Records an audit event of a clean room."),
     attested_body(Post, "/contracts/{contractId}/events", events::post_event)
         .auth(OPTIONAL_JWT)
         .query(&["id", "scope"])
+        .with_proof()
         .summary("Records an audit event of a clean room once, also if the request is repeated under its id."),
     history("/contracts/{contractId}/releases", &release::HISTORY)
         .summary("Lists the releases to clean rooms of a contract."),
@@ -411,9 +423,11 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .summary("Lists what happened, newest first: proposals, ballots, drafts, consent, releases, questions, results, events."),
     ApiRoute::tells(APP, "/nonce", node::nonce)
         .on_primary()
+        .public()
         .summary("Returns a nonce for attestation evidence: 32 bytes in base64, valid once and for five minutes."),
     ApiRoute::tells(APP, "/version", node::app_version)
         .served_while_closed()
+        .public()
         .summary(
             "Returns the name and version of the application, the digest of its build and the measurement of the node.",
         ),

@@ -45,7 +45,7 @@ fn read<T: Described>(path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
 
 /// A request that a member has signed.
 const fn signed(path: &'static str, kind: Kind) -> ApiRoute {
-    ApiRoute::new(GOV, Post, path, RouteHandler::Signed(kind, SignedBody::Message)).since(ApiVersion::Preview)
+    ApiRoute::new(GOV, Post, path, RouteHandler::Signed(kind, SignedBody::Message)).since(ApiVersion::Preview).with_proof()
 }
 
 /// A read that may wait for other threads.
@@ -72,6 +72,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .since(ApiVersion::Preview)
         .request("PrivateProposal")
         .responds::<Proposal>()
+        .with_proof()
         .summary("Creates a proposal with digests of personal data, whose values stay out of the ledger."),
     signed("/members/proposals/{proposalId}:withdraw", Kind::Withdraw)
         .responds::<Proposal>()
@@ -100,21 +101,16 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
              it is lost (`isLost`), the key of the certificate signs, and the new one counts after 30 days.",
         ),
     read("/members/keys", |tx, _, _| member_keys::list(tx))
-        .internal()
         .summary("Lists the members, each with the last change of its keys."),
     read("/members/keys/{memberId}", |tx, _, input| member_keys::get(tx, input.param("memberId")))
-        .internal()
         .summary("Returns the last change of a member's keys. The fingerprint of its certificate names it too."),
     waiting("/members/proposals", node::all_proposals)
         .guarantee(Guarantee::LastState)
         .responds::<Proposals>()
-        .internal()
         .summary("Lists all proposals."),
     read("/members/proposals/{proposalId}", |tx, _, input| proposals::get(tx, input.param("proposalId")))
-        .internal()
         .summary("Returns a proposal."),
     read("/members/proposals/{proposalId}/actions", |tx, _, input| proposals::actions(tx, input.param("proposalId")))
-        .internal()
         .summary("Returns the actions of a proposal, byte for byte as signed."),
     waiting("/members/proposals/{proposalId}/effect", node::preview_proposal)
         .auth(&[AuthnPolicy::MemberCert])
@@ -127,15 +123,12 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .summary("Returns the personal data that a proposal has digests of, with the salts, until it is deleted."),
     read("/members/proposals/{proposalId}/ballots/{memberId}", ballot)
         .content_type("text/javascript")
-        .internal()
         .summary("Returns the ballot of a member."),
     read("/members/state-digests/{memberId}", |tx, _, input| state_digests::read(tx, input.param("memberId")))
-        .internal()
         .summary("Returns the state digest of a member."),
     read("/recovery/encrypted-shares/{memberId}", |tx, _, input| {
         recovery::encrypted_share(tx, input.param("memberId"))
     })
-    .internal()
         .summary("Returns the recovery share of a member, encrypted to its key."),
     signed("/recovery/members/{memberId}:recover", Kind::RecoveryShare)
         .responds::<SubmittedShare>()
@@ -150,24 +143,24 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     signed("/resume/members/{memberId}:witness", Kind::Witness)
         .responds::<Confirmations>()
         .summary("Confirms a restart: no transaction that the member has seen is missing. Signed as `resume`."),
-    node("/service/info", node::service_info).summary("Returns the certificate, status and configuration of the service."),
+    node("/service/info", node::service_info).public().summary("Returns the certificate, status and configuration of the service."),
     read("/service/constitution", |tx, _, _| service::constitution(tx))
         .content_type("text/javascript")
+        .public()
         .summary("Returns the text of the constitution."),
-    read("/service/members", |tx, _, _| members::list(tx)).internal()
+    read("/service/members", |tx, _, _| members::list(tx))
         .summary("Lists the members."),
     read("/service/members/{memberId}", |tx, _, input| {
         members::read(tx, input.param("memberId"), input.query.get("contracts") == Some("true"))
     })
-        .internal()
         .summary("Returns a member."),
-    read("/service/users", |tx, _, _| members::list_users(tx)).internal()
+    read("/service/users", |tx, _, _| members::list_users(tx))
         .summary("Lists the users with a certificate."),
     read("/service/users/{userId}", |tx, _, input| members::read_user(tx, input.param("userId")))
-        .internal()
         .summary("Returns a user."),
-    read("/service/nodes", |tx, _, _| nodes::list(tx)).summary("Lists the nodes."),
+    read("/service/nodes", |tx, _, _| nodes::list(tx)).public().summary("Lists the nodes."),
     read("/service/nodes/{nodeId}", |tx, _, input| nodes::read(tx, input.param("nodeId")))
+        .public()
         .summary("Returns a node."),
     read("/service/private-keys", |tx, _, _| Ok(exposure::private_keys(tx.base())))
         .auth(&[AuthnPolicy::MemberCert])
@@ -175,27 +168,32 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             "Lists public records that contain a private key: table, key, transaction and encoding, never the key itself.",
         ),
     read("/service/join-policy", |tx, _, _| nodes::join_policy(tx))
+        .public()
         .summary("Returns the attestation policy that joining nodes must meet."),
-    read("/service/jwk", |tx, _, _| jwt::issuers(tx)).internal()
+    read("/service/jwk", |tx, _, _| jwt::issuers(tx))
         .summary("Returns the token issuers and their keys."),
     read("/service/javascript-app", |_, _, input| service::javascript_app(&input.query))
         .since(ApiVersion::V1)
         .query(&["case"])
+        .public()
         .summary("Empty: the application is part of the attested node."),
     read("/service/javascript-modules", |_, _, _| Ok(service::javascript_modules()))
         .since(ApiVersion::V1)
+        .public()
         .summary("Empty: the application is part of the attested node."),
     read("/service/javascript-modules/{moduleName}", javascript_module)
         .since(ApiVersion::V1)
+        .public()
         .summary("Always 404: the application is part of the attested node."),
     node("/service/transactions/commit", node::transaction_commit)
+        .public()
         .summary("Returns the last committed transaction."),
     node("/service/transactions/{transactionId}", node::transaction)
+        .public()
         .summary("Returns the status of a transaction."),
     ApiRoute::answers(GOV, Get, "/proposals/{proposalId}", RouteHandler::Read, |tx, _, input| {
         proposals::classic(tx, input.param("proposalId"))
     })
-        .internal()
         .summary("Returns a proposal with its ballots, in the format of CCF's classic API."),
 ]
 });
@@ -230,50 +228,63 @@ const fn file(verb: RouteMethod, path: &'static str, endpoint: FileEndpoint) -> 
 pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     vec![
     json("/state", node::state)
+        .public()
         .summary("Returns the state of the node, and how the service restarts."),
     json("/version", node::version)
+        .public()
         .summary("Returns the version of CCF with which the node is compatible."),
-    json("/network", node::network).summary("Returns the status and identity of the service."),
+    json("/network", node::network).public().summary("Returns the status and identity of the service."),
     json("/network/nodes", node::nodes)
         .query(&["host", "port", "status"])
+        .public()
         .summary("Lists the nodes, filtered by `host`, `port` and `status`."),
-    json("/network/nodes/self", node::node_self).summary("Returns this node."),
-    json("/network/nodes/primary", node::node_primary).summary("Returns the primary."),
-    json("/network/nodes/{node_id}", node::node).summary("Returns a node."),
+    json("/network/nodes/self", node::node_self).public().summary("Returns this node."),
+    json("/network/nodes/primary", node::node_primary).public().summary("Returns the primary."),
+    json("/network/nodes/{node_id}", node::node).public().summary("Returns a node."),
     json("/network/removable_nodes", node::removable_nodes)
+        .public()
         .summary("Lists retired nodes that can be removed."),
     json("/self_signed_certificate", node::self_signed_certificate)
+        .public()
         .summary("Returns the node's self-signed certificate."),
-    json("/quotes", node::quotes).summary("Returns the attestation evidence of all trusted nodes."),
-    json("/quotes/self", node::quote_self).summary("Returns the attestation evidence of this node."),
+    json("/quotes", node::quotes).public().summary("Returns the attestation evidence of all trusted nodes."),
+    json("/quotes/self", node::quote_self).public().summary("Returns the attestation evidence of this node."),
     json("/attestations", node::attestations)
+        .public()
         .summary("Returns the attestation evidence of all trusted nodes."),
     json("/attestations/self", node::quote_self)
+        .public()
         .summary("Returns the attestation evidence of this node."),
-    json("/consensus", node::consensus).summary("Returns the state of consensus."),
-    json("/config", node::config).summary("Returns the node-to-node addresses."),
-    json("/metrics", node::metrics).summary("Returns the sessions of each interface."),
-    json("/js_metrics", node::js_metrics).summary("Returns the resource limits of scripts."),
+    json("/consensus", node::consensus).public().summary("Returns the state of consensus."),
+    json("/config", node::config).public().summary("Returns the node-to-node addresses."),
+    json("/metrics", node::metrics).public().summary("Returns the sessions of each interface."),
+    json("/js_metrics", node::js_metrics).public().summary("Returns the resource limits of scripts."),
     json("/jwt_keys/refresh/metrics", node::jwt_refresh)
+        .public()
         .summary("Returns the counters of token issuer key refreshes."),
     json("/index/strategies", node::index_strategies)
+        .public()
         .summary("Lists the indexing strategies: always none."),
     ApiRoute::answers(NODE, Delete, "/network/nodes/{node_id}", RouteHandler::Write, node::remove_node)
         .json()
+        .public()
         .summary("Removes a node whose retirement is complete."),
     ApiRoute::new(NODE, Get, "/join", RouteHandler::Join(JoinEndpoint::Status))
         .json()
         .response("JoinResponse")
         .errors(&[401, 403, 404])
+        .with_proof()
         .summary("Returns the status of the node that asks, and the keys of the service once it is trusted."),
     ApiRoute::new(NODE, Post, "/join", RouteHandler::Join(JoinEndpoint::Request))
         .json()
         .request("JoinRequest")
         .response("JoinResponse")
         .errors(&[401, 403])
+        .with_proof()
         .summary("Asks to join the service as a node, with attestation evidence for the key of its TLS certificate."),
     json("/join/nonce", node::nonce)
         .on_primary()
+        .public()
         .summary("Returns a nonce for the evidence of a joining node: 32 bytes in base64, valid once and for five minutes."),
     file(Get, "/snapshot", FileEndpoint::LatestSnapshot)
         .query(&["since"])
@@ -293,6 +304,7 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .guarantee(Guarantee::SnapshotRequested)
         .no_content()
         .errors(&[404])
+        .public()
         .summary("Has the primary write a snapshot, if the configuration of the interface allows it."),
     file(Get, "/ledger_chunk", FileEndpoint::FindChunk)
         .query(&["chunk_since", "include_committed_prefix"])
@@ -313,38 +325,47 @@ pub(super) static NODE_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .summary("Returns the committed transactions of the ledger chunk that is being written."),
     file(Head, "/ledger_chunk/committed_prefix/{chunk_name}", FileEndpoint::ChunkPrefix)
         .summary("Returns the size of the committed transactions of the ledger chunk that is being written."),
-    json("/memory", node::memory).summary("Returns the memory use of the process, in bytes."),
+    json("/memory", node::memory).public().summary("Returns the memory use of the process, in bytes."),
     json("/service/configuration", node::service_configuration)
+        .public()
         .summary("Returns the configuration of the service."),
     json("/service/previous_identity", node::previous_identity)
         .errors(&[404])
+        .public()
         .summary("Returns the certificate of the service before its last recovery."),
     json("/service/recoveries", node::recoveries)
         .response("Recoveries")
+        .public_part(&node::public_recoveries)
         .summary("Lists the recoveries of the service, with the members' signed requests to open it and the state of their shares."),
     json("/service/witnesses", node::witnesses)
+        .public_part(&node::public_witnesses)
         .summary("Returns the active members, signed by this node, for clients that recognise a recovered service by them."),
     ApiRoute::new(NODE, Get, "/service/resume", RouteHandler::Waiting(node::resumed))
         .guarantee(Guarantee::Ledger)
         .query(&["seen"])
         .response("Resume")
         .errors(&[404])
+        .public()
         .summary("Returns the statement about the last restart that members sign, who has signed it, and the receipt of the transaction `seen`."),
     ApiRoute::new(NODE, Get, "/service/continuity", RouteHandler::Receipt(ReceiptFormat::Continuity))
         .query(&["transaction_id"])
         .response("Continuity")
         .errors(&[404])
+        .public()
         .summary("Proves that the ledger continues a receipt, also while the service is being recovered."),
-    ApiRoute::new(NODE, Get, "/primary", RouteHandler::Waiting(node::primary)).errors(&[404]).summary("Succeeds on the primary."),
+    ApiRoute::new(NODE, Get, "/primary", RouteHandler::Waiting(node::primary)).errors(&[404]).public().summary("Succeeds on the primary."),
     ApiRoute::new(NODE, Head, "/primary", RouteHandler::Waiting(node::primary))
         .errors(&[308, 503])
+        .public()
         .summary("Succeeds on the primary, and redirects to it on other nodes."),
-    ApiRoute::new(NODE, Get, "/backup", RouteHandler::Node(&node::backup)).errors(&[404]).summary("Succeeds on a backup."),
+    ApiRoute::new(NODE, Get, "/backup", RouteHandler::Node(&node::backup)).errors(&[404]).public().summary("Succeeds on a backup."),
     ApiRoute::new(NODE, Get, "/ready/app", RouteHandler::Node(&node::ready_app))
         .no_content()
+        .public()
         .summary("Returns 204 while the application is open and a primary answers this node, else 503."),
     ApiRoute::new(NODE, Get, "/ready/gov", RouteHandler::Node(&node::ready_gov))
         .no_content()
+        .public()
         .summary("Returns 204 while a primary answers this node, else 503."),
 ]
 });
@@ -356,28 +377,33 @@ pub(super) static COMMON_ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     let description = |actors, handler| {
         ApiRoute::tells(actors, "/api", handler)
             .json()
+            .public()
             .summary("Returns this OpenAPI description.")
     };
     vec![
         ApiRoute::tells(&Actor::ALL, "/commit", node::commit)
             .json()
             .query(&["view_history"])
+            .public()
             .summary(
                 "Returns the last committed transaction; with `view_history` also the first transaction of each view.",
             ),
         ApiRoute::tells(&Actor::ALL, "/tx", node::transaction_status)
             .json()
             .query(&["transaction_id"])
+            .public()
             .summary("Returns the status of a transaction."),
         receipt(&Actor::ALL, "/receipt", ReceiptFormat::Json)
             .query(&["transaction_id"])
             .response("Receipt")
             .errors(&[404])
+            .public()
             .summary("Returns the receipt of a transaction."),
         receipt(&Actor::ALL, "/receipt/cose", ReceiptFormat::Cose)
             .query(&["transaction_id"])
             .content_type("application/cose")
             .errors(&[404])
+            .public()
             .summary("Returns the receipt of a transaction as a COSE message (CCF profile of COSE receipts)."),
         receipt(&[Actor::App], "/receipt/entry", ReceiptFormat::Entry)
             .auth(MEMBERS)

@@ -60,11 +60,13 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .request("PodSession")
         .response("PodChallenge")
         .errors(&[401])
+        .with_proof()
         .summary("Begins the session of a pod of Confidential Containers (key broker protocol 0.4.0)."),
     attested(Post, "/kbs/v0/attest", key_broker::attest)
         .request("PodEvidence")
         .response("PodToken")
         .errors(&[401])
+        .with_proof()
         .summary("Verifies the evidence of a pod, and returns a token that certifies its session key."),
     attested(
         Get,
@@ -73,6 +75,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     )
     .response("PodResource")
     .errors(&[401, 409])
+    .with_proof()
     .summary("Releases a resource of a contract to a pod, encrypted for its session key."),
     attested(
         Post,
@@ -80,6 +83,8 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         key_broker::put_resource,
     )
     .auth(AUTHENTICATED)
+    .query(&["if_unchanged_since"])
+    .errors(&[412])
     .summary("Stores the request body as a resource for the pods of a contract: the caller's secret `{type}.{tag}`."),
     get("/pods/authority", key_broker::get_authority)
         .summary("Returns the certificate by which pods recognise the service, for their init data."),
@@ -89,13 +94,16 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     attested(Post, "/bootAuth/app", dstack::authorise_application)
         .request("DstackBoot")
         .response("DstackDecision")
+        .public()
         .summary("Decides whether an application of dstack gets its keys, by the contract whose policy admits it."),
     attested(Post, "/bootAuth/kms", dstack::authorise_key_service)
         .request("DstackBoot")
         .response("DstackDecision")
+        .public()
         .summary("Decides whether a key management service of dstack gets its root keys, by the contract whose policy admits it."),
     ApiRoute::new(APP, Get, "/", RouteHandler::Read(&dstack::get_metadata))
         .response("DstackMetadata")
+        .public()
         .summary("Returns the metadata that a key management service of dstack shows, if it asks without a contract."),
     ApiRoute::new(
         APP,
@@ -104,6 +112,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         RouteHandler::Read(&dstack::get_metadata),
     )
     .response("DstackMetadata")
+    .public()
     .summary("Returns the metadata that a key management service of dstack shows."),
     attested(
         Post,
@@ -112,6 +121,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     )
     .request("DstackBoot")
     .response("DstackDecision")
+    .public()
     .summary("Decides by the policy of the contract whether an application of dstack gets its keys."),
     attested(
         Post,
@@ -120,6 +130,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     )
     .request("DstackBoot")
     .response("DstackDecision")
+    .public()
     .summary("Decides by the policy of the contract whether a key management service of dstack gets its root keys."),
 ]
 });

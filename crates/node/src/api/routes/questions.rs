@@ -15,6 +15,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         get("/contracts/{contractId}/questions", questions::list_questions)
             .summary("Lists the questions to clean rooms of a contract, and what became of them."),
         attested_body(Post, "/contracts/{contractId}/questions", questions::list_open)
+            .with_proof()
             .summary("Returns the questions that have no answer yet to a clean room."),
         attested_body(Put, "/contracts/{contractId}/questions/{questionId}", questions::ask)
             .auth(MEMBERS)
@@ -27,6 +28,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         )
         .response("AnalysisRun")
         .errors(&[409])
+        .with_proof()
         .summary("Charges the budgets for a question, once, and returns the text of its analysis with the values."),
         attested_body(
             Post,
@@ -34,6 +36,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             questions::fail,
         )
         .errors(&[409])
+        .with_proof()
         .summary("Says why a clean room cannot begin with a question. Nothing is charged."),
         attested_body(
             Post,
@@ -41,6 +44,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             questions::answer,
         )
         .errors(&[409])
+        .with_proof()
         .summary("Answers a question that was begun, with a result that its reviewers have to approve."),
         get(
             "/contracts/{contractId}/results/{resultId}/content",

@@ -54,6 +54,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .message()
             .content_type(COSE)
             .or_redirect(201, 303)
+            .with_proof()
             .summary("Registers a signed statement; `location` names its receipt. Receipts in its unprotected header are dropped."),
         get("/entries", statements::list)
             .query(&["subject", "to_seqno"])
@@ -67,6 +68,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .on_primary()
         .content_type(COSE)
         .or_redirect(200, 302)
+        .public()
         .summary("Returns the receipt of a registered statement as a COSE message. Its id is that of its transaction."),
         ApiRoute::new(
             APP,
@@ -94,6 +96,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         ApiRoute::new(APP, Get, "/.well-known/scitt-keys", RouteHandler::Node(&ledger::keys))
             .served_while_closed()
             .content_type("application/cbor")
+            .public()
             .summary("Returns the keys with which receipts are verified, those before a recovery too, as a COSE key set."),
         ApiRoute::new(
             APP,
@@ -104,6 +107,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .served_while_closed()
         .content_type("application/cbor")
         .errors(&[404])
+        .public()
         .summary("Returns the key that a receipt names, as a COSE key."),
         ApiRoute::new(
             APP,
@@ -113,10 +117,12 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         )
         .served_while_closed()
         .content_type("application/cbor")
+        .public()
         .summary("Returns the name of the service in its receipts, and the address of its keys."),
         ApiRoute::new(APP, Get, "/jwks", RouteHandler::Node(&ledger::json_keys))
             .served_while_closed()
             .response("LedgerKeys")
+            .public()
             .summary("Returns the keys with which receipts are verified as a JSON Web Key Set."),
     ]
 });

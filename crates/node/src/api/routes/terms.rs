@@ -37,6 +37,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     )
     .request("SignedRequest")
     .response("Charged")
+    .with_proof()
     .summary("Charges amounts to budgets for a clean room, before it computes."),
     attested(
         Post,
@@ -45,6 +46,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     )
     .request("SignedRequest")
     .response("AnalysisRun")
+    .with_proof()
     .summary("Charges a run of an approved analysis, and returns its text with the checked parameters."),
     ApiRoute::new(
         APP,
@@ -69,6 +71,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
     )
     .response("Wrapped")
     .errors(&[409])
+    .with_proof()
     .summary("Announces a result of a clean room, and releases a fresh key to encrypt it with."),
     attested_body(
         Post,

@@ -135,3 +135,39 @@ async fn the_active_members_are_signed_by_the_node() {
         (&json!(false), &json!(true))
     );
 }
+
+#[tokio::test]
+async fn d51_outsiders_get_no_member_names_or_rehearsals() {
+    let world = world().await;
+    world.activate().await;
+    let id = world.member.id();
+    let write = |tx: &mut Tx| {
+        let mut member: Value = serde_json::from_slice(&tx.get(tables::MEMBERS_INFO, id.as_bytes()).unwrap()).unwrap();
+        member["member_data"] = json!({ "identifier": "ada" });
+        tx.put(tables::MEMBERS_INFO, id.clone(), member.to_string());
+        let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, id.as_bytes()).unwrap();
+        let rehearsal = json!({ "at": 7, "key": hex::encode(crypto::sha256(&key)), "request": "" });
+        tx.put(governance::recovery::REHEARSALS, id.clone(), rehearsal.to_string());
+        tx.put(
+            governance::OPTIONS_OF_SERVICE,
+            governance::MEMBERS_ONLY,
+            r#"{"status":"enabled"}"#,
+        );
+        Ok(Output::empty())
+    };
+    world.dispatcher.context.service.write(write).await.unwrap();
+    let signed_member = |reply: Reply| {
+        let message = BASE64_STANDARD.decode(reply.body["message"].as_str().unwrap()).unwrap();
+        let message = crypto::cose::Sign1::from_bytes(&message).unwrap();
+        serde_json::from_slice::<Value>(message.payload().unwrap()).unwrap()["members"][0].clone()
+    };
+
+    let path = "/node/service/witnesses";
+    assert_eq!(signed_member(world.ask_as_member("GET", path, "").await)["name"], "ada");
+    let public = signed_member(world.ask("GET", path).await);
+    assert_eq!((&public["id"], public.get("name")), (&json!(id), None));
+
+    let path = "/node/service/recoveries";
+    assert_eq!(world.ask_as_member("GET", path, "").await.body["rehearsals"][&id], 7);
+    assert_eq!(world.ask("GET", path).await.body, json!({ "recoveries": [] }));
+}
