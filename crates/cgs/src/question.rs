@@ -2,7 +2,10 @@
 
 pub(crate) mod answer;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use client::{ClientError, Question, QuestionState, ResultState, UserDocument};
 use crypto::shell_word;
@@ -12,7 +15,7 @@ use strict::amount::Amount;
 use crate::{
     context::{Context, Session},
     error::{CliError, Result, usage},
-    output::Table,
+    output::{Table, one_line},
     people::People,
 };
 
@@ -20,14 +23,13 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest beginning of an id, from the name of its analysis.
 const MAX_NAME_CHARS: usize = 40;
-/// Most questions with the same analysis and values.
-const MAX_SAME: usize = 1000;
 
 /// Ask a question: an approved analysis with values for its open places
 ///
 /// A clean room of the contract answers it once, and charges the budgets that the analysis names. The
-/// answer is a result: its reviewers approve it, and then its recipients read it. The same question
-/// again is not asked twice: it shows how far the first one is. --again asks for a new answer.
+/// answer is a result: its reviewers approve it, and then its recipients read it. If anybody has
+/// already asked the same analysis with the same values, the command shows that question and charges
+/// nothing. --again asks for a new answer.
 ///
 ///   cgs ask study readmissions
 ///   cgs ask study readmissions youngest=60 group=patients.ward --wait
@@ -106,7 +108,7 @@ pub(crate) fn in_words(question: &Question) -> String {
         Value::String(text) => format!(" {}", shell_word(&format!("{name}={text}"))),
         other => format!(" {name}={other}"),
     });
-    question.analysis.clone() + &values.collect::<String>()
+    one_line(&(question.analysis.clone() + &values.collect::<String>())).into_owned()
 }
 
 pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
@@ -115,22 +117,14 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
             let contract = &args.contract;
             let document = analysis(contract, &args.analysis, session).await?;
             let parameters = parameters(&document, &args.values)?;
-            let id = id_of(&document.id, &parameters);
-            let earlier = session.questions(contract).await?;
-            let is_over = |question: &Question| {
-                args.again || matches!(question.state, QuestionState::Failed | QuestionState::Expired)
-            };
-            let mut ids = std::iter::once(id.clone()).chain((2..=MAX_SAME).map(|number| format!("{id}-{number}")));
-            let same = |id: &str| earlier.iter().find(|question| question.id == id);
-            let next = ids.find_map(|id| match same(&id) {
-                None => Some(Err(id)),
-                Some(question) if is_over(question) => None,
-                Some(question) => Some(Ok(question.clone())),
-            });
-            let next = next.ok_or_else(|| usage!("this was asked {MAX_SAME} times: choose other values"))?;
-            let (question, is_new) = match next {
-                Ok(question) => (question, false),
-                Err(id) => (session.ask(contract, &id, &document.id, &parameters).await?, true),
+            let questions = session.questions(contract).await?;
+            let (question, is_new) = match same_question(&questions, &document.id, &parameters).filter(|_| !args.again)
+            {
+                Some(earlier) => (earlier.clone(), false),
+                None => {
+                    let id = unused_id(&questions, &id_of(&document.id, &parameters));
+                    (session.ask(contract, &id, &document.id, &parameters).await?, true)
+                }
             };
             let charge = charge(contract, &document, session).await?;
             if args.wait {
@@ -201,7 +195,33 @@ fn parameters(document: &UserDocument, given: &[String]) -> Result<Map<String, V
     Ok(parameters.into_iter().collect())
 }
 
-/// Returns the id of a question: the same for the same analysis and values, so that a repeated command charges nothing again.
+/// Returns the first question with this analysis and these values that has an answer or can still get one. The id proves nothing
+/// about a question's content, because the asker chooses it.
+fn same_question<'a>(
+    questions: &'a [Question],
+    analysis: &str,
+    parameters: &Map<String, Value>,
+) -> Option<&'a Question> {
+    questions
+        .iter()
+        .filter(|question| question.analysis == analysis && question.parameters == *parameters)
+        .filter(|question| !matches!(question.state, QuestionState::Failed | QuestionState::Expired))
+        .min_by_key(|question| (&question.time, &question.id))
+}
+
+/// Returns `preferred`, with a number appended if a question already has that id.
+fn unused_id(questions: &[Question], preferred: &str) -> String {
+    let used: BTreeSet<&str> = questions.iter().map(|question| question.id.as_str()).collect();
+    let mut id = preferred.to_owned();
+    let mut number = 1;
+    while used.contains(id.as_str()) {
+        number += 1;
+        id = format!("{preferred}-{number}");
+    }
+    id
+}
+
+/// Derives an id from the analysis and its values, so that a request that is sent twice creates one question.
 fn id_of(document: &str, parameters: &Map<String, Value>) -> String {
     let name = document.rsplit('.').next().unwrap_or(document);
     let is_allowed = |c: &char| c.is_ascii_alphanumeric() || "-_".contains(*c);
@@ -231,7 +251,10 @@ fn said(question: &Question, is_new: bool, charge: &[Value]) -> String {
     let mut text = if is_new {
         format!("{id} is asked: {}", in_words(question))
     } else {
-        format!("{id} was asked before, and is {state:?}. Nothing is charged again; --again asks for a new answer")
+        format!(
+            "{id} was asked before, and is {state:?}: {}\nNothing is charged again; --again asks for a new answer",
+            in_words(question)
+        )
     };
     for charge in charge.iter().filter(|_| is_new) {
         let part = |name: &str| charge.get(name).and_then(Value::as_str).unwrap_or_default();
@@ -317,6 +340,37 @@ mod tests {
             "data": { "analysis": { "parameters": parameters } },
         }))
         .unwrap()
+    }
+
+    fn question(id: &str, state: &str, youngest: u32) -> Question {
+        serde_json::from_value(json!({
+            "id": id, "state": state, "by": "birch", "analysis": "study.readmissions", "digest": "00",
+            "parameters": { "youngest": youngest }, "time": "2027-06-30T00:00:00Z",
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn earlier_questions_are_matched_by_content_and_not_by_id() {
+        let parameters = question("", "Asked", 60).parameters;
+        let derived = id_of("study.readmissions", &parameters);
+        let mut questions = vec![question(&derived, "Answered", 40), question("a-failure", "Failed", 60)];
+        assert_eq!(same_question(&questions, "study.readmissions", &parameters), None);
+        assert_eq!(unused_id(&questions, &derived), format!("{derived}-2"));
+
+        questions.push(question("from-the-web-ui", "Answered", 60));
+        assert_eq!(
+            same_question(&questions, "study.readmissions", &parameters),
+            questions.last()
+        );
+        assert_eq!(same_question(&questions, "study.other", &parameters), None);
+    }
+
+    #[test]
+    fn parameter_values_cannot_add_lines() {
+        let mut asked = question("q", "Asked", 60);
+        asked.parameters.insert("ward".into(), "heart\nPEOPLE 4711".into());
+        assert_eq!(in_words(&asked).lines().count(), 1);
     }
 
     #[test]

@@ -2,33 +2,35 @@
 
 use std::path::Path;
 
-use client::CleanRoomResult;
+use client::{CleanRoomResult, Question};
 use crypto::streaming_aead;
 use member::answers::{Answer, Counts, Group};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
     context::{Context, Session},
     error::{CliError, Result, usage},
     new_file::write_new,
-    output::Table,
+    output::{Table, set_in},
     result::check_content,
 };
 
 /// Prints an approved answer.
 pub(crate) async fn show(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
     let content = read(contract, result, session).await?;
-    print(&result.id, &content, None, context)
+    let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
+    print(&asked, &content, None, context)
 }
 
 /// Prints an answer for its review, and remembers that the caller has read it.
 pub(crate) async fn review(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
     let content = read(contract, result, session).await?;
-    session.remember_review(contract, result)?;
     let id = &result.id;
+    let asked = AskedAnalysis::fetch(contract, id, session).await?;
+    session.remember_review(contract, result)?;
     let next =
         format!("next: `cgs result approve {contract} {id}`\n  or: `cgs result reject {contract} {id} --reason TEXT`");
-    print(id, &content, Some(&next), context)
+    print(&asked, &content, Some(&next), context)
 }
 
 /// Writes the content of an answer to a new file.
@@ -40,12 +42,40 @@ pub(crate) async fn save(
     context: &Context,
 ) -> Result {
     let content = read(contract, result, session).await?;
+    let asked = AskedAnalysis::fetch(contract, &result.id, session).await?;
     write_new(to, |output| {
         std::io::Write::write_all(output, content.trim_ascii_end()).map_err(CliError::file(to))
     })?;
-    context.show(&json!({ "resultId": result.id, "file": to }), || {
-        format!("{} has the answer {}", to.display(), result.id)
-    })
+    context.show(
+        &json!({ "resultId": result.id, "question": asked.question, "file": to }),
+        || format!("{}\n\n{} has the answer {}", asked.heading(), to.display(), result.id),
+    )
+}
+
+/// The question that an answer belongs to, with the text of its analysis.
+struct AskedAnalysis {
+    question: Question,
+    text: String,
+}
+
+impl AskedAnalysis {
+    async fn fetch(contract: &str, id: &str, session: &Session) -> Result<Self> {
+        let questions = session.questions(contract).await?;
+        let question = questions.into_iter().find(|question| question.id == id);
+        let question = question.ok_or_else(|| {
+            CliError::NotAsExpected(format!("the service has an answer {id}, but lists no question for it"))
+        })?;
+        let document = session.user_document(&question.analysis).await?;
+        let text = document.data.pointer("/analysis/text").and_then(Value::as_str);
+        let text = text.unwrap_or_default().trim_end().to_owned();
+        Ok(Self { question, text })
+    }
+
+    /// Returns the lines that are printed above the answer.
+    fn heading(&self) -> String {
+        let text = set_in(&self.text, 2);
+        format!("Question: {}\n  {text}", super::in_words(&self.question))
+    }
 }
 
 /// Fetches the encrypted content, and decrypts it. Only what the clean room has announced is accepted.
@@ -68,23 +98,28 @@ async fn read(contract: &str, result: &CleanRoomResult, session: &Session) -> Re
 }
 
 /// Prints the content of an answer. A failure is one, too, since it was charged.
-fn print(id: &str, content: &[u8], next: Option<&str>, context: &Context) -> Result {
+fn print(asked: &AskedAnalysis, content: &[u8], next: Option<&str>, context: &Context) -> Result {
+    let id = &asked.question.id;
     let answer = Answer::parse(content);
     let answer = answer.ok_or_else(|| {
         CliError::NotAsExpected(format!(
             "{id} is no answer that this release knows: write it to a file with --to FILE"
         ))
     })?;
-    context.show(&json!({ "resultId": id, "answer": answer }), || {
-        let text = match &answer {
-            Answer::Failure { failure } => format!("the clean room could not answer: {failure}"),
-            Answer::Counts(counts) => table(counts),
-        };
-        match next {
-            Some(next) => format!("{text}\n{}", context.complete(next)),
-            None => text,
-        }
-    })
+    context.show(
+        &json!({ "resultId": id, "question": asked.question, "answer": answer }),
+        || {
+            let text = match &answer {
+                Answer::Failure { failure } => format!("the clean room could not answer: {failure}"),
+                Answer::Counts(counts) => table(counts),
+            };
+            let text = format!("{}\n\n{text}", asked.heading());
+            match next {
+                Some(next) => format!("{text}\n{}", context.complete(next)),
+                None => text,
+            }
+        },
+    )
 }
 
 /// Formats numbers with their exactness.
