@@ -34,9 +34,9 @@ for amount in (0.5, "0.0000000001", "1e3", "-1"):
     except (TypeError, ValueError) as error:
         print(error)
 print(*room.charge({"python": "0.5"}, purpose="a test").left.values())
-print(*room.charge({"python": 250}).left.values(), *room.charge({"python": Decimal("0.25")}).left.values())
+print(*room.charge({"python": "0.25"}).left.values(), *room.charge({"python": Decimal("0.25")}).left.values())
 try:
-    room.charge({"python": 1001})
+    room.charge({"python": "1.001"})
 except CgsError as error:
     print(error)
 print(*[f"{one.left} of {one.most}" for one in room.budgets() if one.name == "python"])
@@ -49,10 +49,32 @@ for (const amount of [0.5, "0.0000000001", "1e3", "-1"]) {
   await room.charge({ node: amount }).catch((error) => console.log(error.message));
 }
 console.log((await room.charge({ node: "0.5" }, "a test")).left.node);
-console.log((await room.charge({ node: 250 })).left.node, (await room.charge({ node: "0.250" })).left.node);
-await room.charge({ node: 1001 }).catch((error) => console.log(error.message));
+console.log((await room.charge({ node: "0.25" })).left.node, (await room.charge({ node: "0.250" })).left.node);
+await room.charge({ node: "1.001" }).catch((error) => console.log(error.message));
 console.log(...(await room.budgets()).filter(({ name }) => name === "node").map((one) => `${one.left} of ${one.most}`));
 console.log((await room.charge({ node: "0.000001" })).left.node);
+""",
+}
+
+# Passes integers as amounts, then a decimal string.
+INTEGERS = {
+    "python": """
+from cgs import CleanRoom, Member
+from cgs.testing import FakeCleanRoom
+with FakeCleanRoom(budgets={"privacy": "2", "money": "2", "time": "2"}):
+    print("left", CleanRoom().charge({"privacy": 1}).left["privacy"])
+    Member().propose_analysis("trial", "count", {"language": "sql", "text": "1", "amounts": {"money": 250}})
+    CleanRoom().charge({"time": "1"})
+""",
+    "node": """
+import { CleanRoom, Member } from "cgs";
+import { FakeCleanRoom } from "cgs/testing";
+process.on("warning", (warning) => console.log(String(warning)));
+const fake = await FakeCleanRoom.start({ budgets: { privacy: "2", money: "2", time: "2" } });
+console.log("left", (await new CleanRoom().charge({ privacy: 1 })).left.privacy);
+await new Member().proposeAnalysis("trial", "count", { language: "sql", text: "1", amounts: { money: 250 } });
+await new CleanRoom().charge({ time: "1" });
+await fake.close();
 """,
 }
 
@@ -73,7 +95,7 @@ def run(**parameters):
         print(error.code)
 
 parameters = {"oldest": {"type": "integer", "least": 50, "most": 90}}
-approved = {"language": "sql", "text": text, "parameters": parameters, "amounts": {"ages-python": 400}}
+approved = {"language": "sql", "text": text, "parameters": parameters, "amounts": {"ages-python": "0.4"}}
 print(ada.decide(ada.propose_analysis("trial", "ages-python", approved), accept=True).state)
 run(oldest=70)
 print(birch.decide(birch.document("ages-python"), accept=True).state)
@@ -108,7 +130,7 @@ async function run(parameters) {
 }
 
 const parameters = { oldest: { type: "integer", least: 50, most: 90 } };
-const approved = { language: "sql", text, parameters, amounts: { "ages-node": 400 } };
+const approved = { language: "sql", text, parameters, amounts: { "ages-node": "0.4" } };
 console.log((await ada.decide(await ada.proposeAnalysis("trial", "ages-node", approved), true)).state);
 await run({ oldest: 70 });
 console.log((await birch.decide(await birch.document("ages-node"), true)).state);
@@ -198,6 +220,16 @@ def test_charges_are_exact_and_count_once_although_each_answer_is_lost(
     assert said[6].startswith("BudgetExhausted: ")
     assert "1.000" in said[6]
     assert said[7:] == ["1.000 of 2.000", "0.999999"]
+
+
+@pytest.mark.parametrize("language", ["python", "node"])
+def test_integer_amounts_count_as_thousandths_and_warn(
+    installed: tools.Installed, tmp_path: Path, language: str
+) -> None:
+    said = installed.run(INTEGERS[language], language, tmp_path, {})
+    assert "left 1.999" in said
+    warned = re.findall(r"Warning: the integer amount (\d+) for the budget .(\w+). .* means ([0-9.]+)\. ", said)
+    assert warned == [("1", "privacy", "0.001"), ("250", "money", "0.250")], said
 
 
 @pytest.mark.parametrize("language", ["python", "node"])

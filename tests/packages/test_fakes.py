@@ -70,7 +70,7 @@ say(lambda: room.charge({"privacy": "0.5"}, request="one"))
 say(lambda: room.charge({"privacy": "0.5"}, request="one"))
 say(lambda: room.charge({"privacy": "0.4"}, request="one"))
 say(lambda: room.charge({"privacy": "0.000001"}))
-say(lambda: room.charge({"privacy": 1000}))
+say(lambda: room.charge({"privacy": "1"}))
 say(lambda: room.charge({"other": "1"}))
 say(lambda: room.charge({"privacy": 0}))
 say(lambda: room.charge({}))
@@ -85,7 +85,7 @@ ages = {"type": "integer", "least": 50, "most": 90}
 day = {"type": "date", "least": "2025-01-01", "most": "2025-12-31"}
 ward = {"type": "text", "choices": ["north", "east"]}
 analysis = {"language": "sql", "text": "SELECT é", "parameters": {"age": ages, "day": day, "ward": ward}}
-analysis |= {"smallestGroup": 10, "amounts": {"privacy": 250}}
+analysis |= {"smallestGroup": 10, "amounts": {"privacy": "0.25"}}
 right = {"age": 60, "day": "2025-06-30", "ward": "north"}
 say(lambda: ada.document("ages"))
 document = ada.propose_analysis("trial", "ages", analysis)
@@ -115,7 +115,7 @@ for wrong in (
     {"smallestGroup": 0},
     {"amounts": {"privacy": 0.5}},
     {"amounts": {"privacy": 0}},
-    {"amounts": {"other": 1}},
+    {"amounts": {"other": "1"}},
     {"askers": []},
     {"askers": ["birch"]},
     {"until": "2025-01-01"},
@@ -162,7 +162,7 @@ say(lambda: ada.reject(empty, "nothing in it").rejected_by)
 say(lambda: ada.open_result(empty, "empty.enc"))
 
 print("# Questions")
-counts = {"language": "count", "text": "people", "parameters": {"age": ages}, "amounts": {"privacy": 10}}
+counts = {"language": "count", "text": "people", "parameters": {"age": ages}, "amounts": {"privacy": "0.01"}}
 say(lambda: ada.decide(ada.propose_analysis("trial", "counts", counts), accept=True).state)
 
 def question():
@@ -241,7 +241,7 @@ for call in (
     lambda: room.read("ada/patients"),
     room.consent,
     lambda: room.event("withdrawn"),
-    lambda: room.charge({"privacy": 1}),
+    lambda: room.charge({"privacy": "0.001"}),
     lambda: room.token("a"),
     lambda: room.sign(b"a"),
     lambda: room.submit(b"", name="late", to="late.enc", summary="late"),

@@ -23,7 +23,7 @@ from cgs import CleanRoom, Member
 
 ada = Member()
 ages = {"type": "integer", "least": 50, "most": 90}
-people = {"language": "count", "text": "people", "parameters": {"age": ages}, "amounts": {"privacy": 250}}
+people = {"language": "count", "text": "people", "parameters": {"age": ages}, "amounts": {"privacy": "0.25"}}
 ada.decide(ada.propose_analysis("trial", "people", people), accept=True)
 ada.ask("trial", "people", {"age": 60})
 for question in CleanRoom().questions():

@@ -3,7 +3,7 @@
 import { Refused } from "./errors.js";
 import { member } from "./http.js";
 
-/** `"0.5"`, or 500 thousandths. Other numbers are refused, since they are not exact. */
+/** A decimal string, such as `"0.5"`. Integers are deprecated and count as thousandths. Other numbers are refused as inexact. */
 export type Amount = string | number;
 
 /** Amounts by the names of their budgets, such as `{ "privacy of vitals-2025": "0.500" }`. */
@@ -13,7 +13,7 @@ export type Amounts = Readonly<Record<string, string>>;
 export function written(amount: Amount): Amount {
   if (typeof amount === "number") {
     if (!Number.isSafeInteger(amount)) {
-      throw new TypeError(`${amount} is not an exact amount: write "0.5", or 500 for thousandths`);
+      throw new TypeError(`${amount} is not an exact amount: write "0.5"`);
     }
     return amount;
   }
@@ -23,6 +23,24 @@ export function written(amount: Amount): Amount {
   }
   const decimals = (found[2] ?? "").replace(/0+$/, "");
   return decimals.length > 3 ? `${found[1]}.${decimals}` : Number(`${found[1]}${decimals.padEnd(3, "0")}`);
+}
+
+/** Budgets for which this process has already been warned. */
+const warned = new Set<string>();
+
+/** Warns about integer amounts, which are easily mistaken for whole units, once for each budget. */
+export function warnAboutIntegers(amounts: unknown): void {
+  for (const [budget, amount] of Object.entries(amounts ?? {})) {
+    if (Number.isSafeInteger(amount) && Number(amount) > 0 && !warned.has(budget)) {
+      warned.add(budget);
+      const meant = shown(amount, undefined);
+      process.emitWarning(
+        `the integer amount ${amount} for the budget ${JSON.stringify(budget)} counts as thousandths and means ${meant}. ` +
+          `Integer amounts are deprecated: write "${meant}" to keep this amount, or "${amount}" for whole units`,
+        "DeprecationWarning",
+      );
+    }
+  }
 }
 
 /** Returns an amount of an answer as people read it. */

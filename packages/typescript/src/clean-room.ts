@@ -3,7 +3,7 @@
 import { randomBytes } from "node:crypto";
 import { basename } from "node:path";
 
-import { type Amount, written } from "./amounts.js";
+import { type Amount, warnAboutIntegers, written } from "./amounts.js";
 import { type Analysis, analysisOf, type Budget, budgetsOf, type Charge, chargeOf } from "./budgets.js";
 import { type DataFile, filesOf, type OpenData } from "./data.js";
 import { Refused, Unavailable } from "./errors.js";
@@ -219,6 +219,7 @@ export class CleanRoom {
    * call with the same amounts and purpose within ten minutes counts once with the lost one.
    */
   async charge(amounts: Readonly<Record<string, Amount>>, purpose?: string, request?: string): Promise<Charge> {
+    warnAboutIntegers(amounts);
     const exact = Object.fromEntries(Object.entries(amounts).map(([name, amount]) => [name, written(amount)]));
     return chargeOf(await this.#charge(["budgets", "charge"], { amounts: exact, purpose }, request));
   }

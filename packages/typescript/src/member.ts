@@ -2,6 +2,7 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 
+import { warnAboutIntegers } from "./amounts.js";
 import { type Budget, budgetsOf, type Spending, spendingOf } from "./budgets.js";
 import { Refused } from "./errors.js";
 import { Endpoint, list, member, path, text } from "./http.js";
@@ -187,6 +188,7 @@ export class Member {
    * All whose budgets it charges have to be among them. Without any, these decide.
    */
   async proposeAnalysis(contract: string, id: string, analysis: object, approvers: readonly string[] = []): Promise<Document> {
+    warnAboutIntegers(member(analysis, "amounts"));
     const named = approvers.map((approverId) => ({ approverId, approverIdType: "member" }));
     const { transaction: version } = await this.#agent.ask({
       method: "PUT",

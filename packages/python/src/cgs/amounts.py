@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
+import warnings
 from collections.abc import Mapping
 from decimal import ROUND_CEILING, ROUND_FLOOR, Decimal
+from numbers import Integral
 from operator import index
 from typing import Any, Union
 
@@ -12,7 +14,7 @@ from .errors import Refused
 from .transport import get
 
 Amount = Union[int, str, Decimal]
-"""`"0.5"`, `Decimal("0.5")`, or 500 thousandths. Floats are refused, since they are not exact."""
+"""`"0.5"` or `Decimal("0.5")`. Integers are deprecated and count as thousandths. Floats are refused as inexact."""
 Written = Union[int, str]
 """An amount in JSON: thousandths, or a text where these are too coarse."""
 
@@ -32,7 +34,20 @@ def written(amount: Amount) -> Written:
             return index(amount)
         except TypeError:
             pass
-    raise TypeError(f'{amount!r} is not an exact amount: write "0.5", Decimal("0.5"), or 500 for thousandths')
+    raise TypeError(f'{amount!r} is not an exact amount: write "0.5" or Decimal("0.5")')
+
+
+def warn_about_integers(amounts: object) -> None:
+    """Warns the caller of a public method about integer amounts, which are easily mistaken for whole units."""
+    for budget, amount in amounts.items() if isinstance(amounts, Mapping) else ():
+        if isinstance(amount, Integral) and not isinstance(amount, bool) and int(amount) > 0:
+            meant = shown(int(amount))
+            message = (
+                f"the integer amount {amount} for the budget {budget!r} counts as thousandths and means {meant}. "
+                f'Integer amounts are deprecated: write "{meant}" to keep this amount, or "{amount}" for whole units'
+            )
+            # Python hides a DeprecationWarning unless the caller is the main module.
+            warnings.warn(message, FutureWarning, stacklevel=3)
 
 
 def shown(amount: Written) -> Decimal:

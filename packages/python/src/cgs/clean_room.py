@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar, Union
 
-from .amounts import Amount, written
+from .amounts import Amount, warn_about_integers, written
 from .budgets import Analysis, Budget, Charge, Parameter, analysis_of, budget_of, charge_of
 from .data import Data, address, opened
 from .errors import Refused, Unavailable
@@ -211,6 +211,7 @@ class CleanRoom:
         If the answer is lost, the charge may have been made, and `Unavailable` has the code `OutcomeUnknown`. Compute
         nothing then. The next call with the same amounts and purpose within ten minutes counts once with the lost one.
         """
+        warn_about_integers(amounts)
         body: dict[str, Any] = {"amounts": {name: written(amount) for name, amount in amounts.items()}}
         if purpose is not None:
             body["purpose"] = purpose

@@ -10,6 +10,7 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar
 
+from .amounts import warn_about_integers
 from .budgets import Budget, Spending, budget_of, spending_of
 from .errors import Refused
 from .member_results import CleanRoomResult, decrypt, encrypted_file, result_of, save
@@ -179,6 +180,7 @@ class Member:
 
         All whose budgets it charges have to be among them. Without any, these decide.
         """
+        warn_about_integers(analysis.get("amounts"))
         body: dict[str, Any] = {"contractId": contract, "data": {"analysis": analysis}, "version": ""}
         if approvers:
             body["approvers"] = [{"approverId": member, "approverIdType": "member"} for member in approvers]
