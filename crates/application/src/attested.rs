@@ -4,7 +4,8 @@
 //!
 //! 1. `input` parses the body. `request` has the evidence verified, and checks which key the evidence binds.
 //! 2. `statements` adds what signed statements say about its software and its machine. `matching` compares the claims with a
-//!    policy; `admission` does so with that of the contract and those that its clean rooms have set for delegates.
+//!    policy; `admission` does so with that of the contract and those that its clean rooms have set for delegates, which
+//!    `delegation` stores.
 //! 3. `release` checks that the consortium and its members agree to the execution of the contract, writes the release record,
 //!    and wraps the response once the record is committed.
 //!
@@ -20,6 +21,7 @@
 pub(crate) mod admission;
 pub mod bodies;
 mod caches;
+pub(crate) mod delegation;
 mod input;
 pub(crate) mod matching;
 pub mod release;
@@ -41,9 +43,7 @@ pub(crate) use release::{
     ReleasedItem, charge_digest, policy_difference, proof_of, record_charge, release, release_public, release_result,
     report_consent,
 };
-pub(crate) use request::{
-    AdmittedRequest, KeyBinding, SessionProof, authorise_or_verify, is_clean_room, nonce_required,
-};
+pub(crate) use request::{AdmittedRequest, KeyBinding, SessionProof, authorise_or_verify, is_clean_room};
 pub use statements::{CheckedStatement, UnverifiedStatement};
 
 use crate::{

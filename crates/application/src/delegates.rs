@@ -10,8 +10,8 @@ use serde_json::{Map, Value};
 use crate::{
     attested::{
         AttestedContext, AttestedRequest, AttestedResult,
-        admission::{self, Delegation},
         bodies::WithSignedData,
+        delegation::{self, DelegatedPolicy, DelegatorStanding},
         matching::{self, DelegateName},
     },
     authorisation::authorise,
@@ -28,6 +28,21 @@ const MAX_VALUES: usize = 256;
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Delegates {
     value: Vec<DelegateId>,
+    /// With `inactive=true`: the stored delegates that grant no access under the policy in force.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    inactive: Option<Vec<InactiveDelegate>>,
+}
+
+/// A stored delegate that grants no access.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct InactiveDelegate {
+    delegate_type: String,
+    delegate_id: String,
+    /// The affected kind of evidence; omitted if all kinds are affected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy_type: Option<String>,
+    reason: String,
 }
 
 /// Kind and id of a delegate.
@@ -45,29 +60,47 @@ pub struct DelegateClaims {
     claims: Stored<AcceptedClaims>,
 }
 
-/// `GET /app/contracts/{contractId}/cleanroompolicy/delegates`: the delegates whose policies are in force.
+/// `GET /app/contracts/{contractId}/cleanroompolicy/delegates[?inactive=true]`: the delegates that have not lapsed, and on request
+/// those that grant no access, with the reason.
 ///
 /// # Errors
 /// As [`authorise`].
 pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Delegates>> {
     authorise(tx, caller)?;
-    let delegations = admission::list(tx, input.param("contractId"), input.now)?;
-    let id = |one: Delegation| DelegateId {
-        delegate_type: one.kind,
-        delegate_id: one.id,
+    let contract = input.param("contractId");
+    let voted = matching::of_contract(tx, contract, input.now)?;
+    let mut delegates = Delegates {
+        value: Vec::new(),
+        inactive: (input.query.get("inactive") == Some("true")).then(Vec::new),
     };
-    Output::of(&Delegates {
-        value: delegations.into_iter().map(id).collect(),
-    })
+    for stored in delegation::list(tx, contract, input.now)? {
+        if let Some(inactive) = &mut delegates.inactive {
+            let obstacles = stored.policy.obstacles(&voted).into_iter();
+            inactive.extend(obstacles.map(|(kind, reason)| InactiveDelegate {
+                delegate_type: stored.kind.clone(),
+                delegate_id: stored.id.clone(),
+                policy_type: kind.map(str::to_owned),
+                reason,
+            }));
+        }
+        if stored.policy.standing != DelegatorStanding::Lapsed {
+            delegates.value.push(DelegateId {
+                delegate_type: stored.kind,
+                delegate_id: stored.id,
+            });
+        }
+    }
+    Output::of(&delegates)
 }
 
-/// `POST /app/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}`: the claims of a delegate's policy.
+/// `POST /app/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}`: the claims of a delegate's policy,
+/// without the inherited ones.
 ///
 /// # Errors
 /// As [`authorise`].
 pub fn get_delegate(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<DelegateClaims>> {
     authorise(tx, caller)?;
-    let delegate = admission::find(tx, input.param("contractId"), delegate(input), input.now)?;
+    let delegate = delegation::find(tx, input.param("contractId"), delegate(input), input.now)?;
     Output::of(&DelegateClaims {
         claims: Stored::from(&Value::from(delegate.claims)),
     })
@@ -78,7 +111,8 @@ pub fn get_delegate(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outpu
 /// still meet the policy of the contract.
 ///
 /// # Errors
-/// Those of evidence and of the signature; 400 `InvalidInput` for an invalid change (D4); 403 `ContractDisabled` without
+/// Those of evidence and of the signature; 400 `InvalidInput` for an invalid change (D4), or one that the voted policy
+/// rules out (D55); 403 `ContractDisabled` without
 /// consent to the execution, `SubjectNotAllowed` for subjects of another contract (D36).
 pub fn put_delegate(
     tx: &mut Tx,
@@ -91,13 +125,23 @@ pub fn put_delegate(
     let delegate = delegate(&input);
     let verified = request.verify(tx, context, contract, None)?;
     let data = request.signed_data()?;
-    let (change, claims) = parse_change(&data)?;
+    let (change, kind, claims) = parse_change(&data)?;
     require_consent(tx, contract, context.now())?;
-    let mut delegated = admission::find(tx, contract, delegate, context.now())?;
+    let policy = matching::of_contract(tx, contract, context.now())?;
+    let mut delegated = delegation::find(tx, contract, delegate, context.now())?;
+    if change == PolicyChange::Add && delegated.standing != DelegatorStanding::Admitted {
+        // The new delegator must not vouch for claims that an unendorsed machine may have set.
+        delegated = DelegatedPolicy::default();
+    }
     change.apply(&mut delegated.claims, claims, "clean room policy")?;
+    if change == PolicyChange::Add
+        && let Err(why) = kind.delegated_policy(&policy, &delegated.claims)
+    {
+        let advice = "A delegate can only name another workload. To admit other machines, propose a change of the contract's policy.";
+        return Err(invalid(format!("The delegation is refused: {why}. {advice}")).into());
+    }
     oidc::update_subject_index(tx, contract, delegate, !delegated.claims.is_empty())?;
     if !delegated.claims.is_empty() {
-        let policy = matching::of_contract(tx, contract, context.now())?;
         delegated.add_delegator(matching::named_claims(&policy, verified.kind(), verified.claims()))?;
     }
     delegated.write(tx, contract, delegate);
@@ -119,7 +163,7 @@ fn delegate(input: &Input) -> DelegateName<'_> {
 }
 
 /// Parses the signed data of a change, `{type, policyType?, claims}`.
-fn parse_change(data: &Value) -> Result<(PolicyChange, &Map<String, Value>)> {
+fn parse_change(data: &Value) -> Result<(PolicyChange, &'static EvidenceKind, &Map<String, Value>)> {
     let text = |name: &str| data.get(name).map(|value| records::text(value, name)).transpose();
     let Some(change) = text("type")?.and_then(PolicyChange::from_name) else {
         return Err(records::invalid("type must be 'add' or 'remove'."));
@@ -135,7 +179,7 @@ fn parse_change(data: &Value) -> Result<(PolicyChange, &Map<String, Value>)> {
     let claims = data.get("claims").and_then(Value::as_object);
     let claims = claims.ok_or_else(|| records::invalid("claims must be an object."))?;
     match claims.keys().find(|name| !kind.has(name)) {
-        None => Ok((change, claims)),
+        None => Ok((change, kind, claims)),
         Some(name) => Err(records::invalid(format!(
             "The claim '{name}' is not an allowed {} claim",
             kind.name
@@ -247,5 +291,7 @@ fn missing_value(value: &Value, stored: &[Value]) -> String {
     )
 }
 
+#[cfg(test)]
+mod inheritance_tests;
 #[cfg(test)]
 mod tests;

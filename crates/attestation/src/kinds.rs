@@ -8,6 +8,7 @@
 
 mod claims;
 pub(crate) mod container;
+pub(crate) mod delegation;
 mod dstack;
 pub(crate) mod gpu;
 pub(crate) mod machine;
@@ -31,6 +32,7 @@ use strict::json::from_unique_json;
 
 use crate::{Bound, Check, Claims, Rejection, Result, Trail, Verifier, snp, tdx::Collateral, uvm};
 use container::Caci;
+use delegation::WorkloadClaims;
 use machine::Cvm;
 use process::Virtual;
 use software::Software;
@@ -153,6 +155,8 @@ pub struct EvidenceKind {
     software: Option<Software>,
     /// Claims that identify the software and its protection, for a policy that admits what a machine has proven.
     identifying: &'static [&'static str],
+    /// Claims that a delegate can replace (D55).
+    workload: WorkloadClaims,
     /// Claims without which a policy admits no such evidence: what they say is not checked otherwise.
     required: &'static [&'static str],
     /// Claim that the evidence binds a nonce of this service (D28).
@@ -257,6 +261,7 @@ impl EvidenceKind {
         gpu: None,
         software: None,
         identifying: &[],
+        workload: WorkloadClaims::NONE,
         required: &[],
         nonce_claim: NONCE_BOUND,
         format: None,

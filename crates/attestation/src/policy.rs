@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+pub use crate::kinds::{container::with_defaults, delegation::DelegationError};
 use crate::{ClaimForm, Claims, EvidenceKind, Platform, kinds::software::is_admitted};
 
 /// Accepted values by claim. Evidence must match every claim; an empty policy matches none.
@@ -19,7 +20,8 @@ pub struct Policy {
 pub struct Malformed(String);
 
 impl Policy {
-    /// Parses a policy from an object whose values are arrays.
+    /// Parses a policy from an object whose values are arrays. The claims are taken as written: to evaluate a clean room policy
+    /// as the service does, pass it through [`with_defaults`] first.
     ///
     /// # Errors
     /// [`Malformed`] names the claim.
@@ -133,6 +135,14 @@ pub struct Explained {
     pub met: bool,
 }
 
+/// Returns the claims that a delegate must meet under a voted policy ([`EvidenceKind::delegated_policy`]), for all kinds of evidence
+/// that it can admit.
+#[must_use]
+pub fn delegated(voted: &Map<String, Value>, delegate: &Map<String, Value>) -> Map<String, Value> {
+    let parts = EvidenceKind::of_policies().filter_map(|kind| kind.delegated_policy(voted, delegate).ok());
+    parts.flatten().collect()
+}
+
 /// Compares claims with policies, which the caller names.
 #[must_use]
 pub fn explain(policies: &[(&str, &Policy)], claims: &Claims) -> Explanation {
@@ -166,7 +176,7 @@ fn is_accepted(name: &str, accepted: &[Value], found: Option<&Value>) -> bool {
 }
 
 /// Compares like JavaScript's `===`, which the reference uses: objects and arrays equal nothing.
-fn is_identical(one: &Value, other: &Value) -> bool {
+pub(crate) fn is_identical(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(one), Value::Number(other)) => one.as_f64() == other.as_f64(),
         (Value::Object(_) | Value::Array(_), _) => false,
@@ -326,6 +336,38 @@ mod tests {
             !policy(json!({"uvm_endorsements-svn": ["0"]})).is_met(&Claims::new()),
             "not endorsed at all"
         );
+    }
+
+    #[test]
+    fn d54_containers_need_a_trusted_endorser_or_a_pinned_launch_measurement() {
+        use crate::uvm::{AZURE_FEED, AZURE_ISSUER};
+        let [did, feed, svn] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
+        let [host, measurement] = ["x-ms-sevsnpvm-hostdata", "x-ms-sevsnpvm-launchmeasurement"];
+        let endorsed = |by: &str, line: &str| json!({host: "h", measurement: "m", did: by, feed: line, svn: "9"});
+        let evidence = [
+            json!({host: "h", measurement: "m"}),
+            endorsed(AZURE_ISSUER, AZURE_FEED),
+            endorsed(AZURE_ISSUER, "other"),
+            endorsed("did:own", AZURE_FEED),
+            endorsed("did:own", "other"),
+        ];
+        for (voted, expected) in [
+            (json!({host: ["h"]}), [false, true, false, false, false]),
+            (json!({svn: [1]}), [false, true, false, false, false]),
+            (json!({feed: ["other"]}), [false, false, true, false, false]),
+            (json!({did: [AZURE_ISSUER]}), [false, true, false, false, false]),
+            (json!({did: ["did:own"]}), [false, false, false, true, true]),
+            (json!({measurement: ["m"]}), [true; 5]),
+            (
+                json!({measurement: ["m"], svn: [1]}),
+                [false, true, false, false, false],
+            ),
+            (json!({}), [false; 5]),
+        ] {
+            let policy = policy(with_defaults(voted.as_object().unwrap().clone()).into());
+            let admitted = evidence.clone().map(|evidence| policy.is_met(&claims(evidence)));
+            assert_eq!(admitted, expected, "{voted}");
+        }
     }
 
     #[test]

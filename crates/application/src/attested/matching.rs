@@ -8,7 +8,10 @@ use std::borrow::Cow;
 pub(crate) use ::records::tables::NEXT_POLICIES;
 use ::records::tables::POLICIES;
 use api::{Result, Stored};
-use attestation::{Claims, EvidenceKind, policy::Policy};
+use attestation::{
+    Claims, EvidenceKind,
+    policy::{Policy, with_defaults},
+};
 use kv::Tx;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -197,17 +200,26 @@ pub(crate) fn of_contract(tx: &mut Tx, contract: &str, clock: u64) -> Result<Map
         .collect()
 }
 
-/// Returns the part of a policy that applies to one kind of evidence; empty if there is none.
+/// Returns the part of a policy that applies to one kind of evidence, with the claims that it implies (D54); empty if there is none.
 ///
 /// # Errors
 /// 500 if the claims are invalid.
 pub(crate) fn for_kind(claims: &Map<String, Value>, kind: &EvidenceKind) -> Result<Policy> {
-    Policy::from_json(&kind.part(claims)).map_err(|why| records::invalid_record("a clean room policy", why))
+    as_written(&with_defaults(kind.part(claims)))
+}
+
+/// Parses the claims for one kind of evidence without adding defaults.
+///
+/// # Errors
+/// 500 if the claims are invalid.
+pub(crate) fn as_written(claims: &Map<String, Value>) -> Result<Policy> {
+    Policy::from_json(claims).map_err(|why| records::invalid_record("a clean room policy", why))
 }
 
 /// Returns the claims of evidence that a policy names, and those that identify the software. If the policy limits the age, that was
 /// judged, and counts as 0 from now on: what a clean room delegates does not end when its evidence is renewed.
 pub(crate) fn named_claims(policy: &Map<String, Value>, kind: &EvidenceKind, claims: &Claims) -> Claims {
+    let policy = with_defaults(kind.part(policy));
     // The digest tells later whether the software was withdrawn.
     let is_named = |name: &String| policy.contains_key(name) || kind.identifies_software(name);
     let named = claims.iter().filter(|(name, _)| kind.has(name) && is_named(name));
@@ -220,9 +232,39 @@ pub(crate) fn named_claims(policy: &Map<String, Value>, kind: &EvidenceKind, cla
 ///
 /// # Errors
 /// 500 if the policy is invalid.
-pub(crate) fn is_met(policy: &Map<String, Value>, claims: &Claims) -> Result<bool> {
-    let alternatives: Result<Vec<Policy>> = EvidenceKind::of_policies().map(|kind| for_kind(policy, kind)).collect();
-    Ok(alternatives?.iter().any(|policy| policy.is_met(claims)))
+pub(crate) fn is_met(policy: &Map<String, Value>, claims: &Claims, rules: MatchingRules) -> Result<bool> {
+    for kind in EvidenceKind::of_policies() {
+        let alternative = match rules {
+            MatchingRules::AsWritten => as_written(&kind.part(policy))?,
+            MatchingRules::Current => for_kind(policy, kind)?,
+        };
+        if alternative.is_met(claims) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The rules by which a service compares evidence with policies. Records state them, so that audits can apply the rules of their time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MatchingRules {
+    /// Earlier versions compared only the claims that a policy or a delegate listed.
+    AsWritten,
+    /// Policies imply an endorser (D54), and delegates inherit voted claims (D55).
+    Current,
+}
+
+impl MatchingRules {
+    /// Field of a record that states the rules, and its value for [`Self::Current`]. Earlier versions wrote no such field.
+    pub(crate) const FIELD: (&'static str, u64) = ("policyRules", 2);
+
+    /// Returns the rules under which a release, a charge or a step of a question was recorded.
+    pub(crate) fn of_record(record: &Value) -> Self {
+        match record.get(Self::FIELD.0) {
+            Some(_) => Self::Current,
+            None => Self::AsWritten,
+        }
+    }
 }
 
 /// Name of a delegate: the kind of the delegated item, for example `secrets`, and its id.

@@ -13,6 +13,7 @@ use serde_json::{Map, Value};
 
 use super::{
     AttestedContext, HandlerError,
+    matching::MatchingRules,
     request::{AdmittedRequest, ResponseKey},
 };
 use crate::{
@@ -25,7 +26,7 @@ use crate::{
     terms::{self, CountedRelease, LimitedKind, Lineage, Moment},
 };
 pub(crate) use audit::policy_difference;
-pub use audit::{inconsistency, policy_of, unmet_claim};
+pub use audit::{earlier_rules_gap, inconsistency, is_under_earlier_rules, policy_of, unmet_claim};
 pub use history::{HISTORY, ListedRelease};
 
 /// Slots for each item of a contract. Two pieces of evidence in one slot only cause more records.
@@ -187,6 +188,8 @@ fn with_proof(mut record: Map<String, Value>, request: &AdmittedRequest) -> Map<
     record.insert("evidenceDigest".into(), hex::encode(request.evidence()).into());
     record.insert("policy".into(), request.policy().name.as_str().into());
     record.insert("policyVersion".into(), request.policy().version.as_str().into());
+    let (field, rules) = MatchingRules::FIELD;
+    record.insert(field.into(), rules.into());
     let software = request.policy().software.as_ref();
     add_some(&mut record, "software", software.map(ProvenSoftware::to_json));
     add_some(

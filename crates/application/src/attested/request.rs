@@ -327,7 +327,7 @@ pub(crate) fn authorise_or_verify(
 }
 
 /// 400 `NonceMissing`: fresh evidence would meet the policy. Clients that can obtain some retry on this code.
-pub(crate) fn nonce_required() -> ApiError {
+fn nonce_required() -> ApiError {
     let text = "The policy requires evidence that binds a nonce of this service: GET /app/nonce returns one.";
     ApiError::bad_request("NonceMissing", text)
 }

@@ -6,7 +6,7 @@ use crate::{
     testing::{CleanRoom, container, input, machine, member, refused, run_attested, text, with_policy},
 };
 
-fn request(of: &str, id: &str, body: &str) -> Input {
+pub(super) fn request(of: &str, id: &str, body: &str) -> Input {
     let params = vec![
         ("contractId", "c".into()),
         ("delegateType", of.into()),
@@ -18,7 +18,7 @@ fn request(of: &str, id: &str, body: &str) -> Input {
     }
 }
 
-fn put(tx: &mut Tx, of: &str, id: &str, data: &Value) -> Result<Output> {
+pub(super) fn put(tx: &mut Tx, of: &str, id: &str, data: &Value) -> Result<Output> {
     put_by(&container(), tx, of, id, data)
 }
 
@@ -30,7 +30,7 @@ fn put_by(clean_room: &CleanRoom, tx: &mut Tx, of: &str, id: &str, data: &Value)
     .map(|outcome| outcome.into_parts().0)
 }
 
-fn get(tx: &mut Tx, of: &str, id: &str) -> Value {
+pub(super) fn get(tx: &mut Tx, of: &str, id: &str) -> Value {
     let output = get_delegate(tx, &member("accepted"), &request(of, id, "")).unwrap();
     serde_json::from_str::<Value>(text(&output)).unwrap()["claims"].take()
 }
@@ -62,11 +62,11 @@ fn a_clean_room_adds_and_removes_a_delegation() {
     assert_eq!(get(&mut tx, "secrets", "unknown"), json!({}));
 }
 
-const POLICY: &str = "public:ccf.gov.policies.cleanroom-c";
+pub(super) const POLICY: &str = "public:ccf.gov.policies.cleanroom-c";
 
-const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
+pub(super) const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 
-fn adds(value: &str) -> Value {
+pub(super) fn adds(value: &str) -> Value {
     json!({"type": "add", "claims": {HOST_DATA: value}})
 }
 
@@ -75,7 +75,7 @@ fn a_delegation_ends_when_the_delegator_loses_access() {
     let mut tx = with_policy();
     let other = machine();
     let registers = tx.get(POLICY, b"pcr4").unwrap();
-    tx.remove(POLICY, "pcr4");
+    tx.put(POLICY, "pcr4", r#"["another image"]"#);
     tx.put("secrets-c", "x_s", r#"{"value":"v"}"#);
     let change = json!({"type": "add", "policyType": "snp-cvm", "claims": {"pcr4": other.register(4)}});
     put(&mut tx, "secrets", "x_s", &change).unwrap();
@@ -224,7 +224,7 @@ fn d04_wrong_changes_are_named() {
 fn a_delegate_gets_only_what_was_delegated() {
     let mut tx = with_policy();
     let other = machine();
-    tx.remove("public:ccf.gov.policies.cleanroom-c", "pcr4");
+    tx.put(POLICY, "pcr4", r#"["another image"]"#);
     tx.put("secrets-c", "x_s", r#"{"value":"v"}"#);
     tx.put("secrets-c", "x_t", r#"{"value":"w"}"#);
     let ask = |tx: &mut Tx, id: &str| {

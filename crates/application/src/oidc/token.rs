@@ -9,9 +9,7 @@ use serde_json::{Map, Value, json};
 use super::{KEY, MEMBER_ISSUERS, USER_ISSUERS, rotation, seconds};
 use crate::{
     attested::{
-        AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, admission,
-        matching::{self, DelegateName, PolicyMismatch},
-        nonce_required, release,
+        AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, delegation, matching::DelegateName, release,
     },
     records::{self, ACCEPTED_CONTRACTS, add_some, invalid},
     terms,
@@ -45,9 +43,8 @@ struct TokenRequest {
 }
 
 /// `POST /app/contracts/{contractId}/oauth/token?exp=&iat=&jti=&sub=&tid=&aud=[&nbf=][&iss=][&alg=]`: issues an ID token to a
-/// clean room that meets the policy of the contract or that of the delegate `oauth-federation-subjects/{sub}`. If the subject
-/// has such a policy, the clean room must meet it in any case (D24). `alg` (`PS256`, `RS256`) overrides the voted algorithm
-/// (D45).
+/// clean room that meets the policy of the contract or that of the delegate `oauth-federation-subjects/{sub}`. A delegation
+/// takes no rights from the clean rooms of the contract (D55). `alg` (`PS256`, `RS256`) overrides the voted algorithm (D45).
 ///
 /// # Errors
 /// Those of evidence; 400 `EncryptionMissing`, `InvalidInput` that names the parameter, 403 `SubjectNotAllowed` (D36), 405
@@ -62,7 +59,6 @@ pub fn issue_token(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut At
         id: &token.sub,
     };
     let verified = request.verify(tx, context, contract, Some(delegate))?;
-    require_federation_policy(tx, &verified, &token.sub, context.now())?;
     check_subject(tx, contract, &token.sub, context.now())?;
     let pair = rotation::signing_key(tx, context)?;
     let algorithm = token.algorithm.map_or_else(|| Algorithm::voted(tx), Ok)?;
@@ -162,32 +158,6 @@ impl TokenRequest {
         claims.insert("iat".into(), self.iat.into());
         claims.into()
     }
-}
-
-/// Requires that the clean room meets the federation policy of the subject, if the contract has one, even if it meets the
-/// policy of the contract.
-fn require_federation_policy(tx: &mut Tx, request: &AdmittedRequest, subject: &str, clock: u64) -> Result {
-    let delegate = DelegateName {
-        kind: FEDERATION,
-        id: subject,
-    };
-    let claims = admission::find(tx, request.contract(), delegate, clock)?.claims;
-    let kind = request.kind();
-    if claims.is_empty() || matching::meets(tx, (request.contract(), &claims), (kind, request.claims()), clock)? {
-        return Ok(());
-    }
-    if matching::meets(
-        tx,
-        (request.contract(), &claims),
-        (kind, &kind.with_nonce(request.claims())),
-        clock,
-    )? {
-        return Err(nonce_required());
-    }
-    Err(ApiError::bad_request(
-        "VerifySnpAttestationFailed",
-        PolicyMismatch::ClaimsDiffer.message(true),
-    ))
 }
 
 /// Returns the voted limit for the validity of a token, in seconds.
@@ -340,7 +310,7 @@ fn check_subject(tx: &mut Tx, contract: &str, subject: &str, clock: u64) -> Resu
 }
 
 fn has_policy(tx: &mut Tx, contract: &str, subject: &str, clock: u64) -> Result<bool> {
-    Ok(!admission::find(
+    Ok(!delegation::find(
         tx,
         contract,
         DelegateName {

@@ -2,7 +2,10 @@
 
 use serde_json::{Map, Value};
 
-use super::{ClaimForm, EvidenceKind};
+use super::{
+    ClaimForm, EvidenceKind,
+    container::{LAUNCH_MEASUREMENT, UVM_ISSUER},
+};
 use crate::{Claims, bytes::days_since};
 
 /// Claims that identify GPUs, without the beginning of their names.
@@ -20,7 +23,10 @@ impl EvidenceKind {
         let of_gpu = gpu
             .into_iter()
             .flat_map(|gpu| GPU_IDENTITY.map(|name| format!("{}gpu-{name}", gpu.prefix)));
-        let names = self.identifying.iter().map(|name| (*name).to_owned()).chain(of_gpu);
+        // Without an endorsement, only the launch measurement identifies the firmware that enforces the host data (D54).
+        let firmware = (self.has(LAUNCH_MEASUREMENT) && !claims.contains_key(UVM_ISSUER)).then_some(LAUNCH_MEASUREMENT);
+        let names = self.identifying.iter().copied().chain(firmware);
+        let names = names.map(str::to_owned).chain(of_gpu);
         let age = self
             .age()
             .filter(|(_, date)| date.ends_with("collateral-date") && claims.contains_key(*date));
@@ -59,7 +65,7 @@ impl EvidenceKind {
         form.map(|(form, _)| *form)
     }
 
-    fn all_claims(&self) -> impl Iterator<Item = &'static (ClaimForm, &'static [&'static str])> {
+    pub(super) fn all_claims(&self) -> impl Iterator<Item = &'static (ClaimForm, &'static [&'static str])> {
         let of_gpus = self.gpu.iter().flat_map(|gpu| gpu.claims);
         let of_release = self.software.iter().flat_map(|software| software.claims);
         self.claims.iter().chain(of_gpus).chain(of_release)

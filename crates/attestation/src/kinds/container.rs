@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use super::{
     ClaimForm::{Hex, Number, Text, Truth, Version},
     EvidenceKind, Format, GpuClaims, NONCE_BOUND, ParsedEvidence, Platform, base64, decode,
+    delegation::WorkloadClaims,
     gpu::gpu_claims,
     reject,
     software::{ledgers, software},
@@ -77,6 +78,11 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
         "uvm_endorsements-did",
         "uvm_endorsements-feed",
     ],
+    workload: WorkloadClaims {
+        stages: &["x-ms-sevsnpvm-hostdata"],
+        settings: &["x-ms-sevsnpvm-reportdata", "x-ms-sevsnpvm-reportid"],
+        image: Some(LAUNCH_MEASUREMENT),
+    },
     required: &[],
     nonce_claim: NONCE_BOUND,
     format: Some(Format {
@@ -87,6 +93,13 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
         raw: None,
     }),
 };
+
+/// Claim with the measurement of the guest at launch.
+pub(super) const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
+
+/// Claims with the endorser of the utility VM, and its product line.
+pub(super) const UVM_ISSUER: &str = "uvm_endorsements-did";
+const UVM_FEED: &str = "uvm_endorsements-feed";
 
 /// Claim with the ledgers that have registered the endorsement of the utility VM.
 const UVM_LEDGERS: &str = "uvm_endorsements-ledgers";
@@ -242,6 +255,29 @@ pub fn of_snp(verified: &snp::Verified, endorsement: Option<&uvm::Endorsement>) 
         claims.insert(format!("uvm_endorsements-{name}"), value.as_str().into());
     }
     claims
+}
+
+/// Adds the claims that a policy implies (D54). The service applies them to every clean room policy.
+///
+/// Whoever launches a VM chooses its host data, so host data identifies a workload only on firmware that enforces it. Unless a policy
+/// for containers pins the launch measurement, it therefore requires an endorsed utility VM. Anybody can sign an endorsement, so the
+/// endorser defaults to [`uvm::AZURE_ISSUER`], and the feed of that endorser to [`uvm::AZURE_FEED`].
+#[must_use]
+pub fn with_defaults(mut policy: Map<String, Value>) -> Map<String, Value> {
+    if !policy.keys().any(|claim| KIND.has(claim)) {
+        return policy;
+    }
+    // A required feed or minimum version means nothing without an endorser, even beside a launch measurement.
+    let lacks_endorser =
+        !policy.contains_key(UVM_ISSUER) && policy.keys().any(|claim| claim.starts_with("uvm_endorsements-"));
+    if policy.contains_key(LAUNCH_MEASUREMENT) && !lacks_endorser {
+        return policy;
+    }
+    let azure = Value::from(vec![uvm::AZURE_ISSUER]);
+    if *policy.entry(UVM_ISSUER).or_insert_with(|| azure.clone()) == azure {
+        policy.entry(UVM_FEED).or_insert_with(|| vec![uvm::AZURE_FEED].into());
+    }
+    policy
 }
 
 /// Returns the endorsement of the utility VM in the `attestation` of a request, if there is one.

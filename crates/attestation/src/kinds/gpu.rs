@@ -9,7 +9,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    EvidenceKind, Format, NONCE_BOUND, ParsedEvidence, Platform, Raw, base64, decode, identity, reject, typed,
+    EvidenceKind, Format, NONCE_BOUND, ParsedEvidence, Platform, Raw, base64, decode, delegation::WorkloadClaims,
+    identity, reject, typed,
 };
 use crate::{
     Bound, Check, Claims, Proven, Rejection, Result, Trail, Verifier,
@@ -60,6 +61,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     gpu: None,
     software: None,
     identifying: &[],
+    workload: WorkloadClaims::NONE,
     required: &[],
     // Without effect, since no policy can require it.
     nonce_claim: NONCE_BOUND,

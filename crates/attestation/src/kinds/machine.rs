@@ -8,8 +8,9 @@ use serde_json::{Map, Value, json};
 use super::{
     ClaimForm::{Base64, Hex, Text, Truth, Version},
     EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, base64, decode,
+    delegation::WorkloadClaims,
     gpu::gpu_claims,
-    reject,
+    numbered, reject,
     software::software,
     typed,
 };
@@ -42,6 +43,11 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     }),
     software: software!("machine-", &["pcr4", "pcr9", "pcr11"]),
     identifying: &["pcr4", "pcr9", "pcr11", "paravisor-idkeydigest"],
+    workload: WorkloadClaims {
+        stages: &["pcr4", "pcr9", "pcr11"],
+        settings: &numbered!("pcr"; 5 8 10 12 13 14 15 16 17 18 19 20 21 22 23),
+        image: None,
+    },
     required: &[],
     nonce_claim: NONCE_BOUND,
     format: Some(Format {

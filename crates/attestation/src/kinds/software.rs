@@ -45,7 +45,7 @@ pub(super) use software;
 
 /// End of the names of claims about ledgers that have registered something: a value is one ledger, or several with blanks between
 /// them, all of which must have done so.
-const LEDGERS: &str = "-ledgers";
+pub(super) const LEDGERS: &str = "-ledgers";
 
 /// End of the names of claims about the maker, which some tools write in another form ([`did::canonical`]).
 const ISSUER: &str = "software-issuer";

@@ -4,8 +4,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, Raw, base64, decode, gpu::gpu_claims, reject,
-    software::software, typed,
+    EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, Raw, base64, decode, delegation::WorkloadClaims,
+    gpu::gpu_claims, reject, software::software, typed,
 };
 use crate::{
     Bound, Check, Claims, Proven, Result, Trail, Verifier,
@@ -66,6 +66,11 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     }),
     software: software!("tdx-", &["tdx-mrtd", "tdx-rtmr1", "tdx-rtmr2"]),
     identifying: &["tdx-mrtd", "tdx-rtmr1", "tdx-rtmr2", "tdx-tcb-status"],
+    workload: WorkloadClaims {
+        stages: &["tdx-rtmr1", "tdx-rtmr2"],
+        settings: &["tdx-rtmr3", "tdx-mrconfigid", "tdx-reportdata"],
+        image: None,
+    },
     // The registers have what the guest's firmware put there, and the measurement says which firmware that is.
     required: &["tdx-mrtd", "tdx-tcb-status"],
     nonce_claim: "tdx-nonce-bound",

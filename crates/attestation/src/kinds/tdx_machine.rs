@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, base64, decode,
+    delegation::WorkloadClaims,
     gpu::gpu_claims,
     machine::parse_registers,
     numbered,
@@ -42,6 +43,11 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
         "tdx-cvm-mrtd",
         "tdx-cvm-tcb-status",
     ],
+    workload: WorkloadClaims {
+        stages: &["tdx-cvm-pcr4", "tdx-cvm-pcr9", "tdx-cvm-pcr11"],
+        settings: &numbered!("tdx-cvm-pcr"; 5 8 10 12 13 14 15 16 17 18 19 20 21 22 23),
+        image: None,
+    },
     // Any guest of TDX chooses its report data, and could make up a virtual TPM. The measurement says that it is Azure's paravisor.
     required: &["tdx-cvm-mrtd", "tdx-cvm-tcb-status"],
     nonce_claim: "tdx-cvm-nonce-bound",

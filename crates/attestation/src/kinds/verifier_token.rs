@@ -9,7 +9,9 @@ use serde_json::{Map, Value, json};
 
 use super::{
     ClaimForm::{self, Age, Hex, Number, Text, Truth, Version},
-    EvidenceKind, Format, ParsedEvidence, Platform, Raw, reject,
+    EvidenceKind, Format, ParsedEvidence, Platform, Raw,
+    delegation::WorkloadClaims,
+    reject,
     software::software,
     typed,
 };
@@ -47,6 +49,25 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
         "tdx_rtmr1",
         "tdx_rtmr2",
     ],
+    workload: WorkloadClaims {
+        stages: &[
+            "tdx_rtmr1",
+            "tdx_rtmr2",
+            "submods.container.image_digest",
+            "submods.container.image_id",
+            "submods.container.image_reference",
+        ],
+        settings: &[
+            "tdx_rtmr3",
+            "tdx_mrconfigid",
+            "submods.container.args",
+            "submods.container.env",
+            "submods.container.env_override",
+            "submods.gce.instance_id",
+            "submods.gce.instance_name",
+        ],
+        image: None,
+    },
     required: &["verifier", "dbgstat"],
     nonce_claim: "verifier-nonce-bound",
     format: Some(Format {

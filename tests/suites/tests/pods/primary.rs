@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use suites::{Group, KeyFolder, Result, action, guest_evidence, open_service, scratch};
+use suites::{Group, KeyFolder, Processor, Result, action, guest_evidence, open_service, scratch};
 
 use crate::pods::client::{Pod, Wire, sample};
 
@@ -83,6 +83,19 @@ async fn a_protected_pod_gets_resources_by_what_its_processor_has_signed() -> Re
 
     let wire = Wire::to(&node)?;
     let pod = Pod::attest([&wire, &wire], "snp", &guest_evidence).await?;
+    // A pod has no UVM endorsement, so the policy must pin its launch measurement (D54).
+    let refused = pod.get(&wire, "c/key/1").await?.body(403)?;
+    assert!(
+        refused["detail"]
+            .to_string()
+            .contains("uvm_endorsements-did is missing"),
+        "{refused}"
+    );
+    let [_, measurement, ..] = Processor::expectations();
+    let pinned = json!({"contractId": "c", "type": "add", "claims": {"x-ms-sevsnpvm-launchmeasurement": measurement}});
+    consortium
+        .pass(&api, &[action("set_clean_room_policy", &pinned)])
+        .await?;
     let jwe = pod.get(&wire, "c/key/1").await?.body(200)?;
     let answer = json!({"jwe": jwe, "key": *pod.key.to_pem()?, "content": "Imsi"});
     crate::pods::recorded::open(node.directory(), &[answer])?;

@@ -10,7 +10,7 @@ use attestation::{
 use crypto::RsaKey;
 use serde_json::json;
 
-use super::{DelegateName, *};
+use super::{DelegateName, delegation::find, *};
 use crate::{
     attested::{matching::NEXT_POLICIES, release::inconsistency},
     charges::{self, charge_budgets},
@@ -50,14 +50,19 @@ fn d10_evidence_meets_only_the_policy_of_its_own_kind() {
         ("oid", json!(["u"])),
         ("pcr4", json!(["x"])),
     ]);
-    let all = json!({"x-ms-sevsnpvm-hostdata": "ab", "oid": "u", "pcr4": "x"});
+    let endorsed = |mut claims: Value| {
+        claims["uvm_endorsements-did"] = attestation::uvm::AZURE_ISSUER.into();
+        claims["uvm_endorsements-feed"] = attestation::uvm::AZURE_FEED.into();
+        claims
+    };
+    let all = endorsed(json!({"x-ms-sevsnpvm-hostdata": "ab", "oid": "u", "pcr4": "x"}));
     for (kind, own) in [
         (Kind::Caci, "x-ms-sevsnpvm-hostdata"),
         (Kind::Jwt, "oid"),
         (Kind::Cvm, "pcr4"),
     ] {
         assert_eq!(met(&mut tx, kind, all.clone()).unwrap().name, "contract");
-        assert!(met(&mut tx, kind, json!({own: all[own]})).is_ok());
+        assert!(met(&mut tx, kind, endorsed(json!({own: all[own]}))).is_ok());
         let mut others = all.clone();
         others.as_object_mut().unwrap().remove(own);
         assert_eq!(
@@ -340,20 +345,4 @@ fn an_early_date_does_not_bring_the_earlier_policy_back() {
             .contains("actions[0]: the policy of contract 'c' was replaced already"),
         "{why}"
     );
-}
-
-fn claims(value: u32) -> Claims {
-    Claims::from([("x-ms-sevsnpvm-guestsvn".to_owned(), value.into())])
-}
-
-#[test]
-fn delegators_are_distinct_and_bounded() {
-    let mut policy = DelegatedPolicy::default();
-    for value in 0..16 {
-        policy.add_delegator(claims(value)).unwrap();
-    }
-    policy.add_delegator(claims(3)).unwrap();
-    assert_eq!(policy.delegators.len(), 16);
-    let why = policy.add_delegator(claims(16)).unwrap_err();
-    assert_eq!((why.status, why.code), (400, "InvalidInput"));
 }

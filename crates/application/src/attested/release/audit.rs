@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 
 use crate::{
     attested::{
-        admission,
-        matching::{Dated, for_kind},
+        admission::{self, PolicyVersion},
+        matching::{Dated, MatchingRules, as_written},
     },
     option_status::{self, EXECUTION},
     records::JsonFields,
@@ -16,6 +16,9 @@ use crate::{
     terms::{self, Lineage},
     uptime::Instant,
 };
+
+/// Claims that are missing only if the evidence has no UVM endorsement. Other missing claims can come from statements beside it.
+const ENDORSEMENT: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
 
 /// Compares a record of [`crate::RELEASES`] with the state that it was written on: there was consent, and the policy that the
 /// clean room met had that version. Returns a description of the first difference.
@@ -76,7 +79,7 @@ pub(crate) fn policy_difference(tx: &mut Tx, contract: &str, record: &Value, clo
     let text = |name: &str| record.text(name).unwrap_or_default();
     let policy = text("policy");
     let version = text("policyVersion");
-    let current = admission::versions(tx, contract, policy, clock)?;
+    let current = admission::versions(tx, contract, policy, MatchingRules::of_record(record), clock)?;
     let Some(matched) = current.iter().find(|one| one.id == version) else {
         let current: Vec<&str> = current.iter().map(|one| one.id.as_str()).collect();
         return Ok(Some(format!(
@@ -116,14 +119,19 @@ pub fn policy_of(
     contract: &str,
     record: &Value,
 ) -> Result<Option<(&'static EvidenceKind, Map<String, Value>)>> {
-    let text = |name: &str| record.text(name).unwrap_or_default();
-    let (_, clock) = terms::recorded_time(record);
-    let current = admission::versions(tx, contract, text("policy"), clock)?;
-    let named = current.iter().find(|one| one.id == text("policyVersion"));
+    let named = named_version(tx, contract, record, MatchingRules::of_record(record))?;
     Ok(named.map(|one| {
         let (kind, claims) = one.parts();
         (kind, claims.clone())
     }))
+}
+
+/// Returns the version of the policy that a record names, as `rules` interpret it.
+fn named_version(tx: &mut Tx, contract: &str, record: &Value, rules: MatchingRules) -> Result<Option<PolicyVersion>> {
+    let text = |name: &str| record.text(name).unwrap_or_default();
+    let (_, clock) = terms::recorded_time(record);
+    let current = admission::versions(tx, contract, text("policy"), rules, clock)?;
+    Ok(current.into_iter().find(|one| one.id == text("policyVersion")))
 }
 
 /// Compares the claims of evidence with the policy that a record names. Returns the first claim that differs. Those that evidence alone
@@ -137,11 +145,8 @@ pub fn unmet_claim(
     record: &Value,
     (kind, claims): (&EvidenceKind, &Claims),
 ) -> Result<Option<String>> {
-    let text = |name: &str| record.text(name).unwrap_or_default();
-    let (_, clock) = terms::recorded_time(record);
-    let current = admission::versions(tx, contract, text("policy"), clock)?;
     // Another version is a contradiction of its own.
-    let Some(matched) = current.iter().find(|one| one.id == text("policyVersion")) else {
+    let Some(matched) = named_version(tx, contract, record, MatchingRules::of_record(record))? else {
         return Ok(None);
     };
     let (of, policy) = matched.parts();
@@ -151,10 +156,54 @@ pub fn unmet_claim(
             kind.name, of.name
         )));
     }
-    let explained = explain(&[("", &for_kind(policy, kind)?)], &kind.claims(claims, true));
+    let explained = explain(&[("", &as_written(policy)?)], &kind.claims(claims, true));
     let mut claims = explained.alternatives.into_iter().flat_map(|one| one.claims);
-    let unmet = claims.find(|claim| !claim.met && claim.found.is_some());
-    Ok(unmet.map(|claim| format!("{} is {}", claim.claim, claim.found.unwrap_or_default())))
+    let unmet =
+        claims.find(|claim| !claim.met && (claim.found.is_some() || ENDORSEMENT.contains(&claim.claim.as_str())));
+    Ok(unmet.map(|claim| match claim.found {
+        Some(found) => format!("{} is {found}", claim.claim),
+        None => format!("{} is missing", claim.claim),
+    }))
+}
+
+/// Returns whether a record was written before policies implied an endorser (D54) and delegates inherited voted claims (D55).
+#[must_use]
+pub fn is_under_earlier_rules(record: &Value) -> bool {
+    MatchingRules::of_record(record) == MatchingRules::AsWritten
+}
+
+/// Describes what the current rules require beyond the rules under which a record was written. Requirements that the claims of the
+/// clean room's evidence are known to meet are left out. `None` if nothing remains.
+///
+/// # Errors
+/// 500 if a policy is invalid.
+pub fn earlier_rules_gap(
+    tx: &mut Tx,
+    contract: &str,
+    record: &Value,
+    proven: Option<&Claims>,
+) -> Result<Option<String>> {
+    if !is_under_earlier_rules(record) {
+        return Ok(None);
+    }
+    let Some(earlier) = named_version(tx, contract, record, MatchingRules::AsWritten)? else {
+        return Ok(None);
+    };
+    let Some(current) = named_version(tx, contract, record, MatchingRules::Current)? else {
+        return Ok(Some("the current rules do not accept this delegate".into()));
+    };
+    let mut added = current.parts().1.clone();
+    added.retain(|claim, values| earlier.parts().1.get(claim) != Some(values));
+    let explained = explain(&[("", &as_written(&added)?)], proven.unwrap_or(&Claims::new()));
+    let claims = explained.alternatives.into_iter().flat_map(|one| one.claims);
+    let unmet = claims.filter(|claim| !claim.met && added.contains_key(&claim.claim));
+    let mut unmet: Vec<String> = unmet.map(|claim| claim.claim).collect();
+    unmet.sort();
+    let verdict = match proven {
+        Some(_) => "which the evidence does not prove",
+        None => "which the service did not check",
+    };
+    Ok((!unmet.is_empty()).then(|| format!("the current rules also require {}, {verdict}", unmet.join(", "))))
 }
 
 #[cfg(test)]

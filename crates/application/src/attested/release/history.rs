@@ -41,6 +41,8 @@ pub struct ListedRelease {
     /// Its version.
     #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
     pub policy_version: String,
+    /// 2 if the policy implied an endorser and delegates inherited voted claims. Records of earlier versions omit it.
+    pub policy_rules: Option<u64>,
     /// Date from which the age of the evidence counts, such as 20270131, if the policy limits that.
     pub evidence_date: Option<u64>,
     /// The software that the clean room ran, if its evidence says that.

@@ -265,14 +265,22 @@ fn d28_a_policy_may_demand_a_nonce() {
 }
 
 #[test]
+fn d54_unendorsed_evidence_needs_a_pinned_launch_measurement() {
+    let mut body = container().request();
+    body["attestation"].as_object_mut().unwrap().remove("uvm_endorsements");
+    let mut tx = with_policy();
+    let result = verify_with(&mut tx, &body, None, KeyBinding::Encryption);
+    assert_eq!(refused(result), (400, "VerifySnpAttestationFailed"));
+    let claim = "x-ms-sevsnpvm-launchmeasurement";
+    let pinned = json!([bound_to([0; 32]).claims[claim]]);
+    tx.put("public:ccf.gov.policies.cleanroom-c", claim, pinned.to_string());
+    assert_eq!(verify_with(&mut tx, &body, None, KeyBinding::Encryption), Ok(()));
+}
+
+#[test]
 fn d27_a_policy_may_demand_an_endorsed_utility_vm() {
     let mut body = container().request();
     body["attestation"].as_object_mut().unwrap().remove("uvm_endorsements");
-    assert_eq!(
-        verify(&Caller::anonymous(), &body.to_string()),
-        Ok(()),
-        "the policy does not require it"
-    );
     let mut tx = with_policy();
     tx.put(
         "public:ccf.gov.policies.cleanroom-c",
