@@ -4,6 +4,7 @@ import { Charges } from "./charges.mjs";
 import { isDecidedAgain } from "./repeated-decisions.mjs";
 import { checkConsent } from "./consent.mjs";
 import { recompute } from "./decisions.mjs";
+import { flagEarlierRules } from "./earlier-rules.mjs";
 import { checkKeyChange, isKeyChange } from "./key-changes.mjs";
 import { readLedger } from "./ledger.mjs";
 import { Tree } from "./merkle.mjs";
@@ -72,8 +73,9 @@ export class Audit {
     const outside = (...given) => this.#outside.check(...given);
     const charges = (...given) => this.#charges.check(...given);
     const evidence = (...given) => this.#evidence?.check(...given);
+    const earlierRules = (...given) => flagEarlierRules(...given, this.#evidence);
     const ofContracts = [charges, checkConsent, checkResults, checkQuestions, checkRemovals, checkSoftware, checkStatements];
-    for (const check of [outside, ...ofContracts, evidence]) {
+    for (const check of [outside, ...ofContracts, evidence, earlierRules]) {
       try {
         check(entry, this.#state, this.#report);
       } catch (error) {

@@ -12,7 +12,7 @@ import { verifyEndorsement } from "./evidence-endorsement.mjs";
 import { verifyMachine } from "./evidence-machine.mjs";
 import { verifyReport } from "./evidence-report.mjs";
 import { NotReadable, sha256 } from "./ledger.mjs";
-import { policyOf } from "./software.mjs";
+import { addedClaims, isUnderEarlierRules, listedClaims } from "./policies.mjs";
 import { byKey, jsonOf, textOf } from "./state.mjs";
 import { CHARGES, RELEASES } from "./tables.mjs";
 
@@ -20,18 +20,9 @@ const FILE = /^([0-9a-f]{64})\.json$/;
 // The name of a kind, which the report repeats.
 const NAME = /^[a-z][a-z0-9-]{0,40}$/;
 
-// The kinds that are verified here: the names of the claims that policies can have for them, and what the evidence proves. Each
-// function verifies the `attestation` of a request, and returns the claims and the digests of all that was signed.
-const KINDS = {
-  "snp-caci": {
-    isClaim: (name) => /^(?:x-ms|vm-configuration|uvm_endorsements|container)-/.test(name),
-    prove: proveContainer,
-  },
-  "snp-cvm": {
-    isClaim: (name) => /^(?:pcr\d+$|paravisor-|processor-|machine-)/.test(name),
-    prove: proveMachine,
-  },
-};
+// The kinds that are verified here. Each function verifies the `attestation` of a request, and returns the claims and the digests of
+// all that was signed.
+const KINDS = { "snp-caci": proveContainer, "snp-cvm": proveMachine };
 
 // Claims that the evidence alone does not prove: that it binds a nonce of the service, and what statements beside it say, which
 // makers or ledgers have signed.
@@ -74,6 +65,12 @@ export class Evidence {
     }
   }
 
+  // The kind and the claims of the evidence with a digest; undefined unless its file verifies.
+  proven(digest) {
+    const judged = this.#files.has(digest) ? this.#judge(digest) : {};
+    return judged.claims === undefined ? undefined : judged;
+  }
+
   // For the report.
   summary() {
     const verified = [...this.#judged.values()].filter(({ claims }) => claims !== undefined).length;
@@ -95,8 +92,13 @@ export class Evidence {
     if (fault !== undefined) {
       return { expected: "evidence with this digest that verifies", found: fault };
     }
-    const policy = policyOf(record, contract, state).filter(([claim]) => kind.isClaim(claim)).sort(byKey);
-    const difference = differenceFrom(policy, record.policyVersion, claims);
+    const listed = listedClaims(kind, record, contract, state);
+    const added = isUnderEarlierRules(record) ? [] : addedClaims(kind, record, contract, state);
+    if (added === undefined) {
+      return { expected: `a voted policy for ${kind}, which the delegate names`, found: "none" };
+    }
+    const policy = [...listed, ...added];
+    const difference = versionDifference(listed, record.policyVersion) ?? claimDifference(policy, claims);
     if (difference === undefined) {
       this.#counts[table === CHARGES ? "charges" : "releases"] += 1;
       const notCompared = policy.filter(([claim]) => NOT_IN_EVIDENCE.test(claim));
@@ -112,23 +114,30 @@ export class Evidence {
   }
 }
 
-// The difference between claims and a policy, whose version is the digest of its claims for one kind of evidence.
-function differenceFrom(policy, version, claims) {
-  if (policy.length === 0) {
+// The version of a policy is the digest of the claims that it lists for one kind of evidence.
+function versionDifference(listed, version) {
+  if (listed.length === 0) {
     return { expected: "a policy for this kind of evidence", found: "none" };
   }
-  const found = sha256(JSON.stringify(Object.fromEntries(policy))).toString("hex");
-  if (found !== version) {
-    return { expected: `version ${version} of the policy`, found };
-  }
-  const compared = policy.filter(([claim]) => !NOT_IN_EVIDENCE.test(claim));
-  const unmet = compared.find(([claim, accepted]) => !isAccepted(claim, accepted, claims[claim]));
+  const found = versionOfPolicy(listed);
+  return found === version ? undefined : { expected: `version ${version} of the policy`, found };
+}
+
+export const versionOfPolicy = (listed) => sha256(JSON.stringify(Object.fromEntries(listed.toSorted(byKey)))).toString("hex");
+
+// The entries of a policy that evidence with these claims fails. Claims that evidence cannot prove are not compared.
+export function unmetClaims(policy, claims) {
+  return policy.filter(([claim, accepted]) => !NOT_IN_EVIDENCE.test(claim) && !isAccepted(claim, accepted, claims[claim]));
+}
+
+function claimDifference(policy, claims) {
+  const [unmet] = unmetClaims(policy, claims);
   if (unmet === undefined) {
     return undefined;
   }
   const [claim, accepted] = unmet;
   const expected = `evidence that meets the policy: ${claim} ${JSON.stringify(accepted)}`;
-  return { expected, found: JSON.stringify(claims[claim]) };
+  return { expected, found: JSON.stringify(claims[claim]) ?? `no ${claim}` };
 }
 
 const count = (counts, name) => (counts[name] = (counts[name] ?? 0) + 1);
@@ -146,11 +155,10 @@ function judge(file, digest) {
     if (attestation.gpus) {
       throw new NotChecked("GPUs");
     }
-    const kind = KINDS[name];
-    const { claims, statements } = kind.prove(attestation);
+    const { claims, statements } = KINDS[name](attestation);
     const found = sha256(`${name}\0`, ...statements).toString("hex");
     check(found === digest, `evidence with the digest ${found}`);
-    return { kind, claims };
+    return { kind: name, claims };
   } catch (error) {
     if (error instanceof NotChecked) {
       return { notChecked: `${name} with ${error.message}` };

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 
 import { parseMessage } from "./cose.mjs";
+import { flagEarlierRules } from "./earlier-rules.mjs";
 import { checkIssuer } from "./evidence-endorsement.mjs";
 import { Evidence } from "./evidence.mjs";
 import { sha256 } from "./ledger.mjs";
@@ -16,6 +17,7 @@ import { CHARGES, RELEASES } from "./tables.mjs";
 
 const DATA = new URL("../../tests/data/attestation/", import.meta.url);
 const POLICY = "public:ccf.gov.policies.cleanroom-trial";
+const DELEGATES = "public:policies.cleanroom-delegates-trial";
 const read = (name) => readFileSync(new URL(name, DATA));
 const reportsOf = (name) => JSON.parse(read(`${name}/attestation.json`)).report;
 
@@ -42,18 +44,24 @@ after(() => rmSync(directory, { recursive: true }));
 // What the audit says about a release with this evidence: the actual value of a difference, and the counts.
 function audit(given) {
   const { kind = "snp-caci", attestation = CONTAINER, digest = OF_CONTAINER, policy = ADMITTING } = given;
-  const { version, table = RELEASES, text } = given;
+  const { version, table = RELEASES, text, delegate, policyRules } = given;
   const folder = mkdtempSync(join(directory, "case-"));
   writeFileSync(join(folder, `${digest}.json`), text ?? JSON.stringify({ kind, attestation }));
   const state = new State();
   const claims = Object.entries(policy).map(([claim, values]) => [binaryOf(claim), binaryOf(JSON.stringify(values))]);
   state.apply(1, new Map([[POLICY, new Map(claims)]]));
-  const policyVersion = version ?? sha256(sortedJson(policy)).toString("hex");
-  const record = { evidenceDigest: digest, policy: "contract", policyVersion };
+  const stored = { delegateType: "secrets", delegateId: "key", claims: delegate };
+  state.apply(2, new Map([[DELEGATES, new Map([["key", binaryOf(JSON.stringify(stored))]])]]));
+  const policyVersion = version ?? sha256(sortedJson(delegate ?? policy)).toString("hex");
+  const record = { evidenceDigest: digest, policy: delegate ? "secrets/key" : "contract", policyVersion, policyRules };
   const differences = [];
   const files = new Evidence(folder);
   const tables = new Map([[table, new Map([["trial", binaryOf(JSON.stringify(record))]])]]);
   files.check({ tables }, state, { difference: (...difference) => differences.push(difference.at(-1)) });
+  const remarks = [];
+  const report = { remark: (_, remark) => remarks.push(remark) };
+  flagEarlierRules({ tables }, state, report, given.withoutFiles ? undefined : files);
+  given.remarks?.push(...remarks);
   return { fault: differences.join(), ...files.summary() };
 }
 
@@ -149,6 +157,48 @@ test("the record says which evidence and which policy it was", () => {
   assert.match(audit({ policy: { "x-ms-sevsnpvm-hostdata": ["00"] } }).fault, /73973b78/);
   assert.match(audit({ policy: { "uvm_endorsements-svn": ["103", "104"] } }).fault, /103/);
   assert.match(audit({ policy: { "tdx-mrtd": ["00"] } }).fault, /^none$/);
+});
+
+const HOST_DATA = "x-ms-sevsnpvm-hostdata";
+const BY_HOST_DATA = { [HOST_DATA]: ADMITTING[HOST_DATA] };
+const UNENDORSED = {
+  attestation: { ...CONTAINER, uvm_endorsements: "" },
+  digest: sha256("snp-caci\0", sha256(Buffer.from(evidence, "base64").subarray(0, 672))).toString("hex"),
+};
+
+function remarksOf(given) {
+  const remarks = [];
+  assert.equal(audit({ ...given, remarks }).fault, "");
+  return remarks.join();
+}
+
+test("d54: unendorsed evidence is a difference under the current rules, and a remark under the earlier ones", () => {
+  const current = { policy: BY_HOST_DATA, policyRules: 2 };
+  assert.equal(remarksOf(current), "");
+  assert.equal(audit({ ...current, ...UNENDORSED }).fault, "no uvm_endorsements-did");
+  const measurement = Buffer.from(evidence, "base64").toString("hex", 0x90, 0xc0);
+  assert.equal(remarksOf({ ...current, ...UNENDORSED, policy: { "x-ms-sevsnpvm-launchmeasurement": [measurement] } }), "");
+
+  const earlier = { policy: BY_HOST_DATA };
+  assert.equal(remarksOf(earlier), "");
+  assert.match(remarksOf({ ...earlier, ...UNENDORSED }), /-did, uvm_endorsements-feed, which the evidence does not prove$/);
+  assert.match(remarksOf({ ...earlier, withoutFiles: true }), /which the service did not check$/);
+});
+
+test("d55: a delegate inherits the voted claims except the workload", () => {
+  const policy = { ...ADMITTING, [HOST_DATA]: ["00"] };
+  const current = { policy, delegate: BY_HOST_DATA, policyRules: 2 };
+  assert.equal(remarksOf(current), "");
+  assert.equal(audit({ ...current, ...UNENDORSED }).fault, "no uvm_endorsements-did");
+  const lowered = {
+    policy: { ...policy, "uvm_endorsements-svn": ["104"] },
+    delegate: { ...BY_HOST_DATA, "uvm_endorsements-svn": ["1"] },
+  };
+  assert.equal(audit({ ...current, ...lowered }).fault, '"103"');
+  assert.match(remarksOf(lowered), /also require uvm_endorsements-svn, which the evidence does not prove$/);
+  const otherKind = { policy: { pcr4: ["00"] }, delegate: BY_HOST_DATA };
+  assert.equal(audit({ ...current, ...otherKind }).fault, "none");
+  assert.match(remarksOf(otherKind), /do not accept this delegate$/);
 });
 
 test("other kinds of evidence are counted and not verified", () => {

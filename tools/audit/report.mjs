@@ -15,6 +15,8 @@ export class Report {
   recoveries = [];
   limits = [];
   differences = [];
+  // The first transaction that each remark applies to, by the text of the remark.
+  #remarks = new Map();
 
   decided(kind, { id, state, ballots, taken }) {
     this.decisions[kind] = (this.decisions[kind] ?? 0) + 1;
@@ -31,6 +33,16 @@ export class Report {
 
   limited({ view, seqno }, proposal, what) {
     this.limits.push({ seqno, transaction: `${view}.${seqno}`, proposal, what });
+  }
+
+  remark({ view, seqno }, text) {
+    if (!this.#remarks.has(text)) {
+      this.#remarks.set(text, `${view}.${seqno}`);
+    }
+  }
+
+  remarks() {
+    return [...this.#remarks].map(([text, transaction]) => ({ transaction, text }));
   }
 
   difference({ view, seqno }, proposal, what, expected, found) {
@@ -56,6 +68,7 @@ export class Report {
       evidence: this.evidence,
       recoveries: this.recoveries,
       limits: this.limits,
+      remarks: this.remarks(),
       differences: this.differences,
     });
   }
@@ -76,6 +89,7 @@ export class Report {
       ...(this.evidence === undefined ? [] : describeEvidence(this.evidence)),
       ...this.recoveries.map(({ transaction, last }) => `  recovered with a new identity at ${transaction}, after ${last}`),
       ...this.limits.map(({ transaction, proposal, what }) => `  a limit at ${transaction}, ${proposal}: ${what}`),
+      ...this.remarks().map(({ transaction, text }) => `  remark, first at ${transaction}: ${text}`),
       ...this.differences.map(describe),
       this.agrees() ? "Everything agrees." : `${this.differences.length} differences.`,
     ].join("\n");

@@ -73,6 +73,11 @@ impl<'a> Evidence<'a> {
         found
     }
 
+    /// Returns the claims of the evidence with a digest; `None` if its file is missing or does not verify.
+    pub(crate) fn claims(&mut self, digest: &str) -> Option<Claims> {
+        self.proven(digest)?.ok().map(|(_, claims)| claims)
+    }
+
     /// Returns what evidence proves; `None` if there is no file.
     fn proven(&mut self, digest: &str) -> Option<Result<Proven, String>> {
         if let Some(known) = self.known.get(digest) {

@@ -23,6 +23,7 @@ mod charges;
 mod checklist;
 mod compare;
 mod decision;
+mod earlier_rules;
 mod entries;
 mod evidence;
 mod facts;

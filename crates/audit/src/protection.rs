@@ -34,8 +34,8 @@ pub(crate) struct Protection {
     verifier: Verifier,
     /// Ids of the nodes that were ever trusted.
     nodes: BTreeSet<String>,
-    /// Contract, name and version of each policy under which something was released.
-    policies: BTreeSet<[String; 3]>,
+    /// Contract, name and version of each policy under which something was released, and whether the earlier rules applied.
+    policies: BTreeSet<([String; 3], bool)>,
     /// `protected`
     pub(crate) protected: Findings,
     /// `program`
@@ -114,7 +114,7 @@ impl Protection {
     fn used(&mut self, base: Base<'_>, entry: &Entry<'_>, contract: &str, record: &Value) {
         let name = text(record, "policy");
         let used = [contract, name, text(record, "policyVersion")].map(str::to_owned);
-        if !self.policies.insert(used) {
+        if !self.policies.insert((used, release::is_under_earlier_rules(record))) {
             return;
         }
         let found = release::policy_of(&mut Tx::new(base.state.clone()), contract, record);

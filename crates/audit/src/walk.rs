@@ -22,6 +22,7 @@ use crate::{
     application_writes,
     compare::Difference,
     decision::{Base, Decision, Reason},
+    earlier_rules::EarlierRules,
     entries::EntryLines,
     evidence::Evidence,
     facts::Facts,
@@ -135,6 +136,7 @@ struct Audit<'a> {
     restarts: Vec<u64>,
     spending: Spending,
     evidence: Option<Evidence<'a>>,
+    earlier_rules: EarlierRules,
     facts: Facts<'a>,
     report: ReportBuilder,
 }
@@ -154,6 +156,7 @@ impl<'a> Audit<'a> {
             restarts: Vec::new(),
             spending: Spending::default(),
             evidence: None,
+            earlier_rules: EarlierRules::default(),
             facts: Facts::default(),
             report,
         }
@@ -232,6 +235,12 @@ impl<'a> Audit<'a> {
             if let Some(evidence) = &mut self.evidence {
                 self.report
                     .contradict(entry.tx_id, evidence.check(base, entry, self.scope));
+            }
+            for remark in self
+                .earlier_rules
+                .remarks(base, entry, self.scope, self.evidence.as_mut())
+            {
+                self.report.remark(Some(entry.tx_id), remark);
             }
             self.report
                 .contradict(entry.tx_id, ungoverned_writes::check(base, entry));
