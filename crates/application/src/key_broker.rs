@@ -17,7 +17,7 @@ mod evidence;
 mod resource;
 mod session;
 
-use api::{ApiError, Caller, Input, Output, Result, from_unique_json, to_js_text};
+use api::{ApiError, Caller, Input, Output, Result, from_unique_json};
 use attestation::policy::{Explained, explain};
 use crypto::JweRecipient;
 use kv::Tx;
@@ -146,17 +146,13 @@ pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut Attest
 /// `{type}.{tag}`.
 ///
 /// # Errors
-/// As [`authorise_write`]; 403 `SecretOwnerNotSupported`, 400 `ValueMissing` or `ValueTooLarge`.
+/// As [`authorise_write`]; 403 `SecretOwnerNotSupported`, 400 `ValueMissing` or `ValueTooLarge`; 412 `PreconditionFailed` (D56).
 pub fn put_resource(tx: &mut Tx, caller: &Caller, input: &Input, _: &mut AttestedContext) -> AttestedResult<SecretId> {
     authorise_write(tx, caller)?;
     let owner = secrets::owner(caller)?;
     let id = format!("{owner}_{}", resource::name(input.param("type"), input.param("tag")));
     let record = resource::record(&input.body)?;
-    tx.put(
-        &secrets::table(input.param("contractId")),
-        id.clone(),
-        to_js_text(&record),
-    );
+    secrets::store(tx, input, &id, &record)?;
     Ok(Output::of(&SecretId::new(id))?.into())
 }
 

@@ -58,6 +58,7 @@ pub mod statements;
 pub mod terms;
 pub mod uptime;
 pub mod user_proposals;
+mod withdrawals;
 
 pub use attested::{
     AttestedContext, AttestedOutput, AttestedResult, Caches, Dependency, HandlerError, PendingRelease, ReleaseRecord,

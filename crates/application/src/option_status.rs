@@ -178,6 +178,15 @@ impl OptionStatus {
         }
     }
 
+    /// Returns this status as disabled by an obstacle that is independent of consent. A member that has to confirm a recovery needs to
+    /// see who has withdrawn consent (D57), so the list is kept in that case.
+    pub(crate) fn overruled_by(self, obstacle: &ApiError) -> Self {
+        Self {
+            disabled_by: self.disabled_by.filter(|_| obstacle.code == "RecoveryNotConfirmed"),
+            ..Self::disabled(obstacle.code, &obstacle.message)
+        }
+    }
+
     /// Returns the status of an option that any of its principals can disable. If some have, `code` and `text` are the reason.
     pub(crate) fn unless_disabled(by: impl IntoIterator<Item = Principal>, code: &str, text: &str) -> Self {
         let ids: Vec<String> = by.into_iter().map(|principal| principal.id).collect();
@@ -277,7 +286,7 @@ pub(crate) fn consent_status(tx: &mut Tx, contract: &str, option: &str, clock: u
     }
     let lineage = Lineage::read(tx, contract)?;
     match lineage.obstacle(tx, clock)? {
-        Some(why) => Ok(OptionStatus::disabled(why.code, &why.message)),
+        Some(why) => Ok(execution_status(tx, &lineage)?.overruled_by(&why)),
         None => execution_status(tx, &lineage),
     }
 }

@@ -18,6 +18,7 @@ use crate::{
     option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
     records::{self, ACCEPTED_CONTRACTS, JsonFields},
     terms::{self, InForce},
+    withdrawals::{Grant, Precondition},
 };
 
 const DOCUMENT_NOT_ACCEPTED: &str = "UserDocumentNotAccepted";
@@ -62,7 +63,8 @@ pub fn get_contract_option(
 /// `POST /app/contracts/{contractId}/runtimeoptions/{option}/enable`
 ///
 /// # Errors
-/// 403 `CallerNotAuthorized` (D17), `NotParty` or `ContractEnded`, 400 `InvalidOption` or `ContractNotAccepted`.
+/// 403 `CallerNotAuthorized` (D17), `NotParty` or `ContractEnded`, 400 `InvalidOption`, `InvalidInput` or
+/// `ContractNotAccepted`; 412 `PreconditionFailed` (D56).
 pub fn enable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_contract_status(tx, caller, input, true)
 }
@@ -70,7 +72,7 @@ pub fn enable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Ou
 /// `POST /app/contracts/{contractId}/runtimeoptions/{option}/disable`
 ///
 /// # Errors
-/// As [`enable_contract`].
+/// As [`enable_contract`], but a withdrawal has no precondition.
 pub fn disable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_contract_status(tx, caller, input, false)
 }
@@ -88,6 +90,17 @@ fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
         return Err(ApiError::bad_request(NOT_ACCEPTED.0, NOT_ACCEPTED.1));
     }
     check_terms(tx, contract, caller)?;
+    let by = &caller.principal();
+    if enabled {
+        let precondition = Precondition::from_query(input)?;
+        // A withdrawal under a replaced contract also applies to its successor.
+        for contract in &terms::lineage(tx, contract)? {
+            let withdrawal = Grant::Contract { contract, by }.last_withdrawal(tx);
+            precondition.check(withdrawal, &format!("You withdrew your consent to contract {contract}"))?;
+        }
+    } else {
+        Grant::Contract { contract, by }.record_withdrawal(tx);
+    }
     option_status::set_execution_consent(tx, contract, caller.principal(), enabled)?;
     Ok(Output::empty())
 }
@@ -205,9 +218,10 @@ fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> 
     check_option(option)?;
     check_contract(input.param("contractId"), &accepted)?;
     let successors = InForce::read(tx, contract_of(&accepted))?.former_parties;
+    let status = approvers_consent(tx, document, option, &successors)?;
     match document_obstacle(tx, document, &accepted, &successors)? {
-        Some(why) => Ok(OptionStatus::disabled(why.code, &why.message)),
-        None => approvers_consent(tx, document, option, &successors),
+        Some(why) => Ok(status.overruled_by(&why)),
+        None => Ok(status),
     }
 }
 
@@ -271,7 +285,7 @@ fn approvers_now(accepted: &Value, successors: &Successors) -> Result<Vec<Princi
 ///
 /// # Errors
 /// As [`authorise_write`]; 400 `UserDocumentNotAccepted` or `ApproversNotFound`, 403 `NotUserDocumentApprover`, 400
-/// `InvalidUserDocumentRuntimeOption`.
+/// `InvalidUserDocumentRuntimeOption` or `InvalidInput`; 412 `PreconditionFailed` (D56).
 pub fn enable_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_document_status(tx, caller, input, true)
 }
@@ -279,7 +293,7 @@ pub fn enable_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Ou
 /// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/disable`
 ///
 /// # Errors
-/// As [`enable_document`].
+/// As [`enable_document`], but a withdrawal has no precondition.
 pub fn disable_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
     set_document_status(tx, caller, input, false)
 }
@@ -303,6 +317,14 @@ fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: boo
         return Err(ApiError::forbidden("NotUserDocumentApprover", message));
     }
     check_option(option)?;
+    let by = &principal;
+    let grant = Grant::Document { document, option, by };
+    if enabled {
+        let what = format!("You withdrew your consent to document {document}");
+        Precondition::from_query(input)?.check(grant.last_withdrawal(tx), &what)?;
+    } else {
+        grant.record_withdrawal(tx);
+    }
     let key = document_key(document, option);
     let mut statuses = StatusMap::read(tx, &OPTION_STATUS, &key)?;
     statuses.set(principal, enabled);

@@ -23,6 +23,7 @@ use crate::{
     drafts, leaving,
     records::{self, DELETED_SECRETS, JsonFields},
     terms,
+    withdrawals::{Grant, Precondition},
 };
 
 /// Longest secret, in UTF-16 code units, as in the reference.
@@ -80,7 +81,7 @@ pub enum NewSecret {
 /// # Errors
 /// As [`authorise_write`]; without credentials those of evidence and of the signature, 401 (D12) or 400
 /// `AttestationMissing`; 403 `SecretOwnerNotSupported` (D9), 400 `InvalidInput` (D4), `ValueMissing` (D26) or
-/// `ValueTooLarge`; 409 `SecretExists`.
+/// `ValueTooLarge`; 409 `SecretExists`; 412 `PreconditionFailed` (D56).
 pub fn put_secret(
     tx: &mut Tx,
     caller: &Caller,
@@ -107,9 +108,47 @@ pub fn put_secret(
         } else {
             json!({ "value": value })
         };
-        tx.put(&table(contract), id.clone(), to_js_text(&record));
+        store(tx, &input, &id, &record)?;
     }
     Ok(Output::of(&SecretId::new(id))?.into())
+}
+
+/// Writes the record of a secret, unless the secret was replaced or deleted after the caller read the service (D56). A request whose
+/// value is stored already succeeds, so that a client can repeat it after a lost response.
+///
+/// # Errors
+/// 400 `InvalidInput` for a malformed precondition; 412 `PreconditionFailed`.
+pub(crate) fn store(tx: &mut Tx, input: &Input, id: &str, record: &Value) -> Result {
+    let precondition = Precondition::from_query(input)?;
+    let contract = input.param("contractId");
+    let mut last_change = None;
+    for contract in &terms::lineage(tx, contract)? {
+        let stored = tx.written(&table(contract), id.as_bytes());
+        let deleted = Grant::Secret { contract, id }.last_withdrawal(tx);
+        last_change = last_change.max(stored).max(deleted);
+    }
+    let table = table(contract);
+    let record = to_js_text(record);
+    if let Err(stale) = precondition.check(last_change, &format!("The secret '{id}' was stored or deleted")) {
+        // Compares digests, so that the duration reveals nothing about the stored value.
+        let stored = tx.get(&table, id.as_bytes()).map(|stored| crypto::sha256(&stored));
+        let is_repeated = stored == Some(crypto::sha256(record.as_bytes()));
+        return if is_repeated { Ok(()) } else { Err(stale) };
+    }
+    tx.put(&table, id.to_owned(), record);
+    Ok(())
+}
+
+/// Returns whether the owner has deleted a secret, and has not stored it again.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn is_deleted(tx: &mut Tx, contract: &str, id: &str) -> Result<bool> {
+    let lineage = terms::lineage(tx, contract)?;
+    let was_deleted = lineage
+        .iter()
+        .any(|contract| Grant::Secret { contract, id }.last_withdrawal(tx).is_some());
+    Ok(was_deleted && !lineage.iter().any(|contract| tx.has(&table(contract), id.as_bytes())))
 }
 
 /// Returns whether clean rooms of the contract receive this value as the secret already. One that was stored without its encoding
@@ -216,8 +255,9 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     let contract = input.param("contractId");
     let id = format!("{}_{}", owner(caller)?, input.param("secretName"));
     let mut is_found = false;
-    for contract in terms::lineage(tx, contract)? {
-        let table = table(&contract);
+    let lineage = terms::lineage(tx, contract)?;
+    for contract in &lineage {
+        let table = table(contract);
         if tx.has(&table, id.as_bytes()) {
             tx.remove(&table, id.clone());
             is_found = true;
@@ -225,6 +265,10 @@ pub fn delete_secret(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Outp
     }
     if !is_found {
         return Err(not_found(&id));
+    }
+    // A delayed request could also store the secret under a replaced contract, from which this one would inherit it.
+    for contract in &lineage {
+        Grant::Secret { contract, id: &id }.record_withdrawal(tx);
     }
     let by = caller.principal();
     let record = json!({ "secretId": id, "id": by.id, "idType": by.kind.name() });
