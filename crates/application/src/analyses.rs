@@ -180,6 +180,11 @@ impl Analysis {
         shown
     }
 
+    /// Returns the language and the text.
+    pub(crate) fn source(&self) -> (&str, &str) {
+        (&self.language, &self.text)
+    }
+
     /// Returns what each run charges.
     pub(crate) fn amounts(&self) -> &Amounts {
         &self.amounts
@@ -367,6 +372,11 @@ impl Approved {
             digest: hex::encode(crypto::sha256(to_js_text(data).as_bytes())),
             members: members_who_accepted(&accepted)?,
         })
+    }
+
+    /// Returns whether a member has accepted the analysis under this id.
+    pub(crate) fn is_accepted_by(&self, member: &str) -> bool {
+        self.members.contains(member)
     }
 
     /// Refuses a run unless those whose data it may read have approved the analysis.

@@ -11,11 +11,13 @@
 //!
 //! A question ends by itself (`state`), as time is judged for all terms. Consent and terms are asked when it is asked,
 //! begun and answered, so what was withdrawn or has ended meanwhile counts. Until it is begun, its asker must still be one.
+//! Consent to its analysis and its tables is checked again whenever the answer is reviewed, approved or opened (`consent`).
 //! Questions do not move to a contract that replaces this one, nor does a recovered service have those that its files lack: they are asked
 //! again.
 
 mod answer;
 pub mod audit;
+mod consent;
 mod state;
 
 use std::collections::BTreeMap;
@@ -42,6 +44,7 @@ use crate::{
     uptime::Instant,
 };
 pub use answer::answer;
+pub(crate) use consent::require_data_consent;
 pub(crate) use state::is_asked;
 use state::{Failure, QuestionRecord, QuestionState};
 
@@ -280,7 +283,7 @@ pub fn list_open(
 ///
 /// # Errors
 /// Those of evidence and of the signature; 404 `QuestionNotFound`; 409 `QuestionAnswered`, `QuestionFailed` or `QuestionExpired`; as
-/// [`ask`], since what has changed since then counts.
+/// [`ask`], since what has changed since then counts; 403 `TableKeyDeleted`.
 pub fn begin(
     tx: &mut Tx,
     caller: &Caller,
@@ -296,10 +299,12 @@ pub fn begin(
     match question.state_at(&now) {
         QuestionState::Asked => {
             check(tx, &lineage, &question, &now)?;
+            require_data_consent(tx, contract, id)?;
             question.begun(now.date).write(tx, contract, id);
             charges::begin_question(tx, &request, context, question.run(id))
         }
         QuestionState::Begun => {
+            require_data_consent(tx, contract, id)?;
             let charged = QuestionRecord::written(tx, contract, id);
             charges::repeat_question(tx, &lineage, question.run(id), charged)
         }

@@ -250,7 +250,7 @@ pub(crate) fn awaiting(tx: &mut Tx, reader: &Principal) -> Result<Vec<Value>> {
 
 /// `POST /app/contracts/{contractId}/results/{resultId}`: the state of a result, for members, users and clean rooms of the
 /// contract. Reviewers, and recipients once it is approved, also get the description, the key of its commitment, and the
-/// reasons of the reviewers.
+/// reasons of the reviewers. The description of an answer is withheld while consent to its analysis or tables is withdrawn.
 ///
 /// # Errors
 /// As [`authorise`]; without credentials those of evidence; 403 `ResultTermsMissing`, 404 `ResultNotFound`.
@@ -268,8 +268,11 @@ pub fn get_result(
     let mut result = record.status(tx, (contract, id), &terms);
     if !is_clean_room && record.admits(&terms, &caller.principal()) {
         let private = PrivateRecord::read(tx, contract, id)?;
-        result.description = Some(private.description);
-        result.salt = Some(private.salt);
+        // The description contains the digest of an answer, from which a reader could find a short answer by trying values.
+        if questions::require_data_consent(tx, contract, id).is_ok() {
+            result.description = Some(private.description);
+            result.salt = Some(private.salt);
+        }
         result.reasons = Some(private.reasons);
     }
     Ok(Output::of(&result)?.into())

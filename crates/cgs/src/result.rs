@@ -303,10 +303,12 @@ fn text(contract: &str, result: &CleanRoomResult, people: &People) -> String {
         table.pair("reason", format!("{}: {reason}", people.name(id)));
     }
     let Some(description) = &result.description else {
-        table.pair(
-            "description",
-            "only for reviewers, and for recipients once it is approved",
-        );
+        let readers = "only for reviewers, and for recipients once it is approved";
+        let condition = match result.has_content {
+            true => ", while consent to its analysis and its tables is in force",
+            false => "",
+        };
+        table.pair("description", format!("{readers}{condition}"));
         return table.to_string();
     };
     table.pair("name", &description.name);

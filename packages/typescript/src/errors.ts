@@ -79,7 +79,11 @@ export class DataIncomplete extends CgsError {
   }
 }
 
-const WITHDRAWN: ReadonlySet<string> = new Set(["ContractDisabled", "UserDocumentRuntimeOptionDisabled"]);
+const WITHDRAWN: ReadonlySet<string> = new Set([
+  "ContractDisabled",
+  "TableKeyDeleted",
+  "UserDocumentRuntimeOptionDisabled",
+]);
 
 /** Returns the error of a refused request, in the class that programs catch. */
 export function refusal(code: string, reason: string, status?: number): Refused {

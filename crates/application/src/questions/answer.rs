@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 
 use super::{
-    QuestionStatus, is_over, settle,
+    QuestionStatus, is_over, require_data_consent, settle,
     state::{QuestionRecord, QuestionState},
 };
 use crate::{
@@ -41,7 +41,7 @@ pub fn answer(
     let now = context.instant(terms::time(tx, contract, context.now())?);
     let question = QuestionRecord::require(tx, contract, id)?;
     match question.state_at(&now) {
-        QuestionState::Begun => {}
+        QuestionState::Begun => require_data_consent(tx, contract, id)?,
         // Repeated, since the response was lost.
         QuestionState::Answered if results::is_answer(tx, contract, id, &content)? => {
             return Ok(Output::of(&question.status(id, &now))?.into());

@@ -1,5 +1,6 @@
 //! The way of a question from its asker to the reviewers, and what keeps it from being charged or answered twice.
 
+mod consent;
 mod endings;
 
 use std::collections::BTreeSet;

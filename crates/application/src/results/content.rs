@@ -20,6 +20,7 @@ use super::{
 use crate::{
     attested::AttestedContext,
     authorisation::{Principal, authorise},
+    questions::require_data_consent,
     records::{JsonFields, MEMBERS_CERTS},
 };
 
@@ -120,7 +121,8 @@ pub struct ResultContent {
 /// and for recipients once it is approved.
 ///
 /// # Errors
-/// As [`authorise`]; 403 `ResultTermsMissing`, `NotResultRecipient` or `ResultNotApproved`; 404 `ResultNotFound`, or
+/// As [`authorise`]; 403 `ResultTermsMissing`, `NotResultRecipient`, `ResultNotApproved`,
+/// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`; 404 `ResultNotFound`, or
 /// `ResultContentNotFound` if the service does not have the file.
 pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<ResultContent>> {
     authorise(tx, caller)?;
@@ -143,6 +145,7 @@ pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
         };
         ApiError::not_found("ResultContentNotFound", message)
     })?;
+    require_data_consent(tx, contract, id)?;
     Output::of(&ResultContent {
         content: STANDARD.encode(content),
     })

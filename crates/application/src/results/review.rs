@@ -18,6 +18,7 @@ use crate::{
     attested::{AttestedContext, AttestedResult, release_result},
     authorisation::{Principal, authorise_write, require_active_member},
     option_status::require_consent,
+    questions::require_data_consent,
     records::{self, invalid},
     signed_message,
     terms::{self, Moment},
@@ -111,7 +112,8 @@ pub struct SealedShare {
 ///
 /// # Errors
 /// 403 `CallerNotAuthorized`, `ContractNotAccepted`, `ContractDisabled`, `ResultTermsMissing` or `NotResultReviewer`; 404
-/// `ResultNotFound`; 409 `ResultAlreadyDecided` or `ReviewerChanged`.
+/// `ResultNotFound`; 409 `ResultAlreadyDecided` or `ReviewerChanged`. For the answer to a question, 403
+/// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`.
 pub fn review(
     tx: &mut Tx,
     caller: &Caller,
@@ -119,6 +121,7 @@ pub fn review(
     context: &mut AttestedContext,
 ) -> AttestedResult<SealedShare> {
     let review = Review::begin(tx, caller, &input, context)?;
+    require_data_consent(tx, review.contract, review.id)?;
     let private = PrivateRecord::read(tx, review.contract, review.id)?;
     let sealed = private.key.as_ref().and_then(|key| key.sealed(&caller.id));
     let sealed = sealed.ok_or_else(|| {
@@ -201,6 +204,10 @@ fn decide(
     if verdict == Verdict::Approve && review.record.approvals().any(|id| id == caller.id) {
         // A repeated request, whose response was lost.
         return Ok(Output::of(&review.status(tx))?.into());
+    }
+    // A rejection releases nothing, so it stays possible after a withdrawal.
+    if verdict == Verdict::Approve {
+        require_data_consent(tx, review.contract, review.id)?;
     }
     let mut private = PrivateRecord::read(tx, review.contract, review.id)?;
     if let Some(reason) = reason(&body)? {
@@ -330,7 +337,8 @@ pub struct ResultKeyRequest {
 ///
 /// # Errors
 /// As [`authorise_write`]; 403 `ContractNotAccepted`, `ContractDisabled`, `ResultTermsMissing`, `NotResultRecipient` or
-/// `ResultNotApproved`; 404 `ResultNotFound`; 400 `InvalidInput` or `ShareInvalid`.
+/// `ResultNotApproved`; 404 `ResultNotFound`; 400 `InvalidInput` or `ShareInvalid`. For the answer to a question, 403
+/// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`.
 pub fn open(
     tx: &mut Tx,
     caller: &Caller,
@@ -351,6 +359,7 @@ pub fn open(
     if record.state != ResultState::Approved && !is_last {
         return Err(not_approved(contract, id, &record, &terms, &reader).into());
     }
+    require_data_consent(tx, contract, id)?;
     let key = public_key(&body)?;
     let private = PrivateRecord::read(tx, contract, id)?;
     let split = private

@@ -84,7 +84,7 @@ class DataIncomplete(CgsError):
         return type(self), (self.message,)
 
 
-WITHDRAWN = frozenset({"ContractDisabled", "UserDocumentRuntimeOptionDisabled"})
+WITHDRAWN = frozenset({"ContractDisabled", "TableKeyDeleted", "UserDocumentRuntimeOptionDisabled"})
 
 
 def refusal(code: str, message: str, status: int | None) -> Refused:

@@ -1,0 +1,159 @@
+//! Questions and answers after consent to their analysis or to one of their tables was withdrawn.
+
+use super::*;
+use crate::{
+    runtime_options::{disable_document, enable_document},
+    secrets::{self, delete_secret},
+};
+
+const DISABLED: &str = "UserDocumentRuntimeOptionDisabled";
+
+impl World {
+    /// Adds the table `name` with its key.
+    fn add_table(&mut self, name: &str, owner: &str) {
+        let record = json!({
+            "contractId": "c", "data": {"table": {"data": format!("owner/{name}")}},
+            "approvers": [{"approverId": owner, "approverIdType": "member"}],
+        });
+        self.tx
+            .put(USER_DOCUMENT.accepted, format!("c.{name}"), record.to_string());
+        self.set(owner, name, true);
+    }
+
+    /// Gives or withdraws consent to the document `item`, or stores or deletes the key of the table `item`.
+    fn set(&mut self, owner: &str, item: &str, is_granted: bool) {
+        let params = [
+            ("contractId", "c"),
+            ("documentId", item),
+            ("secretName", item),
+            ("option", "execution"),
+        ];
+        let request = Input {
+            params: params.map(|(name, value)| (name, value.to_owned())).into(),
+            ..Input::default()
+        };
+        let (tx, caller) = (&mut self.tx, member(owner));
+        match (tx.has(USER_DOCUMENT.accepted, item.as_bytes()), is_granted) {
+            (true, true) => enable_document(tx, &caller, &request).map(drop),
+            (true, false) => disable_document(tx, &caller, &request).map(drop),
+            (false, true) => secrets::store(tx, &request, &format!("{owner}_{item}"), &json!({"value": "key"})),
+            (false, false) => delete_secret(tx, &caller, &request).map(drop),
+        }
+        .unwrap();
+        self.tx = commit(self.tx.clone());
+    }
+
+    /// Asks, begins and answers a question.
+    fn complete(&mut self, id: &str) {
+        self.ask(id, 60).unwrap();
+        self.begin(id).unwrap();
+        self.send(answer, id, &content("4711")).unwrap();
+    }
+
+    fn as_reviewer<B, T>(&mut self, handler: Handler<B, T>, id: &str, request: &Value) -> Result<Value> {
+        let output = self.call(handler, &member(&self.ada.id), id, request)?;
+        Ok(body(output.output()))
+    }
+
+    /// Returns the reviewer's signed decision, with its share.
+    fn decision(&mut self, id: &str, decision: &str) -> Value {
+        let shared = self.as_reviewer(results::review, id, &json!({})).unwrap();
+        let sealed = STANDARD.decode(shared["sealed"].as_str().unwrap()).unwrap();
+        let purpose = [b"cgs result share", &*records::composite_key("c", id)].concat();
+        let opened = crypto::hpke::open(&self.ada.key, &purpose, &sealed).unwrap();
+        let result = self.as_reviewer(results::get_result, id, &json!({})).unwrap();
+        let payload =
+            json!({"contractId": "c", "resultId": id, "commitment": result["commitment"], "decision": decision});
+        let (key, payload) = (&self.ada.key, payload.to_string());
+        let signed = cose::sign_governance(
+            key,
+            &self.ada.id,
+            "result_decision",
+            1_796_000_000,
+            None,
+            payload.as_bytes(),
+        );
+        json!({"request": STANDARD.encode(signed.unwrap()), "share": STANDARD.encode(&opened[..44])})
+    }
+
+    fn open_as_recipient(&mut self, id: &str) -> Result<AttestedOutput> {
+        let request = json!({"publicKey": STANDARD.encode(container().public)});
+        self.call(results::open, &member(&self.birch.id), id, &request)
+    }
+}
+
+#[test]
+fn withdrawal_blocks_every_step_until_consent_returns() {
+    for (item, code) in [
+        ("counts", DISABLED),
+        ("c.patients", DISABLED),
+        ("patients", "TableKeyDeleted"),
+    ] {
+        let mut world = World::with_analysis(|_| json!({"amounts": {"privacy": 100}}));
+        let [ada, birch] = [&world.ada, &world.birch].map(|person| person.id.clone());
+        world.add_table("patients", &birch);
+        for id in ["pending", "unwanted", "approved"] {
+            world.complete(id);
+        }
+        let approval = world.decision("approved", "approve");
+        world.as_reviewer(results::approve, "approved", &approval).unwrap();
+        let approval = world.decision("pending", "approve");
+        let rejection = world.decision("unwanted", "reject");
+        world.ask("asked", 60).unwrap();
+        world.ask("begun", 60).unwrap();
+        world.begin("begun").unwrap();
+
+        world.set(&birch, item, false);
+        for refusal in [
+            refused(world.begin("asked")),
+            refused(world.begin("begun")),
+            refused(world.send(answer, "begun", &content("1"))),
+            refused(world.as_reviewer(results::review, "pending", &json!({}))),
+            refused(world.as_reviewer(results::approve, "pending", &approval)),
+            refused(world.get_content(&ada, "pending")),
+            refused(world.open_as_recipient("approved")),
+        ] {
+            assert_eq!(refusal, (403, code), "{item}");
+        }
+        let shown = world.as_reviewer(results::get_result, "pending", &json!({})).unwrap();
+        assert_eq!((&shown["state"], shown.get("description")), (&json!("Pending"), None));
+        let rejected = world.as_reviewer(results::reject, "unwanted", &rejection).unwrap();
+        assert_eq!(rejected["state"], "Rejected");
+
+        world.set(&birch, item, true);
+        // Four of the five questions were charged, each once.
+        assert_eq!(world.begin("begun").unwrap()["left"], json!({"privacy": 800}));
+        world.send(answer, "begun", &content("1")).unwrap();
+        world.as_reviewer(results::approve, "pending", &approval).unwrap();
+        world.open_as_recipient("approved").unwrap();
+    }
+}
+
+#[test]
+fn unrelated_tables_do_not_block_a_question() {
+    let mut world = World::new();
+    let birch = world.birch.id.clone();
+    // The member `active` has not accepted the analysis.
+    for (name, owner) in [("claims", birch.as_str()), ("people", &birch), ("in", "active")] {
+        world.add_table(name, owner);
+        world.set(owner, &format!("c.{name}"), false);
+        world.set(owner, name, false);
+    }
+    world.complete("q");
+    assert_eq!(world.states(), ["Answered"]);
+}
+
+#[test]
+fn table_in_a_parameter_needs_consent() {
+    let parameters = json!({"table": {"type": "text", "choices": ["patients", "claims"]}});
+    let mut world = World::with_analysis(|_| json!({"text": "people in $table", "parameters": parameters}));
+    let birch = world.birch.id.clone();
+    world.add_table("claims", &birch);
+    for table in ["patients", "claims"] {
+        let (caller, request) = world.signed(|world| &world.birch, table, &json!({"table": table}));
+        world.call(ask, &caller, table, &request).unwrap();
+    }
+    world.set(&birch, "c.claims", false);
+    assert_eq!(refused(world.begin("claims")), (403, DISABLED));
+    world.begin("patients").unwrap();
+}
