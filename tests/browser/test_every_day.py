@@ -77,6 +77,28 @@ def test_a_withdrawn_consent_is_seen_at_once(people: People) -> None:
     expect(people.birch.get_by_text("Ada Hospital withdrew consent, so no clean room gets a key.")).to_be_visible()
 
 
+def test_d56_a_form_from_before_a_withdrawal_gives_no_consent(people: People) -> None:
+    """Birch's browser runs no scripts, so its page does not change when the consent is withdrawn again elsewhere."""
+    page = people.birch
+    page.goto(CONTRACT)
+    switch = page.get_by_role("switch", name="Your consent")
+    switch.click()
+    expect(switch).not_to_be_checked()
+    other_tab = page.context.new_page()
+    other_tab.goto(CONTRACT)
+    switch.click()
+    expect(switch).to_be_checked()
+    switch.click()
+    expect(switch).not_to_be_checked()
+    other_tab.get_by_role("switch", name="Your consent").click()
+    expect(other_tab.get_by_text("You withdrew your consent to contract")).to_be_visible()
+    other_tab.close()
+    page.reload()
+    expect(switch).not_to_be_checked()
+    switch.click()
+    expect(switch).to_be_checked()
+
+
 def test_a_veto_ends_a_proposal_with_its_reason(people: People) -> None:
     """Ada Hospital rejects on the first page, and the proposer reads why."""
     people.consortium.cgs(

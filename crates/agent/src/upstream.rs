@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, pin::Pin, sync::Arc};
 
-use client::{API_VERSION, Answer, Body, MemberRequest, Service, TxId};
+use client::{API_VERSION, Answer, Body, MemberRequest, Precondition, Service, TxId};
 use crypto::Zeroizing;
 use http::Method;
 use serde_json::Value;
@@ -94,6 +94,31 @@ impl Upstream {
             body => link.send(method, &path, body, token).await?,
         };
         accepted(answer)
+    }
+
+    /// Sends a request that gives consent or stores a secret under a contract, conditional on the current state (D56). `contract` is a
+    /// path segment, and `path` begins after `/app/`.
+    ///
+    /// # Errors
+    /// As [`Self::app`].
+    pub(crate) async fn grant(
+        &self,
+        contract: &str,
+        method: Method,
+        path: &str,
+        body: Body,
+    ) -> Result<Answer, Failure> {
+        let token = self.token().await?;
+        let token = token.as_ref().map(|token| token.as_str());
+        // The same read as in `Service::precondition`, but for any contract id and with the retries of the link.
+        let status = format!("/app/contracts/{contract}/runtimeoptions/execution/status");
+        let read = self.link()?.read(Method::POST, &status, token).await?;
+        if read.status >= 500 {
+            return Err(Failure::of(&read));
+        }
+        // If the read is refused, the write will report its own error.
+        let precondition = Precondition::from(read.tx_id.unwrap_or_default());
+        self.app(method, &precondition.add_to(path), body).await
     }
 
     /// Reads from the governance API, which is public. `path` begins after `/gov/`, and may have a query; the API version

@@ -9,13 +9,18 @@ use crate::{
     people::People,
 };
 
+const WITHDRAWAL_LIMITS: &str = "note: a clean room keeps the keys and data that it has already received. Tokens and cloud \
+    sessions that were already issued remain valid until they expire; to end that access sooner, revoke it at the cloud provider";
+
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ConsentCommand {
     /// Withdraw my consent: clean rooms of the contract get nothing from now on
     ///
-    /// Takes effect at once, without a vote, until I give it again. Clean rooms keep everything that
-    /// was released to them before.
+    /// New releases stop immediately, without a vote, until I give consent again. A clean room keeps
+    /// the keys and data that it has already received. Tokens and cloud sessions that were already
+    /// issued remain valid until they expire; to end that access sooner, revoke it at the cloud
+    /// provider.
     ///
     ///   cgs consent withdraw trial
     #[command(verbatim_doc_comment)]
@@ -63,6 +68,9 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
             let refused = CliError::about("contract show", &one.contract);
             session.set_consent(&one.contract, to).await.map_err(refused)?;
         }
+    }
+    if to == Switch::Disabled {
+        context.note(WITHDRAWAL_LIMITS);
     }
     show(one, session, context).await
 }

@@ -57,8 +57,10 @@ pub(crate) enum SecretCommand {
 
 /// Store a secret for the clean rooms of a contract
 ///
-/// Only clean rooms that meet the policy of the contract receive the secret. Nobody else can read
-/// it, and neither can you: keep a copy of every key that you need again. The value comes from a file,
+/// Only clean rooms that meet the policy of the contract receive the secret. The service returns it
+/// to no member or user, not even to you: keep a copy of every key that you need again. The host of a
+/// node without a TEE (platform `virtual`) can read the secret, and so can members who together hold
+/// enough recovery shares and a copy of the ledger. The value comes from a file,
 /// from standard input, or from a hidden prompt at the terminal. It is stored unchanged, including a
 /// line break at its end.
 ///

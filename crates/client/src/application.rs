@@ -2,6 +2,7 @@
 
 mod approvers;
 mod budgets;
+mod delegates;
 mod documents;
 mod drafts;
 mod events;
@@ -27,6 +28,7 @@ use crate::{
     AppVersion, Body, ClientError, Contract, ContractState, Deployment, HistoricalState, RefusalCause, Result, Service,
 };
 pub use budgets::{Budget, BudgetStatus, Charge};
+pub use delegates::InactiveDelegate;
 pub use documents::{MemberDocument, UserBallot, UserDocument, UserDraft, UserProposal, UserVote};
 pub use drafts::{Author, ContractText, DraftId, DraftVersion, EarlierDraft, SealedText, sealed_commitment};
 pub use events::{Event, Events, Follow, Release, Update};

@@ -78,7 +78,7 @@ async fn propose_policy(call: Call) -> Replied {
 // Consent to executions, and options that the members vote on.
 
 pub(crate) static OPTION_ROUTES: &[Route] = routes! {
-    POST "/contracts/{id}/execution/enable" => post("contracts/{id}/runtimeoptions/execution/enable");
+    POST "/contracts/{id}/execution/enable" => give_consent;
     POST "/contracts/{id}/execution/disable" => post("contracts/{id}/runtimeoptions/execution/disable");
     POST "/contracts/{id}/logging/propose-enable" => propose_option("enable_logging");
     POST "/contracts/{id}/logging/propose-disable" => propose_option("disable_logging");
@@ -93,6 +93,14 @@ pub(crate) static OPTION_ROUTES: &[Route] = routes! {
     POST "/userdocuments/{id}/runtimeoptions/{option}/disable" => document_option("disable");
     POST "/userdocuments/{id}/checkstatus/{option}" => document_option("status");
 };
+
+async fn give_consent(call: Call) -> Replied {
+    let contract = id(&call, "id")?;
+    let path = format!("contracts/{contract}/runtimeoptions/execution/enable");
+    Ok(reply(
+        &call.upstream.grant(&contract, Method::POST, &path, Body::Empty).await?,
+    ))
+}
 
 async fn propose_option(call: Call, change: &str) -> Replied {
     let action = format!("set_contract_runtime_options_{change}");
@@ -119,6 +127,11 @@ async fn document_option(call: Call, what: &str) -> Replied {
     let option = id(&call, "option")?;
     let id = id(&call, "id")?;
     let path = format!("contracts/{contract}/userdocuments/{id}/runtimeoptions/{option}/{what}");
+    if what == "enable" {
+        return Ok(reply(
+            &call.upstream.grant(&contract, Method::POST, &path, Body::Empty).await?,
+        ));
+    }
     pass(&call, Method::POST, &path, Body::Empty).await
 }
 
@@ -144,7 +157,11 @@ async fn put_secret(call: Call) -> Replied {
     }
     let path = fill(&call, "contracts/{id}/secrets/{secret}")?;
     let body = require_object(&call.body)?.clone();
-    let answer = call.upstream.app(Method::PUT, &path, Body::Json(body)).await?;
+    let contract = id(&call, "id")?;
+    let answer = call
+        .upstream
+        .grant(&contract, Method::PUT, &path, Body::Json(body))
+        .await?;
     let mut stored = parse(&answer)?;
     let service = call.upstream.service().await?;
     let id = stored.text("secretId").unwrap_or_default();

@@ -237,10 +237,11 @@ impl Service {
     /// Withdraws the caller's consent to execute a contract, or gives it again.
     ///
     /// # Errors
-    /// As [`Self::application`]: 400 `ContractNotAccepted`.
+    /// As [`Self::application`]: 400 `ContractNotAccepted`; 412 if the caller has withdrawn its consent since the
+    /// [precondition](Self::precondition) was read.
     pub async fn set_consent(&self, contract: &str, to: Switch) -> Result<()> {
         let path = option_path(&path::contract(contract)?, "execution", verb(to))?;
-        self.connection().post_change(&path, Body::Empty).await.map(drop)
+        self.set_switch(contract, path, to).await
     }
 
     /// Returns an accepted option of the service, for example `autoapprove-cleanroompolicy-proposal`.
@@ -263,9 +264,18 @@ impl Service {
     /// Sets an option of a user document for the caller, who must be an approver of the document.
     ///
     /// # Errors
-    /// As [`Self::application`]: 403 `NotUserDocumentApprover`.
+    /// As [`Self::application`]: 403 `NotUserDocumentApprover`; 412 as for [`Self::set_consent`].
     pub async fn set_document_option(&self, contract: &str, document: &str, option: &str, to: Switch) -> Result<()> {
         let path = option_path(&document_path(contract, document)?, option, verb(to))?;
+        self.set_switch(contract, path, to).await
+    }
+
+    /// Enabling is conditional, and disabling is not (D56). A repetition after a lost response has the same precondition.
+    async fn set_switch(&self, contract: &str, path: String, to: Switch) -> Result<()> {
+        let path = match to {
+            Switch::Enabled => self.precondition(contract).await?.add_to(&path),
+            Switch::Disabled => path,
+        };
         self.connection().post_change(&path, Body::Empty).await.map(drop)
     }
 

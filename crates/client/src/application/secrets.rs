@@ -1,4 +1,5 @@
-//! Secrets for clean rooms. Nobody else can read them, not even the member that stored them.
+//! Secrets for clean rooms. The service returns a secret to no member or user, not even to its owner. The host of a node without a TEE
+//! (platform `virtual`) can read it, and so can members who together hold enough recovery shares and a copy of the ledger.
 
 use std::path::Path;
 
@@ -20,7 +21,8 @@ impl Service {
     /// Stores a secret, replacing an earlier value, and returns the id by which clean rooms request it.
     ///
     /// # Errors
-    /// As [`Self::application`]: 400 `ValueTooLarge` beyond 25600 characters; those of [`Self::check_secret`].
+    /// As [`Self::application`]: 400 `ValueTooLarge` beyond 25600 characters; 412 if the secret was replaced or deleted since the
+    /// [precondition](Self::precondition) was read; those of [`Self::check_secret`].
     pub async fn put_secret(&self, contract: &str, name: &str, value: &str) -> Result<String> {
         self.check_secret(value).await?;
         self.store(contract, name, json!({ "value": value })).await
@@ -136,6 +138,7 @@ impl Service {
             path::contract(contract)?,
             path::segment("secret", name)?
         );
+        let path = self.precondition(contract).await?.add_to(&path);
         let answer = self
             .connection()
             .send_repeatable(Method::PUT, &path, Body::Json(body))

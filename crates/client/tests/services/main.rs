@@ -16,6 +16,7 @@ mod external_key;
 mod follow;
 mod live;
 mod pin;
+mod precondition;
 mod recovery;
 mod redirects;
 mod resume;

@@ -2,7 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{ClientError, Consent, Policy, Switch, Terms, TermsStatus};
+use client::{ClientError, Consent, Policy, Precondition, Switch, Terms, TermsStatus, with_precondition};
 use serde::Deserialize;
 
 use crate::{
@@ -15,6 +15,7 @@ use crate::{
 };
 
 const NOT_ACCEPTED: &str = "ContractNotAccepted";
+const WITHDRAWN: &str = "ContractDisabled";
 
 #[derive(Template)]
 #[template(path = "rooms/consent.html")]
@@ -30,6 +31,8 @@ struct ConsentSwitch {
     form_token: String,
     /// Digest of the policy and the terms on the page. Consent is given to these, and can be withdrawn whatever they are.
     seen: String,
+    /// When the switch was shown as off. A later withdrawal invalidates the form (D56).
+    read_at: Option<Precondition>,
     /// Whether the member consents; `None` if the contract does not ask it.
     mine: Option<bool>,
     /// Names of the other parties who have withdrawn their consent.
@@ -49,6 +52,7 @@ pub(super) async fn section(view: ContractContext<'_>) -> Result<Option<(Safe<St
     let Some(consent) = load(view).await? else {
         return Ok(None);
     };
+    let consent = consent.with_current_precondition(view).await?;
     let switch = live::part(&consent.address(view), &consent)?;
     let html = Safe(render(&Section { switch })?);
     let mut withdrawn: Vec<String> = consent.others.iter().map(|name| crate::text::name(name)).collect();
@@ -61,6 +65,7 @@ pub(super) async fn section(view: ContractContext<'_>) -> Result<Option<(Safe<St
 pub(super) struct ConsentBasis {
     #[serde(default)]
     seen: String,
+    read_at: Option<Precondition>,
 }
 
 /// Answers with the switch if it has changed. The rest of the page has not, so the switch stays bound to what that shows.
@@ -74,15 +79,35 @@ pub(super) async fn follow(
     let now = load(view).await?.ok_or_else(|| not_accepted(&contract))?;
     let consent = ConsentSwitch {
         seen: shown.seen,
+        read_at: shown.read_at,
         ..now
     };
+    // Every transaction changes the precondition, so it is renewed only if the switch is replaced anyway.
+    let response = live::answer(&consent.address(view), &known, &consent)?;
+    if response.status() == http::StatusCode::NO_CONTENT {
+        return Ok(response);
+    }
+    let consent = consent.with_current_precondition(view).await?;
     live::answer(&consent.address(view), &known, &consent)
 }
 
 impl ConsentSwitch {
     /// Returns the address at which the page asks for changes.
     fn address(&self, view: ContractContext<'_>) -> String {
-        format!("{}?seen={}", view.address("consent"), crate::text::segment(&self.seen))
+        let address = format!("{}?seen={}", view.address("consent"), crate::text::segment(&self.seen));
+        match self.read_at {
+            Some(read_at) => format!("{address}&read_at={read_at}"),
+            None => address,
+        }
+    }
+
+    /// Reads the precondition, if the form gives consent.
+    async fn with_current_precondition(self, view: ContractContext<'_>) -> Result<Self> {
+        let read_at = match self.mine {
+            Some(false) => Some(view.service().precondition(view.contract).await?),
+            _ => None,
+        };
+        Ok(Self { read_at, ..self })
     }
 }
 
@@ -99,6 +124,7 @@ pub(super) struct Fields {
     /// Missing in forms that withdraw the consent.
     #[serde(default)]
     seen: String,
+    read_at: Option<Precondition>,
 }
 
 /// Gives or withdraws the consent.
@@ -120,8 +146,9 @@ pub(super) async fn switch(
         check_seen("The policy or the terms", &fields.seen, &basis)?;
     }
     let of = contract.clone();
+    let read_at = fields.read_at;
     session
-        .signed(|service| async move { service.set_consent(&of, to).await })
+        .signed(|service| async move { with_precondition(read_at, service.set_consent(&of, to)).await })
         .await?;
     let back = format!("/ui/contracts/{}#consent", crate::text::segment(&contract));
     Ok(lead_to(&back))
@@ -170,6 +197,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         action: view.address("consent"),
         form_token: view.site.form_token().to_owned(),
         seen,
+        read_at: None,
         mine: is_asked.map(|me| !withdrawn.contains(&me.id)),
         others: others
             .filter(|member| withdrawn.contains(&member.id))
@@ -177,7 +205,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
             .collect(),
         obstacle: status
             .reason
-            .filter(|_| withdrawn.is_empty())
+            .filter(|reason| reason.code != WITHDRAWN)
             .map(|reason| reason.message),
         // A policy that cannot be read is no reason to say that there is none.
         has_policy: policy.is_none_or(|policy| !policy.claims.is_empty()),
@@ -225,6 +253,7 @@ mod tests {
                 action: "/ui/contracts/a/consent".into(),
                 form_token: "t".into(),
                 seen: "ab".into(),
+                read_at: "2.17".parse().ok(),
                 mine: Some(is_on),
                 others: Vec::new(),
                 obstacle: None,
@@ -236,6 +265,7 @@ mod tests {
         };
         let given = form(false);
         assert!(given.contains(r#"name="to" value="on""#) && given.contains(r#"name="seen" value="ab""#));
+        assert!(given.contains(r#"name="read_at" value="2.17""#));
         // It can be withdrawn at any time.
         let withdrawn = form(true);
         assert!(withdrawn.contains(r#"name="to" value="off""#) && !withdrawn.contains("seen"));

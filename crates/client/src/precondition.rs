@@ -1,0 +1,79 @@
+//! The precondition of requests that widen access: giving consent and storing a secret (D56).
+//!
+//! Such a request can reach a node long after its sender has given up. It therefore states the transaction at which the sender read the
+//! service, and the service refuses it if the sender has withdrawn that consent, or changed that secret, in a later transaction.
+
+use std::{fmt, str::FromStr};
+
+use http::Method;
+use kv::{ParseTxIdError, TxId};
+use serde::{Deserialize, Deserializer, de::Error as _};
+
+use crate::{Body, Result, Service, application::path};
+
+tokio::task_local! {
+    static PRECONDITION: Option<Precondition>;
+}
+
+/// The transaction at which a caller read the service before it decided to widen access. Its text form is the transaction id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Precondition(TxId);
+
+/// Runs requests with a precondition that was read earlier, for example when a form was shown. With `None`, each request reads its own.
+pub async fn with_precondition<T>(precondition: Option<Precondition>, requests: impl Future<Output = T>) -> T {
+    PRECONDITION.scope(precondition, requests).await
+}
+
+impl Precondition {
+    /// Adds the precondition to a path without a query. Nodes of earlier releases ignore the parameter.
+    #[must_use]
+    pub fn add_to(self, path: &str) -> String {
+        format!("{path}?if_unchanged_since={self}")
+    }
+}
+
+impl Service {
+    /// Returns the precondition for giving consent or storing a secret under a contract: the one of an enclosing
+    /// [`with_precondition`], or else the latest transaction of the service.
+    ///
+    /// # Errors
+    /// As [`Self::application`], except for refusals.
+    pub async fn precondition(&self, contract: &str) -> Result<Precondition> {
+        if let Ok(Some(precondition)) = PRECONDITION.try_with(|precondition| *precondition) {
+            return Ok(precondition);
+        }
+        // The primary answers this request, so the response includes every acknowledged withdrawal.
+        let path = path::contract(contract)? + "/runtimeoptions/execution/status";
+        let connection = self.connection();
+        let answer = connection.send_idempotent(Method::POST, &path, Body::Empty).await?;
+        // If the read is refused, the write will report its own error. An older transaction only makes the precondition stricter.
+        let read = answer.success().ok().and_then(|answer| answer.tx_id);
+        Ok(Precondition(read.or(connection.highest_seen()).unwrap_or_default()))
+    }
+}
+
+impl From<TxId> for Precondition {
+    fn from(read: TxId) -> Self {
+        Self(read)
+    }
+}
+
+impl fmt::Display for Precondition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
+    }
+}
+
+impl FromStr for Precondition {
+    type Err = ParseTxIdError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(Self)
+    }
+}
+
+impl<'de> Deserialize<'de> for Precondition {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,72 @@
+//! Requests that widen access state the transaction that the client has read (D56).
+
+use client::{ClientError, Connection, Service, Switch, with_precondition};
+
+use crate::common::{Answers, Keys, SILENCE, Server};
+
+const STATUS: &str = "/app/contracts/c/runtimeoptions/execution/status";
+const GIVE: &str = "/app/contracts/c/runtimeoptions/execution/enable?if_unchanged_since=2.7";
+const WITHDRAW: &str = "/app/contracts/c/runtimeoptions/execution/disable";
+const GIVE_DOCUMENT: &str = "/app/contracts/c/userdocuments/d/runtimeoptions/telemetry/enable?if_unchanged_since=2.7";
+const PUT: &str = "/app/contracts/c/secrets/s?if_unchanged_since=2.7";
+
+/// Returns the responses of a node at transaction 2.7 that answers all writes with this status line.
+fn answers(status: &'static str) -> Answers {
+    let read = ("200 OK", "x-ms-ccf-transaction-id: 2.7\r\n", "{}".to_owned());
+    let write = (status, "", r#"{"secretId":"m_s"}"#.to_owned());
+    let writes = [GIVE, WITHDRAW, GIVE_DOCUMENT, PUT].map(|path| (path.to_owned(), write.clone()));
+    writes.into_iter().chain([(STATUS.to_owned(), read)]).collect()
+}
+
+async fn service(status: &'static str) -> (Server, Service) {
+    let keys = Keys::generate();
+    let server = Server::start(&keys, answers(status)).await;
+    let connection = Connection::new(&server.url, keys.service, None).unwrap();
+    (server, Service::without_pin(connection))
+}
+
+#[tokio::test]
+async fn d56_only_requests_that_widen_access_are_conditional() {
+    let (server, service) = service("200 OK").await;
+    service.set_consent("c", Switch::Disabled).await.unwrap();
+    assert_eq!(server.asked(), [WITHDRAW]);
+    service.set_consent("c", Switch::Enabled).await.unwrap();
+    assert_eq!(server.asked(), [STATUS, GIVE]);
+    let given = service.set_document_option("c", "d", "telemetry", Switch::Enabled);
+    given.await.unwrap();
+    assert_eq!(server.asked(), [STATUS, GIVE_DOCUMENT]);
+    service.put_secret("c", "s", "v").await.unwrap();
+    service.put_new_secret("c", "s", "v").await.unwrap();
+    service.put_encoded_secret("c", "s", "dg==", true).await.unwrap();
+    assert_eq!(server.asked(), [STATUS, PUT].repeat(3));
+}
+
+#[tokio::test]
+async fn d56_earlier_precondition_is_not_read_again() {
+    let (server, service) = service("200 OK").await;
+    let given = with_precondition("2.7".parse().ok(), service.set_consent("c", Switch::Enabled));
+    given.await.unwrap();
+    assert_eq!(server.asked(), [GIVE]);
+}
+
+#[tokio::test]
+async fn d56_failed_precondition_is_not_retried() {
+    let (server, service) = service("412 Precondition Failed").await;
+    let why = service.set_consent("c", Switch::Enabled).await.unwrap_err();
+    assert!(matches!(why, ClientError::Refused { status: 412, .. }), "{why}");
+    assert_eq!(server.asked(), [STATUS, GIVE]);
+}
+
+#[tokio::test]
+async fn d56_failover_repeats_the_same_precondition() {
+    let keys = Keys::generate();
+    let silent = Server::start(&keys, answers(SILENCE)).await;
+    let other = Server::start(&keys, answers("200 OK")).await;
+    let connection = Connection::new(&silent.url, keys.service, None).unwrap();
+    let service = Service::without_pin(connection.also_at([&other.url]).unwrap());
+    service.set_consent("c", Switch::Enabled).await.unwrap();
+    let mut asked = [silent.asked(), other.asked()].concat();
+    // Under load the client also probes whether a node is alive.
+    asked.retain(|path| path.starts_with("/app/"));
+    assert_eq!(asked, [STATUS, GIVE, GIVE]);
+}
