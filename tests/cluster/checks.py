@@ -68,11 +68,22 @@ def grants(events: Sequence[Event]) -> list[str]:
         before = [switch for switch in switches if switch.is_done and switch.ended < event.began]
         last = max(before, key=lambda switch: switch.seqno, default=None)
         since = [one for one in switches if one.began < event.ended and (one.is_open or one not in before)]
+        # A withdrawal cancels all earlier requests to give consent, however late they arrive (D56).
+        withdrawn = max((switch.began for switch in before if not switch.wrote), default=0.0)
+        since = [one for one in since if not one.wrote or one.began > withdrawn]
         allowed = {True if last is None else bool(last.wrote)} | {bool(switch.wrote) for switch in since}
         if granted not in allowed:
             cause = f"after {told(last)}" if last else "without a withdrawal"
             wrong.append(f"{told(event)} was {'granted' if granted else 'refused'} {cause}")
     return wrong
+
+
+def late_gives(events: Iterable[Event]) -> list[str]:
+    """A request to give consent fails if it arrives after a later withdrawal was acknowledged (D56)."""
+    late = [event for event in events if event.kind == "late give"]
+    if not late:
+        return ["no request to give consent was delayed"]
+    return [f"{told(event)} has undone a withdrawal" for event in late if event.is_done]
 
 
 def reads(events: Sequence[Event]) -> list[str]:

@@ -167,6 +167,7 @@ class Trial:
         service, events = self.service, self.service.history.events
         client = service.client("judge", "ada")
         wrong = [*checks.accusations(events), *checks.real_time(events), *checks.grants(events), *checks.reads(events)]
+        wrong += checks.late_gives(events)
         service.settle()
         # The others have the same files, which is checked below.
         wrong += checks.lost(events, drafts(client, service.running[-1], events))

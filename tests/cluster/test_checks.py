@@ -35,6 +35,18 @@ def test_a_release_after_an_answered_withdrawal_is_found() -> None:
     assert not checks.grants([withdrawal, unanswered("switch", 2.6, wrote=True), event("release", 9, 6)])
 
 
+def test_d56_a_withdrawal_cancels_an_unanswered_request_to_give_consent() -> None:
+    history = [unanswered("switch", 1, wrote=True), event("switch", 2, 5, wrote=False), event("release", 3, 7)]
+    assert len(checks.grants(history)) == 1
+
+
+def test_d56_a_late_request_to_give_consent_must_fail() -> None:
+    refused = Event("c", 0, "late give", "k", 1, 2, 412)
+    assert not checks.late_gives([refused])
+    assert len(checks.late_gives([refused, event("late give", 3, 7)])) == 1
+    assert checks.late_gives([]) == ["no request to give consent was delayed"]
+
+
 def test_a_refusal_without_a_withdrawal_is_found() -> None:
     refused = event("consent", 1, 4, answer={"status": "disabled"})
     assert len(checks.grants([refused])) == 1

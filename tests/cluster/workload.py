@@ -7,6 +7,8 @@ import random
 import subprocess
 import threading
 import time
+from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
@@ -24,6 +26,10 @@ SIDECAR_LIMIT = 60.0
 PAUSE = 0.15
 # Drafts that several members change at once
 SHARED = 3
+# Number of earlier requests to give consent that can arrive late
+IN_TRANSIT = 8
+# Share of the withdrawals that the owner repeats to cancel such a request
+CANCELLED_SHARE = 0.3
 
 
 class Worker(threading.Thread):
@@ -192,17 +198,49 @@ class Racer(Spender):
 
 
 class Owner(Worker):
-    """A member who withdraws its consent, and gives it again."""
+    """A member who withdraws its consent and gives it again, over a network that delays and repeats its requests."""
 
-    enables = False
+    options = f"/app/contracts/{CONTRACT}/runtimeoptions/execution"
+
+    def __init__(self, service: Service, name: str, seed: int, member: str) -> None:
+        super().__init__(service, name, seed, member)
+        # Requests to give consent that the network can still deliver, the newest last.
+        self.in_transit: deque[str] = deque(maxlen=IN_TRANSIT)
 
     def work(self) -> None:
-        step = "enable" if self.enables else "disable"
-        path = f"/app/contracts/{CONTRACT}/runtimeoptions/execution/{step}"
-        answer = self.ask("POST", path, kind="switch", key=CONTRACT, wrote=self.enables)
-        if answer.is_done:
-            self.enables = not self.enables
-            self.stopping.wait(self.dice.uniform(0.05, 0.6))
+        self.until_acknowledged(self.withdraw)
+        if self.dice.random() < CANCELLED_SHARE:
+            # The member gives up on a request that no node has received yet, and withdraws again to cancel it.
+            self.prepare_give()
+            self.until_acknowledged(self.withdraw)
+        if self.in_transit and not self.stopping.is_set():
+            for path in dict.fromkeys([self.in_transit[-1], self.dice.choice(self.in_transit)]):
+                self.ask("POST", path, kind="late give", key=CONTRACT)
+        self.stopping.wait(self.dice.uniform(0.05, 0.6))
+        self.until_acknowledged(self.give)
+        self.stopping.wait(self.dice.uniform(0.05, 0.6))
+
+    def until_acknowledged(self, request: Callable[[], bool]) -> None:
+        """Makes new requests until one succeeds, or the worker is stopped."""
+        while not self.stopping.is_set() and not request():
+            pass
+
+    def withdraw(self) -> bool:
+        """Withdraws the consent, unconditionally."""
+        return self.ask("POST", f"{self.options}/disable", kind="switch", key=CONTRACT, wrote=False).is_done
+
+    def give(self) -> bool:
+        """Gives the consent, conditional on the transaction that the member has just read."""
+        path = self.prepare_give()
+        return path is not None and self.ask("POST", path, kind="switch", key=CONTRACT, wrote=True).is_done
+
+    def prepare_give(self) -> str | None:
+        """Reads the service, and returns the path of a request to give consent. The network keeps a copy."""
+        read = self.ask("POST", f"{self.options}/status", kind="precondition", key=CONTRACT)
+        if not read.is_done:
+            return None
+        self.in_transit.append(f"{self.options}/enable?if_unchanged_since={read.transaction}")
+        return self.in_transit[-1]
 
 
 class CommandLine(Worker):
