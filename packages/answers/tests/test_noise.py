@@ -1,4 +1,4 @@
-"""The noise has the distribution that hides a person, and numbers are as exact as answers say."""
+"""The noise has the distribution that differential privacy requires, and numbers are as exact as answers say."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def test_opendp_proves_the_amount(epsilon: str) -> None:
 
 
 def test_a_count_is_as_exact_as_the_answer_says() -> None:
-    for share, with_sum in (("0.5", None), ("1", Sum(0, 100))):
+    for share, with_sum in (("1", None), ("2", Sum(0, 100))):
         accuracy = Noise(plan(with_sum), Decimal(share)).accuracy(10)
         assert accuracy.people_within == 6
         assert accuracy.smallest_shown == 22
@@ -77,7 +77,7 @@ def test_a_count_is_as_exact_as_the_answer_says() -> None:
     ("bounds", "steps"), [(Sum(0, 20_000), 0), (Sum(1_000, 1_010), 0), (Sum(-50, 50), 0), (Sum(0, 20_000), 3)]
 )
 def test_a_sum_is_as_exact_as_the_answer_says(bounds: Sum, steps: int) -> None:
-    noise = Noise(plan(bounds, steps), Decimal("0.5"))
+    noise = Noise(plan(bounds, steps), Decimal(1))
     within = noise.accuracy(10).sum_within
     assert within is not None
     # The same numbers in each run.
@@ -90,7 +90,7 @@ def test_a_sum_is_as_exact_as_the_answer_says(bounds: Sum, steps: int) -> None:
     count = 40_000
     terms = range(max(steps, 1))
     far = sum(
-        abs(sum(drawn(bounds.reach / 0.25) + bounds.middle * drawn(1 / 0.25) for _ in terms)) > within
+        abs(sum(drawn(2 * bounds.reach / 0.5) + bounds.middle * drawn(2 / 0.5) for _ in terms)) > within
         for _ in range(count)
     )
     assert 0.04 < far / count < 0.052

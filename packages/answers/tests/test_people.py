@@ -1,9 +1,10 @@
-"""One person more or less changes the counts by 1 in all, and the sum by half its range, whatever is asked."""
+"""Results are exact, and those of neighbouring inputs are within the sensitivity that the noise is scaled for."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Iterator
+from datetime import date
 from pathlib import Path
 from random import Random
 
@@ -12,6 +13,7 @@ import pytest
 
 from answers.database import Database
 from answers.language import Plan, parse
+from answers.noise import Sensitivity
 from answers.queries import Group, counts
 
 ROUNDS = int(os.environ.get("SEEDS", "10"))
@@ -32,7 +34,7 @@ def load(database: Database, rows: model.Rows, source: Random) -> None:
 
 
 @pytest.mark.parametrize("seed", range(FIRST, FIRST + ROUNDS))
-def test_answers_are_exact_and_nobody_changes_them_by_more_than_one(seed: int, database: Database) -> None:
+def test_d58_results_are_exact_and_neighbours_are_within_the_sensitivity(seed: int, database: Database) -> None:
     source = Random(seed)
     questions = [model.random_question(source) for _ in range(QUESTIONS)]
     plans = [parse(question.text(), {}, model.TABLES) for question in questions]
@@ -42,14 +44,54 @@ def test_answers_are_exact_and_nobody_changes_them_by_more_than_one(seed: int, d
     for question, plan, groups in zip(questions, plans, before, strict=True):
         assert shown(plan, groups) == model.answer(question, rows), question.text()
 
-    removed = source.randrange(model.PEOPLE)
-    load(database, {name: [row for row in table if row["who"] != removed] for name, table in rows.items()}, source)
-    for question, plan, groups in zip(questions, plans, before, strict=True):
-        pairs = list(zip(groups, counts(database, plan), strict=True))
-        assert sum(abs(one.people - other.people) for one, other in pairs) <= 1, question.text()
-        if plan.sum:
-            changed = sum(abs((one.sum or 0) - (other.sum or 0)) for one, other in pairs)
-            assert changed <= plan.sum.reach, question.text()
+    person = source.randrange(model.PEOPLE)
+    without = {name: [row for row in table if row["who"] != person] for name, table in rows.items()}
+    name = source.choice(sorted(rows))
+    other_rows = [
+        {"who": person, **model.random_values(model.TABLES[name], source)} for _ in range(1 if seed % 2 else 1200)
+    ]
+    # The person is missing from all tables, is missing from one table, or has other rows in that table.
+    for neighbour in (without, {**rows, name: without[name]}, {**rows, name: without[name] + other_rows}):
+        load(database, neighbour, source)
+        for question, plan, groups in zip(questions, plans, before, strict=True):
+            people, total = distance(groups, counts(database, plan))
+            bound = Sensitivity.of(plan)
+            assert people <= bound.people, question.text()
+            assert total <= (bound.sum or 0), question.text()
+
+
+PATIENT: model.Row = {"who": 0, "ward": "heart", "age": 35, "admitted": date(2025, 2, 1)}
+CLAIM: model.Row = {"who": 0, "day": date(2025, 2, 2), "kind": "drug", "amount": 50}
+
+
+@pytest.mark.parametrize(
+    ("text", "change", "expected"),
+    [
+        ("people in claims\nby patients", {"patients": []}, (2, 0)),
+        ("people in patients\nby patients.ward", {"patients": [{**PATIENT, "ward": "old age"}]}, (2, 0)),
+        ("people in patients\nthen claims within 30 days", {"claims": []}, (2, 0)),
+        ("people in patients\nby claims\nsum total claims.amount 0 to 40", {"claims": []}, (2, 40)),
+        ("people in claims\nby patients\nsum total claims.amount -5 to 40", {"patients": []}, (2, 46)),
+        ("people in patients\nthen claims within 9 days\nsum patients.age 35 to 71", {"claims": []}, (2, 36)),
+    ],
+)
+def test_d58_one_person_can_reach_the_sensitivity(
+    text: str, change: model.Rows, expected: tuple[int, int], database: Database
+) -> None:
+    plan = parse(text, {}, model.TABLES)
+    rows: model.Rows = {"patients": [PATIENT], "claims": [CLAIM], "visits": []}
+    load(database, rows, Random(0))
+    before = counts(database, plan)
+    load(database, {**rows, **change}, Random(0))
+    bound = Sensitivity.of(plan)
+    assert distance(before, counts(database, plan)) == expected == (bound.people, bound.sum or 0)
+
+
+def distance(before: list[Group], after: list[Group]) -> tuple[int, int]:
+    """Returns the L1 distances of the counts and of the centred sums."""
+    pairs = list(zip(before, after, strict=True))
+    people = sum(abs(one.people - other.people) for one, other in pairs)
+    return people, sum(abs((one.sum or 0) - (other.sum or 0)) for one, other in pairs)
 
 
 def shown(plan: Plan, groups: list[Group]) -> dict[tuple[str, ...], tuple[int, int]]:

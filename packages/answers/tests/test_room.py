@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from cgs import CleanRoom
+from cgs import CleanRoom, Consent, ConsentMissing, NotFound, Question
 from cgs.testing import FakeCleanRoom
 
 from answers import room as rooms
 from answers.approved import written
 from answers.database import Database
-from answers.room import Room, until_moment
+from answers.room import Room, release_time, until_moment
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -26,7 +27,7 @@ TABLE = {
 ANALYSIS = {
     "language": "people_1",
     "text": "people in patients\nby patients.ward",
-    "amounts": {"privacy of people": 5000},
+    "amounts": {"privacy of people": "10"},
     "smallestGroup": 10,
 }
 
@@ -47,7 +48,7 @@ def contract(**changes: Any) -> FakeCleanRoom:
     """Returns a clean room whose parties have agreed on a table and an analysis."""
     about: dict[str, Any] = {
         "data": {"ada/patients": rows(400, 300)},
-        "budgets": {"privacy of people": 20_000},
+        "budgets": {"privacy of people": "40"},
         "tables": {"patients": TABLE},
         "analyses": {"wards": ANALYSIS},
     }
@@ -76,7 +77,7 @@ def test_a_question_has_one_charge_and_one_answer(tmp_path: Path) -> None:
         assert brain == {"group": ["brain"]}
         assert fake.events == [{"ready": "answers", "version": "0.1.0", "languages": ["people_1"]}]
         assert fake.releases == ["ada/patients"]
-        assert [str(budget.left) for budget in CleanRoom().budgets()] == ["15.000"]
+        assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000"]
         assert not list((tmp_path / "attempts").iterdir())
 
 
@@ -88,11 +89,11 @@ def test_a_question_has_one_charge_and_one_answer(tmp_path: Path) -> None:
         ({"tables": {"patients": {**TABLE, "columns": 5}}}, "TableNotAccepted"),
         ({"analyses": {"wards": {**ANALYSIS, "text": "people in patients\nby patients.age"}}}, "AnalysisNotUnderstood"),
         ({"analyses": {"wards": {**ANALYSIS, "language": "sql"}}}, "AnalysisNotUnderstood"),
-        ({"analyses": {"wards": {**ANALYSIS, "amounts": {"time": 1}}}}, "BudgetNotCharged"),
+        ({"analyses": {"wards": {**ANALYSIS, "amounts": {"time": "0.001"}}}}, "BudgetNotCharged"),
     ],
 )
 def test_what_cannot_be_begun_is_free(changes: dict[str, Any], code: str, tmp_path: Path) -> None:
-    with contract(**changes, budgets={"privacy of people": 20_000, "time": 10}) as fake:
+    with contract(**changes, budgets={"privacy of people": "20", "time": "0.01"}) as fake:
         id = fake.ask("wards")
         run(tmp_path)
         assert fake.failures == {id: code}
@@ -106,7 +107,7 @@ def test_a_fault_in_the_rows_is_an_answer(tmp_path: Path) -> None:
         run(tmp_path)
         assert fake.failures == {}
         assert "Line 2" in fake.answers[id]["failure"]
-        assert [str(budget.left) for budget in CleanRoom().budgets()] == ["15.000"]
+        assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000"]
 
 
 def test_the_text_of_an_unknown_fault_stays_in_the_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -135,7 +136,7 @@ def test_a_fault_before_the_charge_leaves_the_other_questions(tmp_path: Path, mo
         run(tmp_path)
         assert len(fake.answers) == 1
         assert fake.failures == {}
-        assert [str(budget.left) for budget in CleanRoom().budgets()] == ["15.000"]
+        assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000"]
 
 
 @pytest.mark.parametrize("wards", [3, 60])
@@ -166,7 +167,7 @@ def test_a_question_that_stops_the_room_is_given_up(tmp_path: Path, monkeypatch:
         assert fake.answers == {}
         run(tmp_path)
         assert fake.answers[id]["failure"] == rooms.STOPPED
-        assert [str(budget.left) for budget in CleanRoom().budgets()] == ["15.000"]
+        assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000"]
 
 
 def test_data_are_read_again_only_if_they_are_new(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -214,6 +215,56 @@ def test_rows_of_other_tables_are_forgotten_if_the_disk_is_short(
         room.close()
 
 
-def test_answers_leave_at_few_moments(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_question_outlasts_withdrawn_consent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise ConsentMissing("UserDocumentRuntimeOptionDisabled", "Consent to the table is withdrawn.")
+
+    def lose_key(*_: object) -> None:
+        raise NotFound("SecretNotFound", "The key is deleted.")
+
+    with contract() as fake:
+        id = fake.ask("wards")
+        with monkeypatch.context() as patched:
+            patched.setattr(Question, "answer", refuse)
+            for _ in range(rooms.MOST_ATTEMPTS + 1):
+                run(tmp_path)
+        with monkeypatch.context() as patched:
+            patched.setattr(CleanRoom, "consent", lambda *_, **__: Consent(False, "withdrawn"))
+            run(tmp_path)
+        with monkeypatch.context() as patched:
+            patched.setattr(CleanRoom, "open", lose_key)
+            run(tmp_path)
+        assert (fake.answers, fake.failures) == ({}, {})
+        run(tmp_path)
+        assert abs(fake.answers[id]["groups"][0]["people"] - 400) < 5
+        assert [str(budget.left) for budget in CleanRoom().budgets()] == ["30.000"]
+
+
+def test_the_release_time_follows_from_the_sizes_of_the_files(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rooms, "FIRST_MOMENT", 5.0)
-    assert [passed + until_moment(passed) for passed in (0.2, 4.9, 5.1, 11, 39, 41)] == [5, 5, 10, 20, 40, 80]
+    assert release_time([], []) == 5
+    assert release_time([33 << 20, 100 << 20], []) == release_time([63 << 20, 65 << 20], []) == 5 + 1 + 2
+    assert release_time([33 << 20, 100 << 20], [33 << 20]) == 5 + 1 + 2 + 8
+    assert [passed + until_moment(passed, 8) for passed in (0.2, 7.9, 8.1, 17, 33)] == [8, 8, 16, 32, 64]
+
+
+def test_the_release_time_counts_from_the_charge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    clock = SimpleNamespace(now=0.0, pauses=[])
+    begin = Question.begin
+
+    def delayed_begin(question: Question) -> None:
+        clock.now += 4.5
+        begin(question)
+
+    monkeypatch.setattr(rooms, "FIRST_MOMENT", 5.0)
+    monkeypatch.setattr(rooms, "time", SimpleNamespace(monotonic=lambda: clock.now, sleep=clock.pauses.append))
+    monkeypatch.setattr(Question, "begin", delayed_begin)
+    patients = tmp_path / "patients"
+    patients.write_bytes(rows(400, 300))
+    size = patients.stat().st_size
+    with contract(data={"ada/patients": patients}) as fake:
+        fake.ask("wards")
+        fake.ask("wards")
+        run(tmp_path)
+    # The second question finds the rows loaded.
+    assert clock.pauses == [release_time([size], [size]), release_time([size], [])]

@@ -6,9 +6,12 @@ import argparse
 import json
 import logging
 import sys
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 from . import __version__
+from .accuracy import accuracy_of
 from .tables import TableRefusedError
 
 FORM = 'write {"tables": {"NAME": {...}}, "analysis": {...}, "parameters": {...}} to standard input'
@@ -16,6 +19,10 @@ TRY = f"""Computes an analysis on made-up rows: {FORM}.
 
 Each table has the form of its document below "table", and the analysis that of its document below "analysis".
 The answer is JSON, or {{"refused": {{"line", "text", "wayOut"}}}} with exit code 1."""
+ACCURACY = f"""Prints the margins of error that the answers to an analysis will have: {FORM}.
+
+The request is the same as for `try`. A figure is null if it can depend on the values that the asker chooses.
+This command needs neither DuckDB nor OpenDP."""
 ROOM = """Answers the questions of a contract's parties. Run it in a clean room, beside `cgs sidecar`.
 
 It finds the sidecar at the port of GOVERNANCE_PORT, or else at 8300, and keeps the rows that it has read in the
@@ -38,16 +45,20 @@ def main() -> int:
     parser.add_argument("--version", action="version", version=__version__)
     commands = parser.add_subparsers(title="commands", dest="command")
     commands.add_parser("try", help="compute an analysis on made-up rows", description=TRY, formatter_class=form)
+    commands.add_parser("accuracy", help="print the margins of error", description=ACCURACY, formatter_class=form)
     options = parser.parse_args()
-    return try_out() if options.command == "try" else run_room()
+    if options.command == "try":
+        # Only this command and the room need DuckDB.
+        from .try_out import answer_to  # noqa: PLC0415
+
+        return respond(answer_to)
+    return respond(accuracy_of) if options.command == "accuracy" else run_room()
 
 
-def try_out() -> int:
+def respond(compute: Callable[[Any], dict[str, Any]]) -> int:
     """Answers the request on standard input."""
-    from .try_out import answer_to  # noqa: PLC0415
-
     try:
-        found = answer_to(json.load(sys.stdin))
+        found = compute(json.load(sys.stdin))
     except TableRefusedError as why:
         print(why, file=sys.stderr)
         return 2

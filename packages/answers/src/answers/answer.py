@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from .approved import Approved
-    from .queries import Group
+    from .plan import Group
 
 
 def hidden(approved: Approved, counted: Sequence[Group]) -> dict[str, Any]:
@@ -38,4 +38,5 @@ def written(approved: Approved, people: list[int], sums: list[int]) -> dict[str,
             if "people" in group:
                 group["sum"] = plan.sum.true_sum(total, group["people"])
         answer["sumWithin"] = accuracy.sum_within
+        answer["sumBounds"] = {"least": plan.sum.least, "most": plan.sum.most}
     return {**answer, "smallestShown": accuracy.smallest_shown}

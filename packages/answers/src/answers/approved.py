@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from . import answer
 from .language import LANGUAGE, Plan, RefusedError, parse
 from .noise import Noise, TooWideError
-from .queries import Group
+from .plan import Group
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -68,6 +68,13 @@ class Approved:
         """Returns an answer with spaces, so that its length tells neither which groups are shown nor a failure."""
         missing = self.length - len(written({**content, "space": ""}))
         return {**content, "space": " " * missing}
+
+
+def with_defaults(analysis: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the values of all places: the first allowed one where none is given."""
+    agreed = analysis.get("parameters") or {}
+    first = {name: place["choices"][0] if "choices" in place else place["least"] for name, place in agreed.items()}
+    return {**first, **given}
 
 
 def written(content: dict[str, Any]) -> bytes:

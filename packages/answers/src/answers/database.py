@@ -73,6 +73,8 @@ class Database:
             "autoload_known_extensions": False,
             "allow_community_extensions": False,
             "preserve_insertion_order": False,
+            # It skips the rows of people who are missing from another table, which the CPU time would reveal.
+            "disabled_optimizers": "join_filter_pushdown",
         }
         self._start()
 
@@ -92,7 +94,8 @@ class Database:
     def load(self, table: Table, source: BinaryIO) -> None:
         """Reads the rows of a table to their end, in constant memory. Raises `RowsError`, and then has no such table.
 
-        A value that does not fit the description is none, and a row without a person is left out.
+        A value that does not fit the description is none, and a row without a person is left out. At most
+        `Table.most_rows` rows of each person are kept.
         """
         self.drop(table.name)
         self._count += 1
@@ -104,6 +107,7 @@ class Database:
                 self._fill(stored, rows)
                 # This is cheaper than to leave them out while they are text.
                 self._duckdb.execute(f"DELETE FROM {stored.name} WHERE person IS NULL")
+                self._duckdb.execute(excess_rows_deletion(stored))
             except BaseException:
                 self._duckdb.execute(f"DROP TABLE IF EXISTS {stored.name}")
                 raise
@@ -235,6 +239,22 @@ class Database:
     def __exit__(self, kind: type[BaseException] | None, why: BaseException | None, at: TracebackType | None) -> None:
         """Removes everything."""
         self.close()
+
+
+def excess_rows_deletion(stored: Stored) -> str:
+    """Returns the statement that deletes a person's rows beyond the cap, so that nobody adds much work to a question.
+
+    The earliest rows stay, and among those of one day the lowest, column by column. Rows that tie are equal, so the
+    choice depends neither on other people nor on the order of the file.
+    """
+    table = stored.table
+    names = sorted(table.columns, key=lambda name: name != table.day)
+    order = ", ".join(f"{stored.column(name)} NULLS LAST" for name in names) or "rowid"
+    above_cap = f"SELECT person FROM {stored.name} GROUP BY person HAVING count(*) > {table.most_rows}"
+    return (
+        f"DELETE FROM {stored.name} WHERE rowid IN (SELECT rowid FROM {stored.name} WHERE person IN ({above_cap})"
+        f" QUALIFY row_number() OVER (PARTITION BY person ORDER BY {order}) > {table.most_rows})"
+    )
 
 
 def choices_type(stored: Stored, column: str) -> str:

@@ -151,8 +151,7 @@ class Reader:
         column = found.column
         if not isinstance(column, Integers):
             raise line.refused(f"{found.name} has no numbers.", f"Write one of {listed(self._sources.numbers())}.")
-        example = f"`{line.said()} {column.least} to {column.most}`"
-        way_out = f"A person counts within bounds, which decide how exact the sum is: write for example {example}."
+        way_out = bounds_hint(line.said(), column, found.value)
         if (start := line.next()) is None:
             raise line.refused("The sum has no bounds.", way_out)
         least = whole_number(line, start.text)
@@ -219,6 +218,14 @@ class Reader:
         if self._summed:
             tables.add(self._summed.table)
         return tables
+
+
+def bounds_hint(start: str, column: Integers, value: Value) -> str:
+    """Says how to write the bounds of a sum. It proposes none for a total, since a column describes single rows."""
+    cut = "A value outside the bounds is cut to the nearest bound, and the margin of error covers noise only"
+    if value.pick == "total":
+        return f"Write `{start} LEAST to MOST`, with bounds for the total of all rows of one person. {cut}."
+    return f"Write for example `{start} {column.least} to {column.most}`. {cut}."
 
 
 def choice_of(line: Line, name: str, column: Texts) -> tuple[int, int]:

@@ -1,10 +1,11 @@
-"""Noise that hides each person in an answer, and how exact the answer remains."""
+"""The noise that makes an answer differentially private, and the margins of error that follow from it."""
 
 from __future__ import annotations
 
 import math
 from dataclasses import dataclass
 from fractions import Fraction
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -13,6 +14,8 @@ if TYPE_CHECKING:
 
     from .language import Plan
 
+GROUPS_CHANGED = 2
+"""Groups that can differ between neighbouring inputs: the person leaves one group and enters another."""
 OUTSIDE = 0.05
 """Share of the numbers that are farther from the true ones than an answer says."""
 TOO_SMALL = 0.001
@@ -41,11 +44,29 @@ class Laplace:
     step: int = 1
 
 
+@dataclass(frozen=True)
+class Sensitivity:
+    """The largest L1 distance between the results of `queries.counts` on neighbouring inputs.
+
+    Two inputs are neighbours if they differ in anything about one person, in any of the tables (D58). On each input the
+    person is in at most one group, and adds 1 to its count and at most `Sum.reach` to its centred sum, or takes that
+    much away. This also holds for a funnel, whose groups contain the people who came exactly that far.
+    """
+
+    people: int
+    sum: int | None
+
+    @classmethod
+    def of(cls, plan: Plan) -> Sensitivity:
+        """Returns the sensitivity of an analysis."""
+        return cls(GROUPS_CHANGED, GROUPS_CHANGED * max(plan.sum.reach, 1) if plan.sum else None)
+
+
 class Noise:
     """The noise for the numbers of an analysis.
 
-    One person more or less changes one count by 1, and one sum by `Sum.reach` at most. The probability of each answer
-    then changes by the factor e^epsilon at most. With a sum, both numbers have one half of epsilon.
+    The scale is the `Sensitivity` divided by epsilon, so the probability of any answer differs between neighbouring
+    inputs by a factor of at most e^epsilon. With a sum, the counts and the sums each get half of epsilon.
     """
 
     def __init__(self, plan: Plan, epsilon: Decimal) -> None:
@@ -53,8 +74,9 @@ class Noise:
             raise TooWideError(f"the bounds must be within {FARTHEST}")
         share = Fraction(epsilon) / (2 if plan.sum else 1)
         self._plan = plan
-        self._people = Laplace(scale(1, share))
-        self._sum = Laplace(scale(max(plan.sum.reach, 1), share)) if plan.sum else None
+        sensitivity = Sensitivity.of(plan)
+        self._people = Laplace(scale(sensitivity.people, share))
+        self._sum = None if sensitivity.sum is None else Laplace(scale(sensitivity.sum, share))
 
     def hide_people(self, counts: Sequence[int]) -> list[int]:
         """Returns counts with their noise."""
@@ -69,13 +91,13 @@ class Noise:
     def accuracy(self, smallest_group: int) -> Accuracy:
         """Returns how exact the answer is. It follows from the analysis alone."""
         # The first step of a funnel adds the numbers of all steps, each with its noise.
-        people = Spread([self._people] * max(self._plan.steps, 1))
+        people = spread_of((self._people,) * max(self._plan.steps, 1))
         sum_within = None
         if self._sum is not None and self._plan.sum is not None:
             # The middle was subtracted from the value of each person, and is added for each that was counted.
             middle = abs(self._plan.sum.middle)
             added = [Laplace(self._people.scale * middle, middle)] if middle else []
-            sum_within = Spread([self._sum, *added] * max(self._plan.steps, 1)).exceeded_by(OUTSIDE / 2)
+            sum_within = spread_of((self._sum, *added) * max(self._plan.steps, 1)).exceeded_by(OUTSIDE / 2)
         return Accuracy(
             people_within=people.exceeded_by(OUTSIDE / 2),
             sum_within=sum_within,
@@ -85,7 +107,7 @@ class Noise:
 
 @dataclass(frozen=True)
 class Accuracy:
-    """How exact an answer is: 95 of 100 numbers are right within these bounds."""
+    """The margins of error (95%) of an answer. They cover the noise only, and not the clamping of a sum."""
 
     people_within: int
     sum_within: int | None
@@ -151,6 +173,12 @@ class Spread:
             beyond += self._upper[place]
             place -= 1
         return rounded_up(math.ceil(place * self._unit))
+
+
+@lru_cache(maxsize=16)
+def spread_of(noises: tuple[Laplace, ...]) -> Spread:
+    """Returns a distribution, which most questions of an analysis share."""
+    return Spread(noises)
 
 
 def rounded_up(number: int) -> int:

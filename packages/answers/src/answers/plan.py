@@ -101,7 +101,7 @@ class Sum:
 
     @property
     def reach(self) -> int:
-        """By how much one person more or less changes a sum from `counts`: half the range, rounded up."""
+        """The most that one person adds to a sum from `counts`, or takes away: half the range, rounded up."""
         return self.most - self.middle
 
     def true_sum(self, centred: int, people: int) -> int:
@@ -124,6 +124,16 @@ class Query:
     summed: Value | None = None
     described: Mapping[str, Table] = field(default_factory=dict)
     """The descriptions of all tables."""
+
+
+@dataclass(frozen=True)
+class Group:
+    """One of `Plan.groups`, exact: never show it without noise."""
+
+    group: tuple[str, ...]
+    people: int
+    sum: int | None
+    """The sum less `Sum.middle` for each person; `Sum.true_sum` gives the sum itself."""
 
 
 @dataclass(frozen=True)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from .database import Database, QueryError
+from .plan import Group
 from .statement import statement
 
 if TYPE_CHECKING:
@@ -16,21 +16,11 @@ __all__ = ["MOST_SECONDS", "Group", "QueryError", "counts"]
 MOST_SECONDS = 600
 
 
-@dataclass(frozen=True)
-class Group:
-    """One of `Plan.groups`, exact: never show it without noise."""
-
-    group: tuple[str, ...]
-    people: int
-    sum: int | None
-    """The sum less `Sum.middle` for each person; `Sum.true_sum` gives the sum itself."""
-
-
 def counts(database: Database, plan: Plan, *, seconds: float = MOST_SECONDS) -> list[Group]:
     """Counts the people in each group, in the order of `Plan.groups`.
 
-    One person more or less changes one group by 1, and its sum by at most `Sum.reach`. All of `Plan.tables` must have
-    been loaded. Raises `QueryError`.
+    Each person is in at most one group, which `noise.Sensitivity` relies on. All of `Plan.tables` must have been
+    loaded. Raises `QueryError`.
     """
     stored = {name: database.stored(table) for name, table in plan.query.described.items()}
     rows = database.select(statement(plan, stored), seconds)

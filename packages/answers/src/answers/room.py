@@ -17,7 +17,7 @@ from . import __version__, answer
 from .agreed import AcceptedTables, Described, RefusalError, agreed
 from .database import Database, RowsError
 from .language import LANGUAGE
-from .queries import QueryError, counts
+from .queries import MOST_SECONDS, QueryError, counts
 
 if TYPE_CHECKING:
     from cgs.data import Data
@@ -28,7 +28,10 @@ if TYPE_CHECKING:
 log = logging.getLogger("answers")
 
 FIRST_MOMENT = 5.0
-"""Seconds after which the first answers leave. Each later moment comes after twice the time."""
+"""Seconds from the charge to the release of an answer on very small files."""
+LOADED_PER_SECOND = 8 << 20
+COUNTED_PER_SECOND = 64 << 20
+"""Bytes of a file for which the release time allows a second. One processor handles more than twice as many."""
 FIRST_PAUSE = 5
 """Seconds until the room announces itself again if it could not. Each pause is twice as long as the one before."""
 LONGEST_PAUSE = 300
@@ -92,7 +95,6 @@ class Room:
 
         The host reads the log and sees when a request is sent. So both are the same for every answer.
         """
-        taken = time.monotonic()
         try:
             content = self._content(question)
         except RefusalError as why:
@@ -100,24 +102,39 @@ class Room:
                 log.warning("question %s cannot be answered: %s", question.id, why)
                 question.fail(why.code)
                 return
+            # The question is paid for, and can still get its numbers if the consent or the data return.
+            if why.code == "ConsentMissing" or self._attempts.add(question.id) <= MOST_ATTEMPTS:
+                log.warning("question %s has no answer yet: %s", question.id, why)
+                return
             content = failure(why.text)
-        time.sleep(until_moment(time.monotonic() - taken))
-        question.answer(content)
+        try:
+            question.answer(content)
+        except ConsentMissing:
+            # Consent was withdrawn during the computation, which is no reason to give the question up.
+            self._attempts.forget(question.id)
+            raise
         self._attempts.forget(question.id)
         log.info("question %s is answered", question.id)
 
     def _content(self, question: Question) -> dict[str, Any]:
-        """Returns the answer to a question. Raises `RefusalError` before anything is charged."""
-        tables = AcceptedTables(self._room, question.contract)
-        approved = agreed(self._room, question, tables)
-        described = [tables.described(name) for name in approved.plan.tables]
+        """Returns the answer to a question at its release time. Raises `RefusalError` before anything is charged."""
+        accepted = AcceptedTables(self._room, question.contract)
+        approved = agreed(self._room, question, accepted)
+        described = [accepted.described(name) for name in approved.plan.tables]
+        tables = [one.table for one in described]
         with ExitStack() as files:
             opened = [files.enter_context(self._open(one)) for one in described]
+            new = [data for table, data in zip(tables, opened, strict=True) if not self._is_loaded(table, data)]
+            planned = release_time([data.size or 0 for data in opened], [data.size or 0 for data in new])
             # This charges the budgets. No row was read before.
             question.begin()
-            if self._attempts.add(question.id) > MOST_ATTEMPTS:
-                return approved.filled_up(failure(STOPPED))
-            return approved.filled_up(self._computed(approved, [one.table for one in described], opened))
+            # The host can delay the requests up to here, and must not move the release time by that.
+            charged = time.monotonic()
+            is_given_up = self._attempts.add(question.id) > MOST_ATTEMPTS
+            content = approved.filled_up(failure(STOPPED) if is_given_up else self._computed(approved, tables, opened))
+            # Closing the files sends requests, which must not show when the work ended.
+            time.sleep(until_moment(time.monotonic() - charged, planned))
+            return content
 
     def _computed(self, approved: Approved, tables: list[Table], opened: list[Data]) -> dict[str, Any]:
         """Returns an answer for every fault that the rows can cause: only its reviewers can tell it from a number."""
@@ -137,13 +154,17 @@ class Room:
 
     def _load(self, table: Table, data: Data) -> None:
         """Loads the rows of a table, unless they are there."""
-        is_same = data.version and self._loaded.get(table.name) == (table, data.version)
-        if is_same and self._rows.has(table.name):
+        if self._is_loaded(table, data):
             return
         self._loaded.pop(table.name, None)
         self._rows.drop(table.name)
         self._rows.load(table, data)
         self._loaded[table.name] = (table, data.version)
+
+    def _is_loaded(self, table: Table, data: Data) -> bool:
+        """Returns whether the database has the rows of this version of the data."""
+        is_same = bool(data.version) and self._loaded.get(table.name) == (table, data.version)
+        return is_same and self._rows.has(table.name)
 
     def _forget_others(self, tables: list[Table]) -> None:
         """Forgets the rows that a question does not read."""
@@ -193,9 +214,19 @@ def fault(why: Exception) -> str:
     return f"This is a fault of the program: {type(why).__name__} in {place.name}, line {place.lineno}."
 
 
-def until_moment(passed: float) -> float:
-    """Returns the seconds until the next moment at which answers leave, so that their time tells little of the rows."""
-    moment = FIRST_MOMENT
+def release_time(sizes: list[int], sizes_to_load: list[int]) -> float:
+    """Returns the seconds from the charge to the release of an answer, for files with these sizes in bytes.
+
+    Each size is rounded up to a power of two by itself. If the total were rounded, a party could find the exact size of
+    another party's file by changing its own.
+    """
+    counted, loaded = (sum(1 << size.bit_length() for size in some) for some in (sizes, sizes_to_load))
+    return FIRST_MOMENT + loaded / LOADED_PER_SECOND + min(counted / COUNTED_PER_SECOND, MOST_SECONDS)
+
+
+def until_moment(passed: float, planned: float) -> float:
+    """Returns the seconds until an answer leaves: at the planned time, which is doubled if the work overran it."""
+    moment = planned
     while moment < passed:
         moment *= 2
     return moment - passed

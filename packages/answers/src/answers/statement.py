@@ -1,8 +1,12 @@
 """The SQL of an analysis.
 
 All rows of a person in a table become one line, these are joined to one line of `people`, and each of those falls into
-one group at most. This alone bounds what one person more or less changes, whatever the tables and the rows. Statements
-have numbers and names of this program only: no text of a party or a person.
+one group at most. This alone bounds what one person changes, whatever the tables and the rows. Statements have numbers
+and names of this program only: no text of a party or a person.
+
+Statements have no WHERE clause and only full joins: a row or person that does not count becomes NULL instead. DuckDB
+skips a whole table once the other side of an inner join is empty, and one person can decide whether it is. The host
+would see that in the CPU time.
 """
 
 from __future__ import annotations
@@ -19,19 +23,23 @@ if TYPE_CHECKING:
 
 LARGEST = (1 << 63) - 1
 STEPS = "steps"
-"""Has a row for each step that a person reached."""
+"""Has a row for each step and person, whose `step` is NULL if the person did not reach it."""
 
 
 def statement(plan: Plan, stored: Mapping[str, Stored]) -> str:
-    """Returns a statement whose rows are the place of a group, the people in it, and their centred sum."""
+    """Returns a statement whose rows are the place of a group, the people in it, and their centred sum.
+
+    The row whose place is NULL has the people who are left out.
+    """
     people = People(plan, stored)
     place = people.furthest_step() if plan.steps else "0"
     for grouping in plan.query.groupings:
         place = f"({place}) * {len(grouping.labels)} + {people.group_number(grouping)}"
     value = people.centred_value()
+    place = f"CASE WHEN {people.condition()} THEN {place} END"
     return (
         f"{people.text()} SELECT place, count(*), sum(value)"
-        f" FROM (SELECT {place} AS place, {value} AS value FROM people{people.conditions()}) GROUP BY place"
+        f" FROM (SELECT {place} AS place, {value} AS value FROM people) GROUP BY place"
     )
 
 
@@ -42,14 +50,12 @@ class People:
         self._plan = plan
         self._query = plan.query
         self._stored = stored
-        self._begin = [STEPS] if plan.steps else [stored[name].name for name in plan.query.people]
-        """The tables that decide who is counted."""
-        self._columns: dict[str, list[str]] = {name: [] for name in self._begin}
+        self._columns: dict[str, list[str]] = {}
         """What is said about a person, by the table that says it."""
         self._conditions: list[str] = []
 
     def furthest_step(self) -> str:
-        """Returns how far a person came, from 0. Only those who began are counted."""
+        """Returns how far a person came, from 0; NULL for a person who did not begin."""
         return self._column(STEPS, "max(step)")
 
     def group_number(self, grouping: Grouping) -> str:
@@ -71,9 +77,13 @@ class People:
             return "0"
         return f"{between(self._value(self._query.summed), bounds.least, bounds.most)} - {bounds.middle}"
 
-    def conditions(self) -> str:
-        """Returns who is left out."""
-        return f" WHERE {' AND '.join(self._conditions)}" if self._conditions else ""
+    def condition(self) -> str:
+        """Returns who is counted."""
+        if self._plan.steps:
+            is_member = f"{self.furthest_step()} IS NOT NULL"
+        else:
+            is_member = (" AND " if self._query.needs_all else " OR ").join(map(self._is_in, self._query.people))
+        return " AND ".join([f"({is_member})", *self._conditions])
 
     def text(self) -> str:
         """Returns the beginning of the statement, which makes the lines."""
@@ -82,14 +92,11 @@ class People:
         for source, values in self._columns.items():
             columns = "".join(f", {value} AS {source}_{place}" for place, value in enumerate(values))
             line = f"(SELECT person{columns} FROM {rows.get(source, STEPS)} GROUP BY person) AS of_{source}"
-            join = "LEFT JOIN"
-            if source in self._begin:
-                join = "JOIN" if self._query.needs_all else "FULL JOIN"
-            lines += f" {join} {line} USING (person)" if lines else line
+            lines += f" FULL JOIN {line} USING (person)" if lines else line
         return f"WITH {self._steps()}people AS (FROM {lines})"
 
     def _rows(self, table: str) -> str:
-        """Returns a table with its filters."""
+        """Returns a table with the column `passes`. A row that does not pass the filters has no values."""
         stored = self._stored[table]
         conditions = []
         for filter in self._query.filters:
@@ -97,7 +104,12 @@ class People:
                 column = stored.column(filter.column)
                 ranges = [f"{column} BETWEEN {least} AND {most}" for least, most in filter.ranges]
                 conditions.append(f"({' OR '.join(ranges)})")
-        return f"{stored.name} WHERE {' AND '.join(conditions)}" if conditions else stored.name
+        marked = f"(SELECT *, {' AND '.join(conditions) or 'TRUE'} AS passes FROM {stored.name})"
+        if not conditions:
+            return marked
+        names = map(stored.column, stored.table.columns)
+        values = "".join(f", CASE WHEN passes THEN {name} END AS {name}" for name in names)
+        return f"(SELECT person, passes{values} FROM {marked})"
 
     def _steps(self) -> str:
         """Returns the first day of each step: the first in its table that is soon enough after the step before."""
@@ -107,12 +119,15 @@ class People:
         steps = [f"step0 AS (SELECT person, min(day) AS day FROM ({self._days(first)}) GROUP BY person)"]
         for number, step in enumerate(self._query.funnel, 1):
             before = f"step{number - 1}"
+            in_time = f"next.day BETWEEN {before}.day AND {before}.day + {step.within}"
             steps.append(
-                f"step{number} AS (SELECT person, min(next.day) AS day FROM ({self._days(step.table)}) AS next"
-                f" JOIN {before} USING (person)"
-                f" WHERE next.day BETWEEN {before}.day AND {before}.day + {step.within} GROUP BY person)"
+                f"step{number} AS (SELECT person, min(CASE WHEN {in_time} THEN next.day END) AS day"
+                f" FROM ({self._days(step.table)}) AS next FULL JOIN {before} USING (person) GROUP BY person)"
             )
-        reached = [f"SELECT person, {number} AS step FROM step{number}" for number in range(self._plan.steps)]
+        reached = [
+            f"SELECT person, CASE WHEN day IS NOT NULL THEN {number} END AS step FROM step{number}"
+            for number in range(self._plan.steps)
+        ]
         steps.append(f"{STEPS} AS ({' UNION ALL '.join(reached)})")
         return "".join(f"{step}, " for step in steps)
 
@@ -123,11 +138,10 @@ class People:
         column = described.columns[when]
         first = column.least.toordinal() if isinstance(column, Dates) else 0
         day = self._stored[table].column(when)
-        rows = self._rows(table)
-        return f"SELECT person, {day}::BIGINT + {first} AS day FROM (FROM {rows}) WHERE {day} IS NOT NULL"
+        return f"SELECT person, {day}::BIGINT + {first} AS day FROM {self._rows(table)}"
 
     def _is_in(self, table: str) -> str:
-        return f"coalesce({self._column(self._stored[table].name, 'TRUE')}, FALSE)"
+        return f"coalesce({self._column(self._stored[table].name, 'bool_or(passes)')}, FALSE)"
 
     def _value(self, value: Value) -> str:
         """Returns the value of a person: a number as it is, and others counted from the least one or first choice.

@@ -12,6 +12,10 @@ from typing import Any, Literal, cast, get_args
 PersonKind = Literal["id", "email", "email-sha256"]
 
 MOST_COLUMNS = 256
+DEFAULT_MOST_ROWS = 1000
+"""Rows that are kept of one person if the description has no `mostRows`."""
+LARGEST_MOST_ROWS = 10_000
+"""Upper limit of `mostRows`. A party writes its own description, so it could otherwise lift the cap."""
 MOST_CHOICES = 1000
 MOST_CHOICE_CHARACTERS = 200
 MOST_INTEGER = (1 << 53) - 1
@@ -88,6 +92,8 @@ class Table:
     day: str | None
     """The column with dates that orders the rows of a person."""
     columns: Mapping[str, Column]
+    most_rows: int = DEFAULT_MOST_ROWS
+    """The most rows that are kept of one person."""
 
     @property
     def when(self) -> str | None:
@@ -102,7 +108,7 @@ class Table:
         """Reads the member `table` of an accepted document; `name` is the last part of the document's id."""
         if not NAME.fullmatch(name):
             raise TableRefusedError("", f"{name!r} is no name: use letters from a to z, digits and underscores")
-        fields = members(description, "", {"data", "budget", "person", "rows", "columns"})
+        fields = members(description, "", {"data", "budget", "person", "rows", "columns"}, {"mostRows"})
         for field in ("data", "budget"):
             if not isinstance(fields[field], str) or not fields[field].strip():
                 raise TableRefusedError(field, "write its name")
@@ -120,6 +126,7 @@ class Table:
             has_several=has_several,
             day=day,
             columns=columns,
+            most_rows=most_rows_of(fields.get("mostRows")),
         )
 
 
@@ -153,13 +160,13 @@ def columns_of(value: object, person: str) -> dict[str, Column]:
 
 
 def column_of(value: object, field: str) -> Column:
-    """Reads the description of a column."""
+    """Reads the description of a column. `other` and `clamp` were applied when the owner encrypted the file."""
     kind = value.get("type") if isinstance(value, dict) else None
     if kind == "text":
-        return Texts(choices_of(members(value, field, {"type", "choices"}, FOR_FILES)["choices"], field))
+        return Texts(choices_of(members(value, field, {"type", "choices"}, FOR_FILES | {"other"})["choices"], field))
     if kind not in ("date", "integer"):
         raise TableRefusedError(f"{field}.type", "write date, integer or text")
-    bounds = members(value, field, {"type", "least", "most"}, FOR_FILES)
+    bounds = members(value, field, {"type", "least", "most"}, FOR_FILES | {"clamp"})
     least = bounds["least"]
     most = bounds["most"]
     column: Column
@@ -201,6 +208,15 @@ def rows_of(value: object, columns: Mapping[str, Column]) -> tuple[bool, str | N
     if not isinstance(day, str) or not isinstance(columns.get(day), Dates):
         raise TableRefusedError("rows", 'write "one", "several", or {"several": COLUMN} with a column of dates')
     return True, day
+
+
+def most_rows_of(value: object) -> int:
+    """Reads the cap on the rows of one person."""
+    if value is None:
+        return DEFAULT_MOST_ROWS
+    if not isinstance(value, int) or isinstance(value, bool) or not 1 <= value <= LARGEST_MOST_ROWS:
+        raise TableRefusedError("mostRows", f"{value!r} is not a whole number from 1 to {LARGEST_MOST_ROWS}")
+    return value
 
 
 def is_clean(text: str) -> bool:

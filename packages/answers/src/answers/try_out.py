@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from . import answer, made_up
-from .approved import Approved
+from .approved import Approved, with_defaults
 from .database import Database
 from .language import RefusedError
 from .queries import counts
@@ -27,15 +27,8 @@ def answer_to(request: Mapping[str, Any]) -> dict[str, Any]:
     try:
         approved = Approved.of(analysis, with_defaults(analysis, request.get("parameters") or {}), tables)
     except RefusedError as why:
-        return {"refused": {"line": why.line, "text": why.text, "wayOut": why.way_out}}
+        return why.as_response()
     with tempfile.TemporaryDirectory() as folder, Database(Path(folder), memory=MEMORY, threads=1) as rows:
         for name in approved.plan.tables:
             rows.load(tables[name], made_up.rows(tables[name]))
         return answer.exact(approved, counts(rows, approved.plan))
-
-
-def with_defaults(analysis: Mapping[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the values of all places: the first allowed one where none is given."""
-    agreed = analysis.get("parameters") or {}
-    first = {name: place["choices"][0] if "choices" in place else place["least"] for name, place in agreed.items()}
-    return {**first, **given}

@@ -24,6 +24,10 @@ class RefusedError(ValueError):
         self.way_out = way_out
         """A sentence that says what to write instead."""
 
+    def as_response(self) -> dict[str, object]:
+        """Returns the refusal as the commands `try` and `accuracy` print it."""
+        return {"refused": {"line": self.line, "text": self.text, "wayOut": self.way_out}}
+
 
 @dataclass(frozen=True)
 class Word:

@@ -1,0 +1,98 @@
+"""The cap on a person's rows, and the work of a question, which must not depend on one person."""
+
+from __future__ import annotations
+
+import io
+import json
+from random import Random
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from answers.database import Database
+from answers.language import parse
+from answers.statement import statement
+from answers.tables import Table, TableRefusedError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+COLUMNS = {
+    "amount": {"type": "integer", "least": 0, "most": 99},
+    "day": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"},
+}
+
+
+def described(name: str, **changes: object) -> Table:
+    person = {"column": "id", "kind": "id"}
+    usual = {"data": f"ada/{name}", "budget": "p", "person": person, "rows": {"several": "day"}, "columns": COLUMNS}
+    return Table.of(name, {**usual, **changes})
+
+
+def load(database: Database, table: Table, lines: list[str]) -> None:
+    database.load(table, io.BytesIO("".join(f"{line}\n" for line in ["id\tamount\tday", *lines]).encode()))
+
+
+@pytest.fixture
+def database(tmp_path: Path) -> Iterator[Database]:
+    with Database(tmp_path, memory=1 << 28, threads=1) as database:
+        yield database
+
+
+def test_the_kept_rows_depend_on_that_persons_rows_alone(database: Database) -> None:
+    table = described("claims", mostRows=3)
+    own = ["x\t9\t2025-01-01", "X\t8\t2025-01-02", "x\t7\t2025-01-03", "x\t6\t2025-01-03", "x\t5\t2025-01-04", "x\t4\t"]
+    for others in range(5):
+        lines = own + ["y\t50\t2025-01-01"] * others
+        Random(others).shuffle(lines)
+        load(database, table, lines)
+        kept = database.select(f"SELECT c0 FROM {database.stored(table).name} ORDER BY c0", 5)  # noqa: S608
+        assert [amount for (amount,) in kept] == [6, 8, 9] + [50] * min(others, 3)
+
+
+@pytest.mark.parametrize("changes", [{}, {"rows": "several"}, {"rows": "one", "columns": {}}])
+def test_every_table_has_a_cap_of_1000_by_default(changes: dict[str, object], database: Database) -> None:
+    table = described("claims", **changes)
+    load(database, table, ["x\t1\t2025-01-01"] * 1500 + ["y\t1\t2025-01-01"] * 1000 + ["z\t1\t2025-01-01"])
+    assert database.select(f"SELECT count(*) FROM {database.stored(table).name}", 5) == [(2001,)]  # noqa: S608
+
+
+@pytest.mark.parametrize("most_rows", [0, -1, 10_001, 1.5, "5", True])
+def test_a_description_cannot_lift_the_cap(most_rows: object) -> None:
+    with pytest.raises(TableRefusedError, match=r"table\.mostRows: .* is not a whole number from 1 to 10000"):
+        described("claims", mostRows=most_rows)
+
+
+def processed_rows(operator: dict[str, Any]) -> list[int]:
+    """Returns the rows that each operator of a profiled query has produced."""
+    below = [count for child in operator.get("children", []) for count in processed_rows(child)]
+    return [operator["intermediate_rows"], *below]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "people in patients\nthen claims within 30 days",
+        "people in patients and claims\nsum total claims.amount 0 to 9",
+        # With these filters, the one person decides whether a side of a join is empty.
+        "people in patients\nwith patients.amount 99\nthen claims within 30 days",
+        "people in patients and claims\nwith patients.amount 99\nby first claims.day",
+    ],
+)
+def test_the_work_does_not_depend_on_one_person(text: str, database: Database) -> None:
+    """Compares the rows that DuckDB's operators produce, which unlike CPU time are the same in every run."""
+    tables = {name: described(name) for name in ("patients", "claims")}
+    plan = parse(text, {}, tables)
+    claims = [f"p{number}\t1\t2025-03-05" for number in range(3000)] + ["x\t1\t2025-03-05"] * 20_000
+    load(database, tables["claims"], claims)
+    patients = [f"p{number}\t1\t2025-03-01" for number in range(500)]
+    work = []
+    for lines in (patients, [*patients, "x\t99\t2025-03-01"]):
+        load(database, tables["patients"], lines)
+        stored = {name: database.stored(table) for name, table in tables.items()}
+        [(_, profile)] = database.select(f"EXPLAIN (ANALYZE, FORMAT JSON) {statement(plan, stored)}", 5)
+        work.append(processed_rows(json.loads(profile)["operator"][0]))
+    absent, present = work
+    assert max(absent) in range(3000 + 1000, 20_000), "the claims are read, without those beyond the cap"
+    assert abs(sum(present) - sum(absent)) <= 2 * len(present)
