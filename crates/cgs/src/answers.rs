@@ -55,9 +55,17 @@ impl Answers {
 
     /// Returns the program in the user's data directory; `None` if no Python has the libraries.
     fn find() -> Result<Option<Self>> {
-        let Some(python) = find_python()? else { return Ok(None) };
+        find_python()?.map(Self::in_data_folder).transpose()
+    }
+
+    /// Returns the program for the commands that need none of the libraries, and so run with any `python3`.
+    fn without_libraries() -> Result<Self> {
+        Self::in_data_folder(PathBuf::from("python3"))
+    }
+
+    fn in_data_folder(python: PathBuf) -> Result<Self> {
         let sources: String = SOURCES.iter().map(|(path, text)| format!("{path}\n{text}\n")).collect();
-        Self::write(python, &data_folder("answers", &sources)?).map(Some)
+        Self::write(python, &data_folder("answers", &sources)?)
     }
 
     fn write(python: PathBuf, folder: &Path) -> Result<Self> {

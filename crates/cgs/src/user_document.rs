@@ -280,6 +280,9 @@ fn show_signed(now: &CurrentText, context: &Context) {
         let contract = contract.as_deref().unwrap_or_default();
         let text = format!("{id}, which belongs to {contract}:\n{}", data::shown(None, data));
         context.note(format!("this ballot is about {}", set_in(&text, 2)));
+        if let Some(warning) = member::answers::warning_for_approvers(data) {
+            context.note(warning);
+        }
     }
 }
 
@@ -349,6 +352,9 @@ fn describe(now: &CurrentText, people: &People, table: &mut Table, context: &Con
             None => "decides",
         };
         table.pair(name, said);
+    }
+    if let Some(warning) = member::answers::warning_for_approvers(&now.data) {
+        table.pair("sum", &warning);
     }
     if now.state != ContractState::Draft {
         return String::new();

@@ -1,6 +1,11 @@
 //! Answers of clean rooms to questions: numbers of people by group, or the reason why there are none.
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// Says what the noise in an answer does, and does not promise more.
+pub const NOISE_NOTE: &str =
+    "Random noise limits what an answer can reveal about any one person (differential privacy).";
 
 /// The content of an answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,9 +34,21 @@ pub struct Counts {
     /// How far 95 of 100 sums are off at most; `None` for an answer without sums.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sum_within: Option<u64>,
+    /// The bounds of one person's value in a sum; `None` without sums, and from clean rooms of earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sum_bounds: Option<SumBounds>,
     /// Count from which on a group is shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub smallest_shown: Option<u64>,
+}
+
+/// The range to which a clean room clamps each person's value before it adds the values up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SumBounds {
+    /// The lower bound.
+    pub least: i64,
+    /// The upper bound.
+    pub most: i64,
 }
 
 /// A group of people.
@@ -53,6 +70,60 @@ impl Answer {
     pub fn parse(content: &[u8]) -> Option<Self> {
         serde_json::from_slice(content).ok()
     }
+}
+
+impl Counts {
+    /// Returns the sentences that belong below the numbers, wherever these are shown.
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        let margin = margin_of_error(self.people_within, self.sum_within);
+        let mut notes = vec![format!("{margin} {NOISE_NOTE}")];
+        let has_sum = self.sum_within.is_some();
+        if has_sum {
+            notes.push(clamping_warning(self.sum_bounds));
+        }
+        if has_sum || !self.by.is_empty() {
+            notes.push(
+                "People without a value to group by or to add up are left out; a missing total counts as 0.".into(),
+            );
+        }
+        notes
+    }
+}
+
+/// States the margins of error that a clean room has computed.
+#[must_use]
+pub fn margin_of_error(people_within: u64, sum_within: Option<u64>) -> String {
+    let people = if people_within == 1 { "person" } else { "people" };
+    let sums = sum_within.map_or_else(String::new, |within| format!(" and ±{within} for sums"));
+    format!("Margin of error: ±{people_within} {people}{sums}, at 95% confidence.")
+}
+
+/// Warns that a sum clamps each person's value, and that its margin of error does not include this bias.
+#[must_use]
+pub fn clamping_warning(bounds: Option<SumBounds>) -> String {
+    let (least, most) = bounds.map_or_else(
+        || ("the lower bound".to_owned(), "the upper bound".to_owned()),
+        |bounds| (bounds.least.to_string(), bounds.most.to_string()),
+    );
+    format!(
+        "Larger values are cut: a person above {most} counts as {most}, and a person below {least} counts as {least}. \
+         The margin of error covers noise only, so the true sum and mean can be far outside it."
+    )
+}
+
+/// Returns whether the text of a `people_1` analysis has a `sum` line.
+#[must_use]
+pub fn has_sum(text: &str) -> bool {
+    text.lines().any(|line| line.split_whitespace().next() == Some("sum"))
+}
+
+/// Returns the warning that approvers must see with the data of a document; `None` unless it is an analysis with a sum.
+#[must_use]
+pub fn warning_for_approvers(data: &Value) -> Option<String> {
+    let analysis = data.get("analysis")?;
+    let is_sum = analysis.get("language")? == "people_1" && has_sum(analysis.get("text")?.as_str()?);
+    is_sum.then(|| clamping_warning(None))
 }
 
 impl Group {
@@ -103,5 +174,38 @@ mod tests {
             })
         );
         assert_eq!(Answer::parse(b"PK"), None);
+    }
+
+    #[test]
+    fn notes_of_a_sum_say_that_values_are_cut() {
+        let notes = |more: &str| {
+            let content = format!(r#"{{"groups": [], "peopleWithin": 24{more}}}"#);
+            serde_json::from_str::<Counts>(&content).unwrap().notes().join(" ")
+        };
+        assert_eq!(
+            notes(""),
+            format!("Margin of error: ±24 people, at 95% confidence. {NOISE_NOTE}")
+        );
+        let with_bounds = notes(r#", "sumWithin": 330, "sumBounds": {"least": 0, "most": 20}"#);
+        for part in [
+            "±24 people and ±330 for sums",
+            "above 20 counts as 20",
+            "covers noise only",
+        ] {
+            assert!(with_bounds.contains(part), "{with_bounds}");
+        }
+        assert!(notes(r#", "sumWithin": 330"#).contains("above the upper bound counts as the upper bound"));
+    }
+
+    #[test]
+    fn approvers_are_warned_about_sums_only() {
+        let warning = |text: &str| {
+            warning_for_approvers(&serde_json::json!({"analysis": {"language": "people_1", "text": text}}))
+        };
+        assert_eq!(
+            warning("people in a\n sum\ttotal a.b 0 to 9"),
+            Some(clamping_warning(None))
+        );
+        assert_eq!(warning("people in sum\nby sum.b"), None);
     }
 }

@@ -3,6 +3,7 @@
 //! An analysis is a document that its approvers accept once (`new`, `shown`). A question is an analysis with values (`ask`), and is
 //! followed (`progress`) until a clean room has answered it. The answer is a result, which `results` shows with `answer`.
 
+mod accuracy;
 mod agreement;
 mod analysis;
 mod answer;

@@ -12,4 +12,12 @@ pub trait AnalysisTrial: Debug + Send + Sync {
     /// # Errors
     /// A sentence that says how to install the program, or why it has not answered.
     fn answer(&self, request: &Value) -> Result<Value, String>;
+
+    /// Returns the margins of error that every answer to an analysis will have, as the clean room computes them. Blocks. `request` is
+    /// as for [`Self::answer`]. The response has `peopleWithin`, `sumWithin`, `sumBounds` and `smallestShown`, each null if it
+    /// depends on the asker's values, or else `refused`.
+    ///
+    /// # Errors
+    /// A sentence that says why the program has not answered.
+    fn accuracy(&self, request: &Value) -> Result<Value, String>;
 }

@@ -1,4 +1,4 @@
-//! Analyses on made-up rows, for the pages.
+//! Trials of analyses on made-up rows, and their margins of error, for the pages.
 
 use std::{
     io::{Read, Write as _},
@@ -20,26 +20,48 @@ const MAX_ANSWER: u64 = 1 << 20;
 /// Longest error of the program that is shown, in characters.
 const MAX_SHOWN: usize = 500;
 
-/// Runs `python3 -m answers try`, one at a time.
+/// Runs `python3 -m answers try` and `python3 -m answers accuracy`, one of each at a time.
 #[derive(Debug, Default)]
-pub(crate) struct PageTrials(Mutex<Option<Answers>>);
+pub(crate) struct PageTrials {
+    for_trials: Mutex<Option<Answers>>,
+    /// Separate, because it needs no libraries, and because a page must not wait for a trial.
+    for_accuracy: Mutex<Option<Answers>>,
+}
 
 impl PageTrials {
     /// Uses a program that is installed.
     pub(crate) fn with(answers: Answers) -> Self {
-        Self(Mutex::new(Some(answers)))
+        Self {
+            for_trials: Mutex::new(Some(answers.clone())),
+            for_accuracy: Mutex::new(Some(answers)),
+        }
     }
 }
 
 impl AnalysisTrial for PageTrials {
     fn answer(&self, request: &Value) -> Result<Value, String> {
-        let mut program = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let answers = match &*program {
-            Some(answers) if answers.is_complete() => answers.clone(),
-            _ => program.insert(installed()?).clone(),
-        };
-        run(&answers, request)
+        find_and_run(&self.for_trials, installed, "try", request)
     }
+
+    fn accuracy(&self, request: &Value) -> Result<Value, String> {
+        let find = || Answers::without_libraries().map_err(|why| why.to_string());
+        find_and_run(&self.for_accuracy, find, "accuracy", request)
+    }
+}
+
+/// Runs a command of the known program, or of the one that `find` returns if none is known.
+fn find_and_run(
+    known: &Mutex<Option<Answers>>,
+    find: impl FnOnce() -> Result<Answers, String>,
+    command: &str,
+    request: &Value,
+) -> Result<Value, String> {
+    let mut program = known.lock().unwrap_or_else(PoisonError::into_inner);
+    let answers = match &*program {
+        Some(answers) if answers.is_complete() => answers.clone(),
+        _ => program.insert(find()?).clone(),
+    };
+    run(&answers, command, request)
 }
 
 /// Finds the program, as far as this machine has its libraries.
@@ -49,13 +71,16 @@ fn installed() -> Result<Answers, String> {
     found.ok_or_else(|| missing.to_owned())
 }
 
-fn run(answers: &Answers, request: &Value) -> Result<Value, String> {
+fn run(answers: &Answers, command: &str, request: &Value) -> Result<Value, String> {
     let failed = |why: std::io::Error| format!("The analysis cannot be tried: {why}.");
     let [python, arguments @ ..] = answers.words();
     let child = Command::new(python)
         .args(arguments)
-        .arg("try")
+        .arg(command)
         .envs(answers.variables())
+        // Python before 3.11 ignores PYTHONSAFEPATH, and would prefer modules in the user's working directory.
+        .current_dir(&answers.sources)
+        .env("PYTHONPATH", ".")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

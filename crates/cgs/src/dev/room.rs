@@ -23,7 +23,8 @@ const TEXT: &str = "\
 The parties describe tables, each of which has the people of one of them. A clean room joins the tables, and answers \
 questions about them.
 
-It answers only approved analyses. Each answer is a number for a group of people, with noise that hides everybody in it.
+It answers only approved analyses. Each answer is a number for a group of people, with random noise that limits \
+what it can reveal about any one person (differential privacy).
 
 The first party reviews each answer. Then all parties receive it.
 

@@ -152,14 +152,7 @@ fn table(counts: &Counts) -> String {
         }
         table.cells(cells);
     }
-    let mut text = format!(
-        "{table}\n95 of 100 numbers of people are right within {}",
-        counts.people_within
-    );
-    if let Some(within) = counts.sum_within {
-        text += &format!(", and sums within {within}");
-    }
-    text
+    format!("{table}\n{}", counts.notes().join("\n"))
 }
 
 #[cfg(test)]
@@ -180,8 +173,9 @@ mod tests {
         assert_eq!(lines[1][1..], ["390", "120345", "308.6"]);
         assert_eq!(lines[2].join(" "), "lungs too few to show");
         assert!(
-            text.ends_with("are right within 6, and sums within 160000") && !text.contains('\u{1b}'),
+            text.contains("Margin of error: ±6 people and ±160000 for sums") && !text.contains('\u{1b}'),
             "{text}"
         );
+        assert!(text.contains("Larger values are cut"), "{text}");
     }
 }

@@ -82,11 +82,6 @@ impl Analysis {
         self.choices().into_iter().map(usual).collect()
     }
 
-    /// Returns whether answers have a sum, which takes half of the charged amount.
-    pub(super) fn has_sum(&self) -> bool {
-        self.text.lines().any(|line| line.trim_start().starts_with("sum "))
-    }
-
     /// Returns the analysis as one sentence, with values in its open places. Places without a value have short choices, or their name.
     pub(super) fn sentence(&self, values: &Map<String, Value>) -> Safe<String> {
         let choices = self.choices();
@@ -280,21 +275,6 @@ impl ValueRange {
     }
 }
 
-/// Returns how far 95 of 100 counts are off at most, for a charged amount: the answer has discrete Laplace noise of this scale.
-pub(super) fn people_within(amount: Amount, has_sum: bool) -> Option<u64> {
-    // A sum takes half of it.
-    let share = if has_sum { 2.0 } else { 1.0 };
-    let thousandths = u32::try_from(amount.thousandths()).ok().filter(|amount| *amount > 0)?;
-    let epsilon = f64::from(thousandths) / 1000.0 / share;
-    let ratio = (-epsilon).exp();
-    // P(|noise| > n) = 2 · ratio^(n+1) / (1 + ratio)
-    let is_enough = |within: &u64| {
-        let power = i32::try_from(within + 1).unwrap_or(i32::MAX);
-        2.0 * ratio.powi(power) / (1.0 + ratio) <= 0.05
-    };
-    (0..100_000).find(is_enough)
-}
-
 /// Formats a whole number with its sign and commas.
 pub(super) fn number(number: i64) -> String {
     let digits = count(usize::try_from(number.unsigned_abs()).unwrap_or(usize::MAX));
@@ -348,15 +328,5 @@ mod tests {
         };
         assert_eq!(days.parse("2025-02-28"), Ok("2025-02-28".into()));
         assert!(days.parse("2025-02-30").is_err() && days.parse("20250228").is_err());
-    }
-
-    #[test]
-    fn exactness_follows_from_the_charged_amount() {
-        let amount = Amount::of_thousandths(500);
-        assert_eq!(
-            [people_within(amount, false), people_within(amount, true)],
-            [Some(6), Some(12)]
-        );
-        assert_eq!(people_within(Amount::default(), false), None);
     }
 }

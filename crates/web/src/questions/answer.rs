@@ -24,6 +24,8 @@ struct AnswerTable<'a> {
     hides_all: bool,
     /// Number of people from which on a group is shown.
     smallest_shown: Option<u64>,
+    /// What the margins of error cover, and what the numbers leave out.
+    notes: Vec<String>,
 }
 
 struct AnswerRow<'a> {
@@ -59,18 +61,19 @@ pub(crate) fn html(answer: &Answer) -> Result<Safe<String>> {
 /// Begins a file that Excel reads as UTF-8, and not in the encoding of its country.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
-/// Returns an answer for spreadsheets (RFC 4180).
-pub(crate) fn csv(answer: &Answer) -> String {
+/// Returns an answer for spreadsheets (RFC 4180). Each row repeats the question and the notes, so that they survive sorting and copying.
+pub(crate) fn csv(answer: &Answer, question: &str) -> String {
     let counts = match answer {
         Answer::Failure { failure } => {
-            return format!("{BYTE_ORDER_MARK}{}", row(["failure".into(), csv_field(failure)]));
+            return format!("{BYTE_ORDER_MARK}{}", row(["failure".into(), csv_field(failure), csv_field(question)]));
         }
         Answer::Counts(counts) => counts,
     };
     let head = counts.by.iter().map(|name| csv_field(name));
     let has_sum = counts.sum_within.is_some();
     let of_sum = ["sum", "sum within"].iter().filter(|_| has_sum);
-    let titles = ["people", "people within"].iter().chain(of_sum);
+    let titles = ["people", "people within"].iter().chain(of_sum).chain(&["question", "note"]);
+    let about = [csv_field(question), csv_field(&counts.notes().join(" "))];
     let mut csv = BYTE_ORDER_MARK.to_owned();
     csv += &row(head.chain(titles.map(|title| csv_field(title))));
     for group in &counts.groups {
@@ -82,7 +85,7 @@ pub(crate) fn csv(answer: &Answer) -> String {
         if has_sum {
             numbers.extend([number(group.sum), within(counts.sum_within.filter(|_| is_shown))]);
         }
-        csv += &row(names.chain(numbers));
+        csv += &row(names.chain(numbers).chain(about.clone()));
     }
     csv
 }
@@ -121,6 +124,7 @@ impl<'a> AnswerTable<'a> {
             hides: rows.iter().any(|row| row.shown.is_none()),
             hides_all: rows.iter().all(|row| row.shown.is_none()),
             smallest_shown: counts.smallest_shown,
+            notes: counts.notes(),
             rows,
         }
     }
@@ -147,7 +151,7 @@ mod tests {
 
     const CONTENT: &str = r#"{"by": ["patients.ward"], "groups": [
         {"group": ["=1+1"], "people": 390, "sum": 120345}, {"group": ["<lungs>"]}],
-        "peopleWithin": 6, "sumWithin": 160000, "smallestShown": 13}   "#;
+        "peopleWithin": 6, "sumWithin": 160000, "sumBounds": {"least": 0, "most": 900}, "smallestShown": 13}   "#;
 
     #[test]
     fn an_answer_has_bars_and_hides_small_groups() {
@@ -168,10 +172,19 @@ mod tests {
 
     #[test]
     fn spreadsheets_get_numbers_and_no_formulas() {
-        let csv = csv(&Answer::parse(CONTENT.as_bytes()).unwrap());
+        let csv = csv(&Answer::parse(CONTENT.as_bytes()).unwrap(), "=wards");
         let lines: Vec<&str> = csv.split("\r\n").collect();
-        assert_eq!(lines[1], r#""'=1+1",390,6,120345,160000"#);
-        assert_eq!(lines[2], r#""<lungs>",,,,"#);
+        assert!(lines[0].ends_with(r#""sum","sum within","question","note""#), "{csv}");
+        assert!(lines[1].starts_with(r#""'=1+1",390,6,120345,160000,"'=wards","Margin"#), "{csv}");
+        assert!(lines[2].starts_with(r#""<lungs>",,,,,"'=wards","Margin"#), "{csv}");
+    }
+
+    #[test]
+    fn page_and_spreadsheet_say_that_larger_values_are_cut() {
+        let answer = Answer::parse(CONTENT.as_bytes()).unwrap();
+        for text in [html(&answer).unwrap().0, csv(&answer, "wards")] {
+            assert!(text.contains("above 900 counts as 900") && text.contains("covers noise only"), "{text}");
+        }
     }
 
     #[test]

@@ -14,7 +14,6 @@ use serde_json::{Map, Value};
 use super::{
     analysis::{Analysis, plain},
     ask_address,
-    budgets::Budgets,
     described::{self, Approved, Described},
     gaps::Choices,
     progress::latest_first,
@@ -77,6 +76,8 @@ struct AskPage<'a> {
     taken_back: Safe<String>,
     /// Whether the reader consents; `None` if it was not asked to.
     mine: Option<bool>,
+    /// When the page was read. A later withdrawal invalidates the form that gives consent (D56).
+    read_at: client::Precondition,
 }
 
 /// Shows the sentence. The query can have values for its places, as links to an earlier question do.
@@ -119,6 +120,7 @@ impl<'a> AskPage<'a> {
             analysis,
         } = approved;
         let service = visit.service();
+        let read_at = service.precondition(contract).await?;
         let (all, consent, tables) = tokio::join!(
             service.contract_consent(contract),
             service.document_consent(contract, document),
@@ -160,7 +162,7 @@ impl<'a> AskPage<'a> {
             id: new_id(document)?,
             has_places: !choices.is_empty(),
             reviewers: first_names(&reviewers, "/ui/members"),
-            charge: Budgets::charge(analysis),
+            charge: budgets.charge(analysis),
             left_after: left.map(|left| left.saturating_sub(1)),
             askers: askers.map(|names| first_names(&names, "/ui/members")),
             fits: left != Some(0),
@@ -172,6 +174,7 @@ impl<'a> AskPage<'a> {
             mine: me
                 .filter(|me| approvers.iter().any(|id| id == me))
                 .map(|me| !has_stopped(me)),
+            read_at,
         })
     }
 }
@@ -232,7 +235,7 @@ pub(super) async fn ask(
     let given: Map<String, Value> = given.collect();
     let problem = match values(analysis, &fields) {
         Ok(parameters) => {
-            let before = asked_before(&visit, &contract, &document, &parameters).await?;
+            let before = latest_same(visit.service().questions(&contract).await?, &document, &parameters);
             let is_meant = before
                 .as_ref()
                 .is_none_or(|before| before.id == id || fields.one("again") == before.id);
@@ -247,6 +250,7 @@ pub(super) async fn ask(
                 };
                 return Ok(page(&asked));
             }
+            // The service refuses an id that another asker, analysis or values have taken, so the id leads to this question.
             let of = contract.clone();
             let asked = id.clone();
             let named = document.clone();
@@ -274,6 +278,7 @@ pub(super) async fn ask(
 pub(super) struct ConsentFields {
     /// `on` or `off`.
     to: String,
+    read_at: Option<client::Precondition>,
 }
 
 /// Stops an analysis, or allows it again.
@@ -288,27 +293,25 @@ pub(super) async fn consent(
         Switch::Disabled
     };
     let address = ask_address(&contract, &document);
+    let read_at = fields.read_at;
     let session = site.session().await?;
     session
-        .signed(|service| async move { service.set_document_option(&contract, &document, "execution", to).await })
+        .signed(|service| async move {
+            let switching = service.set_document_option(&contract, &document, "execution", to);
+            client::with_precondition(read_at, switching).await
+        })
         .await?;
     Ok(lead_to(&address))
 }
 
 /// Returns the latest question with the same values that has an answer, or will have one.
-async fn asked_before(
-    visit: &PageContext,
-    contract: &str,
-    document: &str,
-    parameters: &Map<String, Value>,
-) -> Result<Option<Question>> {
-    let mut questions = visit.service().questions(contract).await?;
+fn latest_same(mut questions: Vec<Question>, document: &str, parameters: &Map<String, Value>) -> Option<Question> {
     latest_first(&mut questions);
     let is_same = |question: &Question| question.analysis == document && question.parameters == *parameters;
     let has_answer = |question: &Question| question.is_open() || question.state == QuestionState::Answered;
-    Ok(questions
+    questions
         .into_iter()
-        .find(|question| is_same(question) && has_answer(question)))
+        .find(|question| is_same(question) && has_answer(question))
 }
 
 /// Returns the chosen values.
@@ -365,6 +368,21 @@ mod tests {
             format!("{page}?age_from=60&town=A+%26+B")
         );
         assert_eq!(ask_page(&format!("{page}/ask"), &[]), page);
+    }
+
+    #[test]
+    fn earlier_questions_are_matched_by_content_and_never_by_id() {
+        let question = |id: &str, analysis: &str, low: u8| {
+            let question = json!({
+                "id": id, "state": "Answered", "by": "birch", "analysis": analysis, "digest": "ab",
+                "parameters": {"low": low}, "time": "2027-06-30T00:00:00Z",
+            });
+            serde_json::from_value::<Question>(question).unwrap()
+        };
+        let questions = vec![question("a-60", "wards", 0), question("b", "costs", 60), question("c", "wards", 60)];
+        let found = |low: u8| latest_same(questions.clone(), "wards", json!({"low": low}).as_object().unwrap());
+        assert_eq!(found(60).unwrap().id, "c");
+        assert!(found(61).is_none());
     }
 
     #[test]

@@ -19,6 +19,8 @@ pub(super) struct Budgets(Vec<Budget>);
 #[derive(Debug, Clone)]
 struct Budget {
     name: String,
+    /// Whether a table is protected by this budget, so that its amounts are epsilon.
+    is_privacy: bool,
     most: Amount,
     left: Amount,
     /// What open questions will take.
@@ -35,6 +37,7 @@ struct Rulers {
 
 struct Ruler {
     name: String,
+    is_privacy: bool,
     most: Amount,
     left: Amount,
     cuts: Vec<Cut>,
@@ -52,11 +55,13 @@ impl Budgets {
     /// Sums up what the questions of a contract have charged.
     pub(super) fn new(
         budgets: Vec<BudgetStatus>,
+        privacy_budgets: &[&str],
         questions: &[Question],
         approved: &[Approved],
         names: &Names,
     ) -> Self {
-        let mut all: Vec<Budget> = budgets.into_iter().map(Budget::new).collect();
+        let all = budgets.into_iter().map(|status| Budget::new(status, privacy_budgets));
+        let mut all: Vec<Budget> = all.collect();
         for question in questions {
             let document = approved.iter().find(|one| one.document == question.analysis);
             let amounts = document.map(|one| &one.analysis.amounts);
@@ -85,11 +90,19 @@ impl Budgets {
         fitting.min()
     }
 
-    /// Says what an answer charges, and how many fit into the budget, such as `0.500 of “privacy”`.
-    pub(super) fn charge(analysis: &Analysis) -> String {
-        let amounts = analysis.amounts.iter();
-        let amounts: Vec<String> = amounts.map(|(name, amount)| format!("{amount} of “{name}”")).collect();
-        crate::text::list(&amounts)
+    /// Says what an answer charges, such as `ε = 0.5 of the privacy budget of 8 (“people”)`.
+    pub(super) fn charge(&self, analysis: &Analysis) -> String {
+        let amounts = analysis.amounts.iter().map(|(name, amount)| {
+            let amount = decimal(*amount);
+            match self.0.iter().find(|budget| budget.name == *name) {
+                Some(budget) if budget.is_privacy => {
+                    format!("ε = {amount} of the privacy budget of {} (“{name}”)", decimal(budget.most))
+                }
+                Some(budget) => format!("{amount} of the budget of {} (“{name}”)", decimal(budget.most)),
+                None => format!("{amount} of the budget “{name}”"),
+            }
+        });
+        crate::text::list(&amounts.collect::<Vec<_>>())
     }
 
     /// Renders a ruler for each budget, cut by who has spent it.
@@ -99,9 +112,16 @@ impl Budgets {
     }
 }
 
+/// Formats an amount without trailing zeros: `0.5` or `8`.
+pub(super) fn decimal(amount: Amount) -> String {
+    let text = amount.to_string();
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
 impl Budget {
-    fn new(status: BudgetStatus) -> Self {
+    fn new(status: BudgetStatus, privacy_budgets: &[&str]) -> Self {
         Self {
+            is_privacy: privacy_budgets.contains(&status.name.as_str()),
             most: Amount::of_record(status.most, status.exact_most.as_deref()),
             left: Amount::of_record(status.left, status.exact_left.as_deref()),
             name: status.name,
@@ -135,6 +155,7 @@ impl Budget {
         }
         Ruler {
             name: self.name.clone(),
+            is_privacy: self.is_privacy,
             most: self.most,
             left: self.left.minus(self.reserved),
             cuts,
@@ -174,7 +195,7 @@ mod tests {
             analysis: analysis.clone(),
         }];
         let names = crate::names::of(&[]);
-        let budgets = Budgets::new(serde_json::from_value(status).unwrap(), &questions, &approved, &names);
+        let budgets = Budgets::new(serde_json::from_value(status).unwrap(), &["privacy"], &questions, &approved, &names);
         assert_eq!(budgets.answers_left(&analysis), Some(12));
         let ruler = budgets.0[0].ruler();
         let cuts: Vec<String> = ruler
@@ -191,5 +212,18 @@ mod tests {
             ]
         );
         assert_eq!(ruler.left.to_string(), "6.000");
+    }
+
+    #[test]
+    fn a_charge_has_its_unit_and_the_total() {
+        let status = json!([{"name": "people", "most": 8000, "left": 10}, {"name": "euros", "most": 100_000, "left": 10}]);
+        let names = crate::names::of(&[]);
+        let budgets = Budgets::new(serde_json::from_value(status).unwrap(), &["people"], &[], &[], &names);
+        let amounts = json!({"people": 500, "euros": 5000});
+        let data = json!({"analysis": {"language": "people_1", "text": "people in a", "amounts": amounts}});
+        assert_eq!(
+            budgets.charge(&Analysis::of(&data).unwrap()),
+            "5 of the budget of 100 (“euros”) and ε = 0.5 of the privacy budget of 8 (“people”)"
+        );
     }
 }

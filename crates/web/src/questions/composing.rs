@@ -11,7 +11,7 @@ use super::{
     gaps::{ASKER, Choices, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS, Source},
 };
 
-/// Charged amount as long as nobody has chosen: 95 of 100 counts are right within 6 people.
+/// Charged amount (epsilon) as long as nobody has chosen.
 pub(super) const USUAL_AMOUNT: &str = "0.500";
 
 /// Smallest group as long as nobody has chosen.
@@ -146,11 +146,13 @@ fn write_sentence(draft: &mut Draft, choices: &Choices, chosen: &[&Described]) -
     let Some(source) = of(choices.one("sum")) else {
         return Ok(());
     };
-    let (least, most) = source.bounds().unwrap_or_default();
-    let from = choices.or("sum_from", least);
-    let to = choices.or("sum_to", most);
-    let line = source.sum((&from, &to));
-    draft.line(&line.ok_or("Only numbers have a sum.")?);
+    let (from, to) = source.sum_bounds(choices);
+    let line = source.sum((&from, &to)).ok_or("Only numbers have a sum.")?;
+    if from.is_empty() || to.is_empty() {
+        let name = source.full_name();
+        return Err(format!("Enter the bounds for one person's total of {name}, over all of that person's rows."));
+    }
+    draft.line(&line);
     Ok(())
 }
 
@@ -290,6 +292,20 @@ mod tests {
         );
         assert_eq!(json!(analysis.amounts), json!({"privacy": 500}));
         assert!(analysis.parameters.is_empty());
+    }
+
+    #[test]
+    fn no_bound_is_proposed_for_a_total() {
+        for query in [
+            "table=claims&sum=claims.amount",
+            "table=claims&sum=claims.amount&sum_from=0&sum_to=",
+            "table=claims&table=patients&sum=claims.amount&sum_of=patients.age&sum_from=0&sum_to=99",
+        ] {
+            let why = composed(query).unwrap_err();
+            assert!(why.starts_with("Enter the bounds for one person's total"), "{query}: {why}");
+        }
+        let single = composed("table=patients&sum=patients.age").unwrap();
+        assert_eq!(single.text, "people in patients\nsum patients.age 0 to 99");
     }
 
     #[test]

@@ -89,7 +89,7 @@ pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<
 }
 
 /// Returns the tables of a contract, by name, as if the use of all was allowed.
-async fn all_tables(service: &Service, contract: &str) -> client::Result<Vec<Described>> {
+pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Result<Vec<Described>> {
     let prefix = format!("{contract}.");
     let mut found = Vec::new();
     for agreed in agreed(service, contract).await? {

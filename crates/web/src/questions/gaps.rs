@@ -127,6 +127,27 @@ impl<'a> Source<'a> {
         matches!(self.column, Column::Integer { .. }).then(|| format!("sum {} {from} to {to}", self.of_person()))
     }
 
+    /// Returns whether a person's value is the total of several rows.
+    pub(super) fn is_total(self) -> bool {
+        matches!((self.column, &self.table.table.rows), (Column::Integer { .. }, Rows::Several(_)))
+    }
+
+    /// Returns the bounds of a sum as the author has entered them, or else those that cut nobody. A bound is empty if there is none:
+    /// the description of a column says nothing about the total of a person.
+    pub(super) fn sum_bounds(self, choices: &Choices) -> (String, String) {
+        let (least, most) = match self.bounds() {
+            Some((least, most)) if !self.is_total() => (least.to_string(), most.to_string()),
+            Some((0, _)) => ("0".to_owned(), String::new()),
+            _ => (String::new(), String::new()),
+        };
+        // After the author has changed the column, the form still sends the bounds of the previous one.
+        let entered_for = choices.one("sum_of");
+        if !entered_for.is_empty() && entered_for != self.full_name() {
+            return (least, most);
+        }
+        (choices.or("sum_from", least), choices.or("sum_to", most))
+    }
+
     /// Returns least and largest number; `None` for a column without numbers.
     pub(super) fn bounds(self) -> Option<(i64, i64)> {
         match (self.column, &self.table.table.rows) {

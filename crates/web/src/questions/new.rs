@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use tables::Rows;
 
 use super::{
-    analysis::{Analysis, ValueRange, people_within},
+    analysis::{Analysis, ValueRange},
+    budgets::decimal,
     composing::{USUAL_AMOUNT, USUAL_SMALLEST, chosen_tables, compose},
     described::{self, Described},
     gaps::{ASKER, Choice, Choices, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS, Source, input, round_width, select},
@@ -75,9 +76,18 @@ struct Gaps {
     groupings: Vec<Grouping>,
     sum: Option<Safe<String>>,
     /// Bounds of a person in the sum.
-    bounds: Option<(Safe<String>, Safe<String>)>,
-    exactness: Safe<String>,
+    bounds: Option<BoundFields>,
+    epsilon: Safe<String>,
     smallest: Safe<String>,
+}
+
+/// The fields for the bounds of a sum.
+struct BoundFields {
+    /// The column that the bounds are for.
+    column: String,
+    is_total: bool,
+    from: Safe<String>,
+    to: Safe<String>,
 }
 
 /// A box to tick.
@@ -210,13 +220,14 @@ impl Gaps {
         let has_several = chosen.len() > 1;
         let sum = columns(&sources, "no sum", |source| source.bounds().is_some());
         let summed = sources.iter().find(|source| source.full_name() == choices.one("sum"));
-        let bounds = summed.and_then(|source| source.bounds()).map(|(least, most)| {
-            let from = choices.or("sum_from", least);
-            let to = choices.or("sum_to", most);
-            (
-                input("sum_from", "Least value of a person in the sum", "number", &from),
-                input("sum_to", "Largest value of a person in the sum", "number", &to),
-            )
+        let bounds = summed.filter(|source| source.bounds().is_some()).map(|source| {
+            let (from, to) = source.sum_bounds(choices);
+            BoundFields {
+                column: source.full_name(),
+                is_total: source.is_total(),
+                from: input("sum_from", "Least value of a person in the sum", "number", &from),
+                to: input("sum_to", "Largest value of a person in the sum", "number", &to),
+            }
         });
         let amount = choices.or("amount", USUAL_AMOUNT);
         Self {
@@ -232,7 +243,7 @@ impl Gaps {
             steps: steps(choices, &chosen, tables),
             groupings: groupings(choices, &sources, &chosen, tables),
             sum: (sum.len() > 1).then(|| select("sum", "Column of the sum", &sum, choices.one("sum"))),
-            exactness: select("amount", "Exactness", &exactness(summed.is_some()), &amount),
+            epsilon: select("amount", "Privacy budget used by each answer", &epsilons(), &amount),
             smallest: input(
                 "smallest",
                 "Smallest group",
@@ -244,18 +255,10 @@ impl Gaps {
     }
 }
 
-/// Returns amounts with how exact they make counts.
-fn exactness(has_sum: bool) -> Vec<Choice> {
+/// Returns the amounts that an answer can charge.
+fn epsilons() -> [Choice; AMOUNTS.len()] {
     let amounts = AMOUNTS.map(strict::amount::Amount::of_thousandths);
-    let choices = amounts.into_iter().map(|amount| {
-        let within = people_within(amount, has_sum).unwrap_or_default();
-        let people = if within == 1 { "person" } else { "people" };
-        Choice::new(
-            amount.to_string(),
-            format!("{within} {people}, for {amount} of the budget"),
-        )
-    });
-    choices.collect()
+    amounts.map(|amount| Choice::new(amount.to_string(), format!("ε = {}", decimal(amount))))
 }
 
 /// Returns the columns to choose from, after words for none.

@@ -41,8 +41,18 @@ pub(super) struct ShownQuestion {
 pub(super) fn sentence(question: &Question, analysis: Option<&Analysis>) -> Safe<String> {
     match analysis {
         Some(analysis) => analysis.sentence(&question.parameters),
-        None => Safe(name(&question.analysis)),
+        None => Safe(name(&analysis_with_values(question))),
     }
+}
+
+/// Returns the id of a question's analysis with all its parameter values, such as `wards with low = 60`.
+fn analysis_with_values(question: &Question) -> String {
+    let values = question.parameters.iter();
+    let values: Vec<String> = values.map(|(name, value)| format!("{name} = {value}")).collect();
+    if values.is_empty() {
+        return question.analysis.clone();
+    }
+    format!("{} with {}", question.analysis, list(&values))
 }
 
 impl ShownQuestion {
@@ -152,7 +162,7 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
         frame: visit.frame(Section::Contracts),
         contract: &contract,
         back: TextKind::Contract.address(&contract),
-        title: words.unwrap_or_else(|| id.clone()),
+        title: words.unwrap_or_else(|| question.analysis.clone()),
         sentence: sentence(&question, analysis.map(|one| &one.analysis)),
         asker: visit.names.of(&question.by),
         time: parse(&question.time),
@@ -202,6 +212,8 @@ pub(crate) struct Answered {
     pub(crate) sentence: Safe<String>,
     /// The same without markup.
     pub(crate) title: String,
+    /// The id of the analysis, with the parameter values.
+    pub(crate) asked: String,
     /// Name of the asker.
     pub(crate) asker: String,
     pub(crate) time: Option<i64>,
@@ -227,7 +239,8 @@ pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) ->
     let words = analysis.map(|one| one.analysis.words(&question.parameters));
     Ok(Some(Answered {
         sentence: sentence(&question, analysis.map(|one| &one.analysis)),
-        title: words.unwrap_or_else(|| id.to_owned()),
+        title: words.unwrap_or_else(|| question.analysis.clone()),
+        asked: analysis_with_values(&question),
         asker: context.names.of(&question.by).to_owned(),
         time: parse(&question.time),
         again: Progress::new(contract, &question).again,
@@ -237,4 +250,23 @@ pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) ->
 /// Orders questions: the latest first.
 pub(super) fn latest_first(questions: &mut [Question]) {
     questions.sort_by(|one, other| (&other.time, &one.id).cmp(&(&one.time, &other.id)));
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_question_shows_its_values_even_without_a_sentence() {
+        let question = json!({
+            "id": "wards-low-60", "state": "Answered", "by": "birch", "analysis": "wards", "digest": "ab",
+            "parameters": {"group": "<b>", "low": 0}, "time": "2027-06-30T00:00:00Z",
+        });
+        let question: Question = serde_json::from_value(question).unwrap();
+        assert_eq!(analysis_with_values(&question), r#"wards with group = "<b>" and low = 0"#);
+        let html = sentence(&question, None).0;
+        assert!(html.contains("low = 0") && !html.contains("<b>"), "{html}");
+    }
 }

@@ -8,8 +8,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    agreement,
-    analysis::{Analysis, people_within},
+    accuracy, agreement,
+    analysis::Analysis,
     answer::html as html_of,
     budgets::Budgets,
     described::{self, Approved},
@@ -32,8 +32,8 @@ struct ShownAnalysis<'a> {
     analysis: &'a Analysis,
     /// What an asker chooses, with the allowed values.
     places: Vec<(&'a str, String)>,
-    /// How far 95 of 100 counts are off at most.
-    within: Option<u64>,
+    /// Margins of error, the clamping of a sum, and the threshold for small groups.
+    accuracy: Safe<String>,
     /// What an answer charges, in words.
     charge: String,
     answers_left: Option<u64>,
@@ -51,7 +51,7 @@ struct ShownAnalysis<'a> {
 /// Renders an analysis for its signers.
 pub(super) async fn html(visit: &PageContext, contract: &str, analysis: &Analysis) -> Result<Safe<String>> {
     let budgets = budgets(visit, contract).await?;
-    let charge = analysis.amounts.values().max().copied();
+    let tables = described::all_tables(visit.service(), contract).await?;
     let names = |ids: &[String]| {
         let names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
         first_names(&names, "/ui/members")
@@ -62,8 +62,8 @@ pub(super) async fn html(visit: &PageContext, contract: &str, analysis: &Analysi
             .into_iter()
             .map(|(name, range)| (name, range.words()))
             .collect(),
-        within: charge.and_then(|amount| people_within(amount, analysis.has_sum())),
-        charge: Budgets::charge(analysis),
+        accuracy: accuracy::html(&visit.site, &tables, analysis).await?,
+        charge: budgets.charge(analysis),
         answers_left: budgets.answers_left(analysis),
         askers: analysis.askers.as_deref().map(names),
         reviewers: names(&reviewers(visit, contract).await?),
@@ -88,13 +88,17 @@ pub(super) async fn reviewers(visit: &PageContext, contract: &str) -> Result<Vec
 /// Sums up the budgets of a contract.
 pub(super) async fn budgets(visit: &PageContext, contract: &str) -> Result<Budgets> {
     let service = visit.service();
-    let (budgets, questions, approved) = tokio::join!(
+    let (budgets, questions, approved, tables) = tokio::join!(
         service.budgets(contract),
         service.questions(contract),
-        described::analyses(service, contract)
+        described::analyses(service, contract),
+        described::all_tables(service, contract)
     );
+    let tables = tables?;
+    let privacy_budgets: Vec<&str> = tables.iter().map(|one| one.table.budget.as_str()).collect();
     Ok(Budgets::new(
         or_nothing(budgets)?,
+        &privacy_budgets,
         &or_nothing(questions)?,
         &approved?,
         &visit.names,

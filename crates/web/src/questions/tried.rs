@@ -1,4 +1,4 @@
-//! Trials of analyses on made-up rows, so that parties see an answer before they agree.
+//! Trials of analyses on made-up rows, and their margins of error, so that parties see both before they agree.
 
 use std::{
     collections::VecDeque,
@@ -12,15 +12,25 @@ use tasks::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{analysis::Analysis, described::Described};
-use crate::{AnalysisTrial, site::Site};
+use crate::site::Site;
 
 /// Trials at the same time. Each takes a processor for about a second.
 static TRYING: Semaphore = Semaphore::const_new(2);
 
-/// Trials that are remembered: the same request has the same answer.
+/// Computations of margins at the same time. They are quick, and a page waits for them, so they do not queue behind trials.
+static MEASURING: Semaphore = Semaphore::const_new(2);
+
+/// Responses that are remembered: the same request has the same response.
 const MAX_KNOWN: usize = 64;
 
-static KNOWN: LazyLock<Mutex<VecDeque<(String, Tried)>>> = LazyLock::new(Mutex::default);
+static KNOWN: LazyLock<Mutex<VecDeque<(String, Value)>>> = LazyLock::new(Mutex::default);
+
+/// A command of the clean room's program.
+#[derive(Debug, Clone, Copy)]
+enum Command {
+    Try,
+    Accuracy,
+}
 
 /// What became of a trial.
 #[derive(Debug, Clone)]
@@ -57,44 +67,65 @@ pub(super) async fn try_out(
     analysis: &Analysis,
     parameters: &Map<String, Value>,
 ) -> Tried {
-    let Some(trial) = site.trial() else {
-        return Tried::Missing("This program cannot try analyses on made-up rows.".into());
-    };
+    parse_trial(run(site, Command::Try, tables, analysis, parameters).await)
+}
+
+/// Returns the response of [`crate::AnalysisTrial::accuracy`].
+///
+/// # Errors
+/// A sentence that says why the program has not answered.
+pub(super) async fn accuracy(site: &Site, tables: &[Described], analysis: &Analysis) -> Result<Value, String> {
+    run(site, Command::Accuracy, tables, analysis, &analysis.usual_values()).await
+}
+
+async fn run(
+    site: &Site,
+    command: Command,
+    tables: &[Described],
+    analysis: &Analysis,
+    parameters: &Map<String, Value>,
+) -> Result<Value, String> {
+    let trial = site.trial().ok_or("This program cannot try analyses on made-up rows.")?;
     let described = tables.iter().map(|table| (table.name.clone(), json!(table.table)));
     let request = json!(Request {
         tables: described.collect(),
         analysis,
         parameters,
     });
-    let digest = hex::encode(crypto::sha256(request.to_string().as_bytes()));
-    if let Some(tried) = known(&digest) {
-        return tried;
+    let digest = hex::encode(crypto::sha256(format!("{command:?} {request}").as_bytes()));
+    if let Some(response) = known(&digest) {
+        return Ok(response);
     }
-    // Nobody closes it.
-    let _slot = TRYING.acquire().await;
-    if let Some(tried) = known(&digest) {
-        return tried;
+    let slots = match command {
+        Command::Try => &TRYING,
+        Command::Accuracy => &MEASURING,
+    };
+    // Nobody closes them.
+    let _slot = slots.acquire().await;
+    if let Some(response) = known(&digest) {
+        return Ok(response);
     }
-    let running = tokio::task::spawn_blocking(move || answer(&*trial, &request));
-    let tried = running.await.unwrap_or_else(|why| Tried::Missing(why.to_string()));
-    if !matches!(tried, Tried::Missing(_)) {
-        let mut known = KNOWN.lock();
-        if known.len() >= MAX_KNOWN {
-            known.pop_front();
-        }
-        known.push_back((digest, tried.clone()));
+    let running = tokio::task::spawn_blocking(move || match command {
+        Command::Try => trial.answer(&request),
+        Command::Accuracy => trial.accuracy(&request),
+    });
+    let response = running.await.map_err(|why| why.to_string())??;
+    let mut known = KNOWN.lock();
+    if known.len() >= MAX_KNOWN {
+        known.pop_front();
     }
-    tried
+    known.push_back((digest, response.clone()));
+    Ok(response)
 }
 
-fn known(digest: &str) -> Option<Tried> {
+fn known(digest: &str) -> Option<Value> {
     let known = KNOWN.lock();
     let found = known.iter().find(|(one, _)| one == digest);
-    found.map(|(_, tried)| tried.clone())
+    found.map(|(_, response)| response.clone())
 }
 
-fn answer(trial: &dyn AnalysisTrial, request: &Value) -> Tried {
-    let answer = match trial.answer(request) {
+fn parse_trial(response: Result<Value, String>) -> Tried {
+    let answer = match response {
         Ok(answer) => answer,
         Err(why) => return Tried::Missing(why),
     };
@@ -114,18 +145,9 @@ fn answer(trial: &dyn AnalysisTrial, request: &Value) -> Tried {
 mod tests {
     use super::*;
 
-    #[derive(Debug)]
-    struct Fixed(Result<Value, String>);
-
-    impl AnalysisTrial for Fixed {
-        fn answer(&self, _: &Value) -> Result<Value, String> {
-            self.0.clone()
-        }
-    }
-
     #[test]
     fn a_trial_answers_or_says_what_to_do() {
-        let tried = |result| answer(&Fixed(result), &Value::Null);
+        let tried = parse_trial;
         let counts = json!({"by": [], "groups": [{"group": [], "people": 12}], "peopleWithin": 6, "smallestShown": 22});
         assert!(matches!(tried(Ok(counts)), Tried::Answer(_)));
         let refused = json!({"refused": {"line": 2, "text": "No table is called `x`.", "wayOut": "Write another."}});

@@ -13,6 +13,7 @@ use super::{
     open::{Limited, other_file, prepare},
 };
 use crate::{
+    context::PartContext,
     form::{Form, Nothing},
     page::{download, lead_to},
     person, questions,
@@ -102,14 +103,15 @@ pub(super) async fn open(
 }
 
 /// Answers with an opened answer for spreadsheets.
-pub(super) async fn csv(State(site): State<Site>, Path((contract, id)): Path<(String, String)>) -> Result {
-    let session = site.session().await?;
-    let result = session.service().result(&contract, &id).await?;
-    match site.opened_answers().get(&result) {
-        Some(answer) => Ok(download(
+pub(super) async fn csv(context: PartContext, Path((contract, id)): Path<(String, String)>) -> Result {
+    let result = context.service().result(&contract, &id).await?;
+    let question = questions::answered(&context, &contract, &id).await?;
+    match context.site.opened_answers().get(&result).zip(question) {
+        // The asker chooses the id, so the name of the file says nothing about the question.
+        Some((answer, question)) => Ok(download(
             "text/csv; charset=utf-8",
             attachment(&format!("{id}.csv")),
-            questions::csv(&answer),
+            questions::csv(&answer, &format!("{}. {}", question.title, question.asked)),
         )),
         None => Ok(lead_to(&address(&contract, &id))),
     }
