@@ -1,4 +1,4 @@
-"""Counts people by groups that a query names, with noise that hides each of them."""
+"""Counts people by groups that a query names, with noise for differential privacy."""
 
 from __future__ import annotations
 
