@@ -1,16 +1,20 @@
 //! The conversion of files to the text that clean rooms read: UTF-8 with a tab between fields and `\n` after each row, without quotes.
 //! The first line has the names of the described columns, and an empty field no value.
 
+mod report;
+
 use std::{
-    collections::HashSet,
+    borrow::Cow,
     fmt,
     io::{BufWriter, Read, Write},
 };
 
+use indexmap::IndexSet;
 use time::Date;
 
+use self::report::{Outcome, Report};
 use crate::{
-    Column, DateForm, FileError, NumberForm, PersonKind, Reason, Rows, Table,
+    Column, DateForm, FileError, NumberForm, PersonKind, Reason, Rows, Table, Warning,
     description::day,
     file::{Layout, Row, TableFile, decode},
     repeats::Repeats,
@@ -19,11 +23,11 @@ use crate::{
 
 /// Misfits that are named.
 const SHOWN: usize = 10;
-/// People that are remembered to notice a second row. Of more, only some are noticed.
+/// People whose rows are counted exactly. Among more people, a second row or an excess of rows can go unnoticed.
 const MOST_REMEMBERED: usize = 1 << 20;
 
 /// What a file had.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Converted {
     /// Rows that were written.
@@ -32,6 +36,8 @@ pub struct Converted {
     pub without_person: u64,
     /// Values that did not fit, and were left out.
     pub left_out: u64,
+    /// What the owner should know about the written rows.
+    pub warnings: Vec<Warning>,
 }
 
 /// Values that do not fit the description.
@@ -124,10 +130,13 @@ fn write_table(
     let mut misfits = Misfits::default();
     let mut line = Vec::new();
     let mut people = (table.rows == Rows::One).then(|| Repeats::new(MOST_REMEMBERED));
+    let mut outcomes = Vec::new();
+    let mut report = Report::new(table);
     while let Some(row) = file.next_row()? {
         line.clear();
+        outcomes.clear();
         let before = misfits.total;
-        let has_person = write_row(&fields, row, columns, &mut line, &mut misfits);
+        let has_person = write_row(&fields, row, columns, &mut line, &mut outcomes, &mut misfits);
         if misfits.total > before && !leaves_out {
             continue;
         }
@@ -135,11 +144,13 @@ fn write_table(
             converted.without_person += 1;
             continue;
         }
-        if people.as_mut().is_some_and(|people| people.add(&person_of(&line))) {
+        let person = person_of(&line);
+        if people.as_mut().is_some_and(|people| people.add(&compared(&person))) {
             misfits.add(row, table.person.header(), Reason::SecondRow);
             continue;
         }
         converted.rows += 1;
+        report.add(&person, &outcomes);
         // The text of a file with a misfit is of no use.
         if misfits.total == 0 || leaves_out {
             target.write_all(&line).map_err(FileError::Write)?;
@@ -149,15 +160,17 @@ fn write_table(
         return Err(FileError::NoRows);
     }
     target.flush().map_err(FileError::Write)?;
+    converted.warnings = report.warnings(converted.without_person);
     Ok((converted, misfits))
 }
 
-/// Writes the values of a row that fit. Returns whether it has a person.
+/// Writes the values of a row that fit, and adds an outcome for each field. Returns whether it has a person.
 fn write_row(
     fields: &[(usize, Field<'_>)],
     row: Row<'_>,
     columns: usize,
     line: &mut Vec<u8>,
+    outcomes: &mut Vec<Outcome>,
     misfits: &mut Misfits,
 ) -> bool {
     if row.is_longer(columns) {
@@ -173,15 +186,16 @@ fn write_row(
         let written = match row.field(*at) {
             Some(value) => field.write(value, line),
             // One line says it for the whole row.
-            None if is_short => Ok(()),
+            None if is_short => Ok(Outcome::Unchanged),
             None => {
                 is_short = true;
                 Err(Reason::ShortRow)
             }
         };
-        if let Err(reason) = written {
+        outcomes.push(written.unwrap_or_else(|reason| {
             misfits.add(row, field.header, reason);
-        }
+            Outcome::Unchanged
+        }));
         if matches!(field.values, Values::Person(_)) {
             has_person = line.len() > start;
         }
@@ -192,10 +206,10 @@ fn write_row(
     has_person
 }
 
-/// Returns the person of a line, as clean rooms compare people.
-fn person_of(line: &[u8]) -> String {
+/// Returns the person of a line.
+fn person_of(line: &[u8]) -> Cow<'_, str> {
     let person = line.split(|byte| *byte == b'\t').next().unwrap_or_default();
-    compared(&String::from_utf8_lossy(person))
+    String::from_utf8_lossy(person)
 }
 
 impl Misfits {
@@ -223,12 +237,17 @@ enum Values<'a> {
     Date {
         least: Date,
         most: Date,
+        clamp: bool,
         written: Option<DateForm>,
     },
-    Text(HashSet<&'a str>),
+    Text {
+        choices: IndexSet<&'a str>,
+        other: Option<&'a str>,
+    },
     Integer {
         least: i64,
         most: i64,
+        clamp: bool,
         written: Option<NumberForm>,
     },
 }
@@ -243,18 +262,31 @@ impl<'a> Field<'a> {
         for (name, column) in &table.columns {
             let values = match column {
                 Column::Date {
-                    least, most, written, ..
+                    least,
+                    most,
+                    clamp,
+                    written,
+                    ..
                 } => Values::Date {
                     least: day(name, least)?,
                     most: day(name, most)?,
+                    clamp: *clamp,
                     written: *written,
                 },
-                Column::Text { choices, .. } => Values::Text(choices.iter().map(String::as_str).collect()),
+                Column::Text { choices, other, .. } => Values::Text {
+                    choices: choices.iter().map(String::as_str).collect(),
+                    other: other.as_deref(),
+                },
                 Column::Integer {
-                    least, most, written, ..
+                    least,
+                    most,
+                    clamp,
+                    written,
+                    ..
                 } => Values::Integer {
                     least: *least,
                     most: *most,
+                    clamp: *clamp,
                     written: *written,
                 },
             };
@@ -267,17 +299,26 @@ impl<'a> Field<'a> {
     }
 
     /// Writes a value in the form of the text; nothing if the field has none.
-    fn write(&self, value: &[u8], line: &mut Vec<u8>) -> Result<(), Reason> {
+    fn write(&self, value: &[u8], line: &mut Vec<u8>) -> Result<Outcome, Reason> {
         let decoded = decode(value);
         let text = decoded.trim();
-        let is_choice = matches!(&self.values, Values::Text(choices) if choices.contains(text));
-        if !is_choice && is_missing(text) {
-            return Ok(());
+        if let Values::Text { choices, .. } = &self.values
+            && let Some(at) = choices.get_index_of(text)
+        {
+            line.extend_from_slice(text.as_bytes());
+            return Ok(Outcome::Choice(at));
+        }
+        let mut outcome = Outcome::Unchanged;
+        if is_missing(text) {
+            return Ok(outcome);
         }
         match &self.values {
-            Values::Text(_) if is_choice => line.extend_from_slice(text.as_bytes()),
-            Values::Text(_) if is_changed(value, text) => return Err(Reason::Encoding),
-            Values::Text(_) => return Err(Reason::NoChoice),
+            Values::Text { other: Some(other), .. } => {
+                outcome = Outcome::Adjusted;
+                line.extend_from_slice(other.as_bytes());
+            }
+            Values::Text { .. } if is_changed(value, text) => return Err(Reason::Encoding),
+            Values::Text { .. } => return Err(Reason::NoChoice),
             Values::Person(_) if is_changed(value, text) => return Err(Reason::Encoding),
             Values::Person(_) if text.contains(char::is_control) => return Err(Reason::Control),
             Values::Person(kind) => {
@@ -288,15 +329,31 @@ impl<'a> Field<'a> {
                 };
                 line.extend_from_slice(person.as_bytes());
             }
-            Values::Date { least, most, written } => {
+            Values::Date {
+                least,
+                most,
+                clamp,
+                written,
+            } => {
                 let day = WrittenDay::read(text, *written).map_err(|why| {
                     let is_other = written.is_some() && WrittenDay::read(text, None).is_ok();
                     if is_other { Reason::OtherForm } else { why }
                 })?;
-                let day = day.within(*least, *most)?;
+                let day = match day.within(*least, *most) {
+                    Err(Reason::DayOutside) if *clamp => {
+                        outcome = Outcome::Adjusted;
+                        day.nearest_bound(*least, *most)?
+                    }
+                    day => day?,
+                };
                 write!(line, "{day}").map_err(|_| Reason::NoDay)?;
             }
-            Values::Integer { least, most, written } => {
+            Values::Integer {
+                least,
+                most,
+                clamp,
+                written,
+            } => {
                 let number = WrittenNumber::read(text, *written).map_err(|why| {
                     let is_other = written.is_some() && WrittenNumber::read(text, None).is_ok();
                     if is_other { Reason::OtherForm } else { why }
@@ -305,12 +362,15 @@ impl<'a> Field<'a> {
                     return Err(Reason::Decimals(form));
                 }
                 if !(*least..=*most).contains(&number.whole) {
-                    return Err(Reason::NumberOutside);
+                    if !clamp {
+                        return Err(Reason::NumberOutside);
+                    }
+                    outcome = Outcome::Adjusted;
                 }
-                write!(line, "{}", number.whole).map_err(|_| Reason::NoNumber)?;
+                write!(line, "{}", number.whole.clamp(*least, *most)).map_err(|_| Reason::NoNumber)?;
             }
         }
-        Ok(())
+        Ok(outcome)
     }
 }
 

@@ -1,11 +1,23 @@
 //! Descriptions of tables: the form of the documents that owners of data sign, and its limits.
 
-use std::{collections::BTreeSet, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize, de::Error};
 use serde_json::{Value, json};
 use time::{Date, format_description::BorrowedFormatItem, macros::format_description};
+
+use crate::Warning;
+
+/// Rows of one person that clean rooms use, unless the description specifies another limit.
+pub const DEFAULT_MOST_ROWS: u32 = 1000;
+/// Highest row limit. With more rows, the running time of a query could reveal whether one person is in a table.
+pub const MAX_MOST_ROWS: u32 = 10_000;
+/// The choice that is proposed for unlisted words.
+pub(crate) const OTHER: &str = "other";
 
 /// Most columns of a table.
 const MAX_COLUMNS: usize = 256;
@@ -36,6 +48,9 @@ pub struct Table {
     pub person: Person,
     /// How many rows a person has.
     pub rows: Rows,
+    /// Most rows of one person that clean rooms use; `None` for [`DEFAULT_MOST_ROWS`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub most_rows: Option<u32>,
     /// The other columns by name, in their order.
     pub columns: IndexMap<String, Column>,
 }
@@ -85,6 +100,9 @@ pub enum Column {
         least: String,
         /// Last day.
         most: String,
+        /// Whether a value outside the range becomes the nearest bound. Otherwise it is an error.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        clamp: bool,
         /// Name of the column in files, if that is another one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<String>,
@@ -96,6 +114,9 @@ pub enum Column {
     Text {
         /// The texts, in the order of answers.
         choices: Vec<String>,
+        /// The choice that replaces every unlisted word. Without it, an unlisted word is an error.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        other: Option<String>,
         /// Name of the column in files, if that is another one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<String>,
@@ -106,6 +127,9 @@ pub enum Column {
         least: i64,
         /// Largest number.
         most: i64,
+        /// Whether a value outside the range becomes the nearest bound. Otherwise it is an error.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        clamp: bool,
         /// Name of the column in files, if that is another one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<String>,
@@ -176,6 +200,22 @@ impl Table {
         json!({ "table": self })
     }
 
+    /// Returns the most rows of one person that clean rooms use.
+    #[must_use]
+    pub fn row_limit(&self) -> u32 {
+        self.most_rows.unwrap_or(DEFAULT_MOST_ROWS)
+    }
+
+    /// Returns a canonical text of the members that determine the content of an encrypted file. Labels and grants store its digest, so
+    /// the text of an existing description must never change.
+    ///
+    /// The owner, the budget and the row limit are omitted: they can be corrected between encrypting and signing.
+    #[must_use]
+    pub fn file_schema(&self) -> String {
+        let columns: BTreeMap<&String, &Column> = self.columns.iter().collect();
+        json!([self.person, self.rows, columns]).to_string()
+    }
+
     /// Checks names, ranges and limits.
     ///
     /// # Errors
@@ -199,6 +239,10 @@ impl Table {
         }
         check_name("person.column", &self.person.column)?;
         check_header("person.from", self.person.from.as_deref())?;
+        if !(1..=MAX_MOST_ROWS).contains(&self.row_limit()) {
+            let why = format!("{} is not a row limit: use 1 to {MAX_MOST_ROWS}", self.row_limit());
+            return Err(invalid("mostRows", why));
+        }
         if self.columns.len() > MAX_COLUMNS {
             return Err(invalid(
                 "columns",
@@ -254,6 +298,17 @@ impl Column {
         self.from().unwrap_or(name)
     }
 
+    /// Returns the warning for a number of values that this column folds or clamps, unless there are none.
+    pub(crate) fn adjustment(&self, header: &str, values: u64) -> Option<Warning> {
+        let column = (values > 0).then(|| header.to_owned())?;
+        let range = match self {
+            Self::Text { other, .. } => return other.clone().map(|other| Warning::Folded { column, values, other }),
+            Self::Date { least, most, .. } => format!("{least} to {most}"),
+            Self::Integer { least, most, .. } => format!("{least} to {most}"),
+        };
+        Some(Warning::Clamped { column, values, range })
+    }
+
     fn check(&self) -> Result<(), String> {
         match self {
             Self::Date { least, most, .. } => {
@@ -267,9 +322,23 @@ impl Column {
                 let wrong = "least and most must be whole numbers below 2^53, in this order";
                 is_right.then_some(()).ok_or_else(|| wrong.into())
             }
+            Self::Text {
+                choices,
+                other: Some(other),
+                ..
+            } if !choices.contains(other) => Err(format!("other: {other:?} is not one of the choices: add it to them")),
             Self::Text { choices, .. } => check_choices(choices),
         }
     }
+}
+
+/// Returns the choice that is spelled `other` in any case, which is the natural replacement for unlisted words.
+#[must_use]
+pub fn other_among(choices: &[String]) -> Option<String> {
+    choices
+        .iter()
+        .find(|choice| choice.eq_ignore_ascii_case(OTHER))
+        .cloned()
 }
 
 fn check_choices(choices: &[String]) -> Result<(), String> {

@@ -49,6 +49,14 @@ pub enum FileError {
         /// Columns of the file.
         found: Vec<String>,
     },
+    /// The file lacks the column that the owner has chosen as the person.
+    #[error("the file has no column {chosen:?} to use as the person. Its columns are {}", shown(.found))]
+    UnknownPerson {
+        /// The name that the owner gave.
+        chosen: String,
+        /// Columns of the file.
+        found: Vec<String>,
+    },
     /// Two columns of the file have the name of a described one.
     #[error("the file has more than one column {0:?}: give them different names")]
     RepeatedColumn(String),

@@ -1,24 +1,29 @@
-//! Proposes a description for a file: the kinds of its columns, ranges that show nobody's value, and the column that tells people apart.
+//! Proposes a description for a file.
+//!
+//! A description is published without noise. So the person column is settled first, and words and ranges are proposed only if enough
+//! different people share them. This is disclosure control, not differential privacy.
 
 mod columns;
+mod header;
+mod people;
+mod ranges;
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    io::Read,
-};
+use std::{collections::HashSet, hash::RandomState, io::Read};
 
 use indexmap::IndexMap;
 
-use self::columns::ColumnStatistics;
+use self::{columns::ColumnStatistics, people::NamedColumn};
 use crate::{
-    Column, FileError, Person, PersonKind, Reason, Rows, Table,
+    Column, FileError, Person, PersonKind, Rows, Table, Warning,
     description::{MAX_NAME_BYTES, is_name},
-    file::{Layout, TableFile, decode},
-    values::WrittenDay,
+    file::{TableFile, decode},
+    tally::PersonHash,
+    values::is_missing,
 };
 
-/// Different values of all columns that are remembered to notice one that repeats.
-const MOST_REMEMBERED: usize = 1_000_000;
+/// Length of the beginning from which the header line and the person column are judged, in bytes. It is kept in memory, because the
+/// source may be a pipe.
+const SAMPLE_BYTES: u64 = 2 << 20;
 
 /// What a file seems to have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,8 +31,10 @@ const MOST_REMEMBERED: usize = 1_000_000;
 pub struct Guess {
     /// Columns of the file, in their order.
     pub columns: Vec<FoundColumn>,
-    /// Position of the column that probably tells people apart.
+    /// Position of the column by which people were counted. `None` if the owner has to choose it; then no values are proposed.
     pub person: Option<usize>,
+    /// Positions of the columns that look like ids of people.
+    pub candidates: Vec<usize>,
     /// Rows that were read.
     pub rows: u64,
     /// Whether the file was read to its end.
@@ -44,18 +51,14 @@ pub struct FoundColumn {
     pub name: String,
     /// Its values, or the reason to leave it out.
     pub values: Result<Column, LeftOut>,
-    /// How people would be told apart by it, if they can be.
-    pub person: Option<PersonKind>,
+    /// The kind of id that it would be as the person column.
+    pub person: PersonKind,
     /// Whether a value occurs in several rows.
     pub repeats: bool,
-    /// Choices that occur in one row only: each may tell something about somebody.
-    pub single_choices: Vec<String>,
-    /// Values that do not fit the proposal: one `unknown` among many days.
-    pub odd: u64,
-    /// Why the values can be read in two ways. The owner has to say which one is meant, or to check what the proposal says.
-    pub doubt: Option<Reason>,
-    /// Words that count as no value, such as `NA`, which may be choices: North America, for example.
-    pub maybe_missing: Vec<&'static str>,
+    /// Warnings about values that may be misread.
+    pub doubts: Vec<Warning>,
+    /// Number of values that the proposal folds or clamps.
+    pub adjusted: u64,
 }
 
 /// Reason to leave a column out.
@@ -70,17 +73,22 @@ pub enum LeftOut {
     TooManyTexts,
     /// Its texts identify somebody, and everybody reads a description.
     Ids,
+    /// Most of its values are words that too few people share.
+    RareWords,
+    /// Too few people have a value to propose a range.
+    FewPeople,
+    /// People cannot be counted, because the person column is not chosen yet.
+    NoPerson,
 }
 
 impl Guess {
-    /// Returns the description for data with the name `OWNER/NAME`; `None` if no column tells people apart.
+    /// Returns the description for data with the name `OWNER/NAME`; `None` if the owner has to choose the person column.
     #[must_use]
     pub fn table(&self, data: &str, budget: &str) -> Option<Table> {
-        let at = self.person?;
-        let person = self.columns.get(at)?;
-        let others = self.columns.iter().enumerate().filter(|(other, _)| *other != at);
-        let columns: IndexMap<String, Column> = others
-            .filter_map(|(_, column)| Some((column.name.clone(), column.values.clone().ok()?)))
+        let person = self.columns.get(self.person?)?;
+        let columns: IndexMap<String, Column> = self
+            .others()
+            .filter_map(|column| Some((column.name.clone(), column.values.clone().ok()?)))
             .collect();
         let mut days = columns
             .iter()
@@ -95,108 +103,172 @@ impl Guess {
             budget: budget.to_owned(),
             person: Person {
                 column: person.name.clone(),
-                kind: person.person?,
+                kind: person.person,
                 from: (person.header != person.name).then(|| person.header.clone()),
             },
             rows,
+            most_rows: None,
             columns,
         })
+    }
+
+    /// Returns what the owner should know about the proposed description.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        for column in self.others() {
+            match &column.values {
+                Ok(values) => {
+                    warnings.extend(column.doubts.iter().cloned());
+                    warnings.extend(values.adjustment(&column.header, column.adjusted));
+                }
+                Err(LeftOut::Empty) => {}
+                Err(why) => warnings.push(Warning::LeftOut {
+                    column: column.header.clone(),
+                    why: *why,
+                }),
+            }
+        }
+        warnings
+    }
+
+    /// Returns all columns except the person column.
+    fn others(&self) -> impl Iterator<Item = &FoundColumn> {
+        let others = self.columns.iter().enumerate();
+        others.filter_map(|(at, column)| (Some(at) != self.person).then_some(column))
     }
 }
 
 /// Proposes a description from a file, of which at most `max_bytes` are read.
 ///
+/// `person` is the name of the person column, if the owner has chosen it.
+///
 /// # Errors
 /// [`FileError`]
-pub fn guess(source: impl Read, max_bytes: u64) -> Result<Guess, FileError> {
-    let mut file = TableFile::open(source, find_header)?;
-    let remembered = MOST_REMEMBERED / file.headers.len().max(100);
-    let mut statistics: Vec<ColumnStatistics> =
-        file.headers.iter().map(|_| ColumnStatistics::new(remembered)).collect();
-    let mut rows = 0;
+pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<Guess, FileError> {
+    let mut file = TableFile::open(source, header::find)?;
+    let headers = file.headers.clone();
+    let names = names(&headers);
+    let mut sample: Vec<Vec<String>> = Vec::new();
+    while file.length() < max_bytes.min(SAMPLE_BYTES)
+        && let Some(row) = file.next_row()?
+    {
+        let fields = (0..headers.len()).map_while(|at| row.field(at));
+        sample.push(fields.map(|field| decode(field).trim().to_owned()).collect());
+    }
+    header::check(&headers, &names, &sample)?;
+    let is_named = usable_headers(&headers);
+    let (obvious, candidates) = find_person(&names, &is_named, &sample);
+    let person = match person {
+        Some(chosen) => Some(position(chosen, &names, &headers)?),
+        None => obvious,
+    };
+
+    let mut statistics = Statistics::new(headers.len(), person);
+    for row in sample {
+        statistics.add(&row);
+    }
     let mut is_complete = false;
     while file.length() < max_bytes {
         let Some(row) = file.next_row()? else {
             is_complete = true;
             break;
         };
-        rows += 1;
-        for (at, column) in statistics.iter_mut().enumerate() {
-            if let Some(field) = row.field(at) {
-                column.add(decode(field).trim());
-            }
-        }
+        let fields: Vec<_> = (0..headers.len()).map_while(|at| row.field(at)).map(decode).collect();
+        statistics.add(&fields);
     }
-    let names = names(&file.headers);
-    let separator = file.separator;
-    let headers = file.headers.iter().zip(names).zip(&statistics);
-    let columns: Vec<FoundColumn> = headers
-        .map(|((header, name), column)| {
-            let from = (*header != name).then(|| header.clone());
-            let is_unique = file.headers.iter().filter(|other| *other == header).count() == 1;
-            let person = column.person();
-            let has_ids = names_ids(&name) || matches!(person, Some(PersonKind::Email | PersonKind::EmailSha256));
-            let values = match column.values(from, separator) {
-                Ok(Column::Text { .. }) if has_ids => Err(LeftOut::Ids),
-                Ok(_) if header.is_empty() || !is_unique => Err(LeftOut::NoName),
-                values => values,
-            };
-            let is_range = matches!(values, Ok(Column::Date { .. } | Column::Integer { .. }));
-            let is_text = matches!(values, Ok(Column::Text { .. }));
-            FoundColumn {
-                header: header.clone(),
-                name,
-                person: person.filter(|_| is_unique && !header.is_empty()),
-                repeats: column.repeats(),
-                single_choices: column.single_choices(),
-                odd: if is_range { column.odd() } else { 0 },
-                doubt: column.doubt().filter(|_| is_range),
-                maybe_missing: if is_text { column.maybe_missing() } else { Vec::new() },
-                values,
+    let columns = headers.into_iter().zip(names).zip(is_named).zip(&statistics.columns);
+    let columns = columns.map(|(((header, name), is_named), values)| {
+        let from = (header != name).then(|| header.clone());
+        let has_ids = people::names_ids(&name) || values.person_kind() != PersonKind::Id;
+        let proposal = match values.propose(from, file.separator) {
+            Err(LeftOut::Empty) => Err(LeftOut::Empty),
+            _ if !is_named => Err(LeftOut::NoName),
+            _ if person.is_none() => Err(LeftOut::NoPerson),
+            Ok((Column::Text { .. }, _)) | Err(LeftOut::RareWords | LeftOut::TooManyTexts) if has_ids => {
+                Err(LeftOut::Ids)
             }
-        })
-        .collect();
+            proposal => proposal,
+        };
+        FoundColumn {
+            person: values.person_kind(),
+            repeats: values.repeats(),
+            doubts: values.doubts(&header),
+            adjusted: proposal.as_ref().map_or(0, |(_, adjusted)| *adjusted),
+            values: proposal.map(|(column, _)| column),
+            header,
+            name,
+        }
+    });
     Ok(Guess {
-        person: probable_person(&columns),
-        columns,
-        rows,
+        columns: columns.collect(),
+        person,
+        candidates,
+        rows: statistics.rows,
         is_complete,
     })
 }
 
-/// Words for people whose ids a column may have.
-const PEOPLE: [&str; 10] = [
-    "person", "people", "patient", "customer", "client", "member", "user", "subject", "insured", "kunde",
-];
-
-/// Returns the position of the column that probably tells people apart: email addresses first, then ids.
-fn probable_person(columns: &[FoundColumn]) -> Option<usize> {
-    let rank = |column: &FoundColumn| -> Option<u8> {
-        let name = column.name.to_lowercase();
-        match column.person? {
-            PersonKind::Email => Some(0),
-            PersonKind::EmailSha256 => Some(1),
-            PersonKind::Id if PEOPLE.iter().any(|people| name.contains(people)) => Some(2),
-            PersonKind::Id if names_ids(&column.name) => Some(3),
-            // Too different to be anything else.
-            PersonKind::Id if column.values == Err(LeftOut::TooManyTexts) => Some(4),
-            PersonKind::Id => None,
-        }
-    };
-    let ranked = columns
-        .iter()
-        .enumerate()
-        .filter_map(|(at, column)| Some((rank(column)?, at)));
-    ranked.min().map(|(_, at)| at)
+/// Statistics of all columns, counted by the people in one of them.
+struct Statistics {
+    columns: Vec<ColumnStatistics>,
+    person: Option<usize>,
+    rows: u64,
+    hasher: RandomState,
 }
 
-/// Returns whether a column has ids by its name, such as `customerId` or `Kundennr`.
-fn names_ids(name: &str) -> bool {
-    let lower = name.to_lowercase();
-    let is_word = ["_id", "_no", "nr", "number", "nummer"]
-        .iter()
-        .any(|end| lower.ends_with(end));
-    is_word || lower == "id" || name.ends_with("Id") || name.ends_with("ID")
+impl Statistics {
+    fn new(columns: usize, person: Option<usize>) -> Self {
+        Self {
+            columns: (0..columns).map(|_| ColumnStatistics::new(columns)).collect(),
+            person,
+            rows: 0,
+            hasher: RandomState::new(),
+        }
+    }
+
+    fn add(&mut self, row: &[impl AsRef<str>]) {
+        self.rows += 1;
+        let id = self.person.and_then(|at| row.get(at)).map(|id| id.as_ref().trim());
+        let person = id
+            .filter(|id| !is_missing(id))
+            .map(|id| PersonHash::new(&self.hasher, id));
+        for (column, field) in self.columns.iter_mut().zip(row) {
+            column.add(field.as_ref().trim(), person);
+        }
+    }
+}
+
+/// Returns the obvious person column of a sample, and all candidates.
+fn find_person(names: &[String], is_named: &[bool], sample: &[Vec<String>]) -> (Option<usize>, Vec<usize>) {
+    let mut statistics = Statistics::new(names.len(), None);
+    for row in sample {
+        statistics.add(row);
+    }
+    let columns = names.iter().zip(is_named).zip(&statistics.columns).enumerate();
+    let columns = columns
+        .filter(|(_, ((_, is_named), values))| **is_named && !values.is_empty())
+        .map(|(at, ((name, _), values))| NamedColumn { at, name, values });
+    people::find(&columns.collect::<Vec<_>>())
+}
+
+/// Returns the position of the column that the owner has chosen, by its name in the description or in the file.
+fn position(chosen: &str, names: &[String], headers: &[String]) -> Result<usize, FileError> {
+    let among = |all: &[String]| all.iter().position(|one| one == chosen);
+    among(names)
+        .or_else(|| among(headers))
+        .ok_or_else(|| FileError::UnknownPerson {
+            chosen: chosen.to_owned(),
+            found: headers.to_vec(),
+        })
+}
+
+/// Returns for each header whether it is present and unique.
+fn usable_headers(headers: &[String]) -> Vec<bool> {
+    let mut seen = HashSet::new();
+    let repeated: HashSet<&String> = headers.iter().filter(|header| !seen.insert(*header)).collect();
+    let is_usable = |header: &String| !header.is_empty() && !repeated.contains(header);
+    headers.iter().map(is_usable).collect()
 }
 
 /// Returns names for descriptions: letters, digits and underscores, each once.
@@ -232,43 +304,4 @@ fn plain_name(header: &str, number: usize) -> String {
     // Leaves room for a number.
     name.truncate(MAX_NAME_BYTES - 4);
     name
-}
-
-/// Finds the separator with which most rows have the same number of fields, and the line with the names above them.
-fn find_header(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileError> {
-    let mut best: Option<((usize, usize), Layout)> = None;
-    for (separator, rows) in readings {
-        let mut lengths: BTreeMap<usize, usize> = BTreeMap::new();
-        for row in rows {
-            *lengths.entry(row.len()).or_default() += 1;
-        }
-        let usual = lengths.into_iter().max_by_key(|(length, count)| (*count, *length));
-        let Some((columns, same)) = usual else { continue };
-        let filled = |row: &Vec<String>| row.iter().filter(|field| !field.is_empty()).count();
-        // A title has fewer fields than the names below it.
-        let header = rows
-            .iter()
-            .position(|row| row.len() >= columns && filled(row) * 2 >= columns);
-        let Some((at, row)) = header.and_then(|at| Some((at, rows.get(at)?))) else {
-            continue;
-        };
-        // One column is no sign of a separator.
-        let rank = if columns == 1 { (0, 1) } else { (same, columns) };
-        if best.as_ref().is_none_or(|(most, _)| rank > *most) {
-            let layout = Layout {
-                separator: *separator,
-                at,
-                headers: row.clone(),
-            };
-            best = Some((rank, layout));
-        }
-    }
-    let (_, layout) = best.ok_or(FileError::NoHeader)?;
-    // A first row with values has no names.
-    let is_value = |field: &String| field.contains('@') || WrittenDay::read(field, None).is_ok();
-    let is_number = |field: &String| field.is_empty() || field.bytes().all(|byte| byte.is_ascii_digit());
-    if layout.headers.iter().any(is_value) || layout.headers.iter().all(is_number) {
-        return Err(FileError::NoHeader);
-    }
-    Ok(layout)
 }

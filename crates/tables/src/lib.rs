@@ -1,16 +1,17 @@
 //! Tables that parties describe in words, and the conversion of their files to the text that clean rooms read.
 //!
 //! [`Table`] is the description that the owner of the data signs. [`guess()`] proposes one for a file, and [`convert()`]
-//! checks each row of the file against it. Both read files as people and spreadsheets save them, in constant memory.
+//! checks each row of the file against it. Both read files as people and spreadsheets save them, in bounded memory.
 //!
 //! ```
 //! use tables::{convert, guess};
 //!
 //! let file = "email;day;amount\r\nann@ada.example;31.01.2025;12\r\nbob@ada.example;01.02.2025;7\r\n";
-//! let table = guess(file.as_bytes(), u64::MAX)?.table("birch/claims", "privacy of people");
+//! let table = guess(file.as_bytes(), u64::MAX, None)?.table("birch/claims", "privacy of people");
 //! let mut text = Vec::new();
 //! convert(&table.expect("a column with people"), file.as_bytes(), &mut text)?;
-//! assert!(text.starts_with(b"email\tday\tamount\nann@ada.example\t2025-01-31\t12\n"));
+//! // Two people are too few for a proposed range, so only the person column is described.
+//! assert_eq!(text, b"email\nann@ada.example\nbob@ada.example\n");
 //! # Ok::<(), tables::FileError>(())
 //! ```
 
@@ -19,10 +20,17 @@ mod description;
 mod file;
 mod guess;
 mod repeats;
+mod tally;
 mod values;
+mod warning;
 
 pub use conversion::{Converted, Misfit, Misfits, convert, convert_leaving_out};
-pub use description::{Column, DateForm, InvalidTable, NumberForm, Person, PersonKind, Rows, Table, is_name};
+pub use description::{
+    Column, DEFAULT_MOST_ROWS, DateForm, InvalidTable, MAX_MOST_ROWS, NumberForm, Person, PersonKind, Rows, Table,
+    is_name, other_among,
+};
 pub use file::FileError;
 pub use guess::{FoundColumn, Guess, LeftOut, guess};
+pub use tally::MIN_PEOPLE;
 pub use values::Reason;
+pub use warning::{PUBLICATION_NOTICE, Warning};

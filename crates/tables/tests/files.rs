@@ -7,8 +7,11 @@
     reason = "a panic is the failure report of a test"
 )]
 
+#[path = "files/disclosure.rs"]
+mod disclosure;
+
 use serde_json::{Value, json};
-use tables::{FileError, LeftOut, Misfits, Reason, Table, convert, convert_leaving_out, guess};
+use tables::{FileError, LeftOut, Misfits, Reason, Table, Warning, convert, convert_leaving_out, guess};
 
 fn described(document: Value) -> Table {
     Table::from_document(&json!({ "table": document })).unwrap()
@@ -153,16 +156,16 @@ fn a_file_that_is_another_one_is_refused() {
 #[test]
 fn a_description_is_guessed_and_fits_its_file() {
     let mut file = "Kundennr;E-Mail;Geburtstag;Station;Betrag (EUR);Betrag (EUR);Notiz;;PLZ\n".to_owned();
-    for row in 0..40 {
-        let (station, day, year) = (["Herz", "Lunge"][row % 2], row % 28 + 1, 1950 + row);
+    for row in 0..120 {
+        let (station, day, year) = (["Herz", "Lunge"][row % 2], row % 28 + 1, 1950 + row / 3);
         file += &format!(
             "{:05};p{row}@ada.example;{day:02}.03.{year};{station};{row}.100,25;1;note {row};;0{}\n",
             row % 20,
             1000 + row % 3
         );
     }
-    let guess = guess(file.as_bytes(), u64::MAX).unwrap();
-    assert_eq!((guess.person, guess.rows, guess.is_complete), (Some(1), 40, true));
+    let guess = guess(file.as_bytes(), u64::MAX, Some("E-Mail")).unwrap();
+    assert_eq!((guess.person, guess.rows, guess.is_complete), (Some(1), 120, true));
     let left_out: Vec<(&str, LeftOut)> = guess
         .columns
         .iter()
@@ -170,36 +173,36 @@ fn a_description_is_guessed_and_fits_its_file() {
         .collect();
     let expected = [
         ("Kundennr", LeftOut::Ids),
-        ("e_mail", LeftOut::TooManyTexts),
+        ("e_mail", LeftOut::Ids),
         ("betrag_eur", LeftOut::NoName),
         ("betrag_eur_2", LeftOut::NoName),
-        ("Notiz", LeftOut::TooManyTexts),
+        ("Notiz", LeftOut::RareWords),
         ("column_8", LeftOut::Empty),
     ];
     assert_eq!(left_out, expected);
     let table = guess.table("ada/patients", "privacy of people").unwrap();
-    let plzs = ["01000", "01001", "01002"];
+    let plzs = ["01000", "01001", "01002", "other"];
     let document = json!({ "table": {
         "data": "ada/patients", "budget": "privacy of people",
         "person": { "column": "e_mail", "kind": "email", "from": "E-Mail" },
         "rows": "one",
         "columns": {
-            "Geburtstag": { "type": "date", "least": "1950-01-01", "most": "1989-12-31" },
-            "Station": { "type": "text", "choices": ["Herz", "Lunge"] },
-            "PLZ": { "type": "text", "choices": plzs },
+            "Geburtstag": { "type": "date", "least": "1955-01-01", "most": "1984-12-31", "clamp": true },
+            "Station": { "type": "text", "choices": ["Herz", "Lunge", "other"], "other": "other" },
+            "PLZ": { "type": "text", "choices": plzs, "other": "other" },
         },
     }});
     assert_eq!(table.to_document(), document);
-    assert_eq!(converted(&table, file.as_bytes()).unwrap().lines().count(), 41);
+    assert_eq!(converted(&table, file.as_bytes()).unwrap().lines().count(), 121);
 }
 
 #[test]
 fn ranges_show_nobodys_value_and_forms_are_found() {
     let mut file = "patient,day,age,cost,grade\n".to_owned();
-    for row in 0..30 {
+    for row in 0..90 {
         file += &format!(
             "P{},{}/{}/2025,{},\"{},{:03}.5\",{}\n",
-            row % 20,
+            row % 60,
             row % 12 + 1,
             row % 28 + 1,
             23 + row,
@@ -208,7 +211,7 @@ fn ranges_show_nobodys_value_and_forms_are_found() {
             row % 5
         );
     }
-    let table = guess(file.as_bytes(), u64::MAX)
+    let table = guess(file.as_bytes(), u64::MAX, None)
         .unwrap()
         .table("ada/costs", "privacy")
         .unwrap();
@@ -217,10 +220,10 @@ fn ranges_show_nobodys_value_and_forms_are_found() {
         "person": { "column": "patient", "kind": "id" },
         "rows": { "several": "day" },
         "columns": {
-            "day": { "type": "date", "least": "2025-01-01", "most": "2025-12-31", "written": "12/31/2025" },
-            "age": { "type": "integer", "least": 20, "most": 60 },
-            "cost": { "type": "integer", "least": 0, "most": 40000, "written": "1,234.5" },
-            "grade": { "type": "integer", "least": 0, "most": 4 },
+            "day": { "type": "date", "least": "2025-01-01", "most": "2025-12-31", "clamp": true, "written": "12/31/2025" },
+            "age": { "type": "integer", "least": 0, "most": 100, "clamp": true },
+            "cost": { "type": "integer", "least": 0, "most": 100_000, "clamp": true, "written": "1,234.5" },
+            "grade": { "type": "integer", "least": 0, "most": 5, "clamp": true },
         },
     }});
     assert_eq!(table.to_document(), document);
@@ -277,10 +280,35 @@ fn descriptions_are_strict() {
             table(|table| table["columns"]["place"]["choices"] = json!(["a", "a"])),
             "\"a\" is there twice",
         ),
+        (
+            table(|table| table["columns"]["place"]["other"] = "Rom".into()),
+            "\"Rom\" is not one of the choices",
+        ),
+        (table(|table| table["mostRows"] = 0.into()), "table.mostRows: 0 is not"),
+        (
+            table(|table| table["mostRows"] = 10_001.into()),
+            "table.mostRows: 10001 is not",
+        ),
     ] {
         assert!(error.contains(says), "{says}: {error}");
     }
     assert!(Table::from_document(&json!({ "analysis": {} })).is_err());
+}
+
+#[test]
+fn file_schema_is_stable_and_ignores_owner_budget_and_row_limit() {
+    let mut table = payments();
+    table.data = "ada/payments".into();
+    table.budget = "another".into();
+    table.most_rows = Some(5);
+    table.columns.reverse();
+    let expected = concat!(
+        r#"[{"column":"email","kind":"email"},{"several":"day"},{"#,
+        r#""amount":{"type":"integer","least":0,"most":5000,"from":"Betrag (EUR)","written":"1.234,5"},"#,
+        r#""day":{"type":"date","least":"2025-01-01","most":"2025-12-31"},"#,
+        r#""place":{"type":"text","choices":["Köln","Bonn"],"from":"Ort"}}]"#,
+    );
+    assert_eq!(table.file_schema(), expected);
 }
 
 #[test]
@@ -319,7 +347,7 @@ fn rows_after_an_open_quotation_mark_are_not_lost() {
             "{notes:?}: {refused:?}"
         );
         assert!(matches!(
-            guess(file(notes).as_bytes(), u64::MAX),
+            guess(file(notes).as_bytes(), u64::MAX, None),
             Err(FileError::OpenQuote(2))
         ));
     }
@@ -357,16 +385,22 @@ fn a_few_odd_values_do_not_change_what_a_column_is() {
             row % 9
         );
     }
-    let found = guess(file.as_bytes(), u64::MAX).unwrap();
-    let odd: Vec<u64> = found.columns.iter().map(|column| column.odd).collect();
-    assert_eq!(odd, [0, 1, 2, 0, 0]);
-    assert_eq!(found.columns[3].maybe_missing, ["NA"]);
+    let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
+    let odd = |column: &str, values| Warning::OddValues {
+        column: column.into(),
+        values,
+    };
+    let missing = Warning::MaybeMissing {
+        column: "region".into(),
+        word: "NA",
+    };
+    assert_eq!(found.warnings(), [odd("day", 1), odd("amount", 2), missing]);
     let table = found.table("ada/payments", "privacy").unwrap();
     table.check().unwrap();
     let columns = table.to_document()["table"]["columns"].clone();
     assert_eq!(
         (table.person.kind, &columns["day"]["most"], &columns["amount"]["type"]),
-        (tables::PersonKind::Email, &json!("2025-02-28"), &json!("integer"))
+        (tables::PersonKind::Email, &json!("2025-12-31"), &json!("integer"))
     );
     assert_eq!(misfits(&table, &file).total, 4);
 }
@@ -374,9 +408,19 @@ fn a_few_odd_values_do_not_change_what_a_column_is() {
 #[test]
 fn values_that_can_be_read_in_two_ways_are_doubted() {
     let file = "id;day;weight\n1001;03/04/2025;1.250\n1002;05/06/2025;2.500\n1001;07/08/2025;3.750\n";
-    let found = guess(file.as_bytes(), u64::MAX).unwrap();
-    let doubts: Vec<Option<Reason>> = found.columns.iter().map(|column| column.doubt.clone()).collect();
-    assert_eq!(doubts, [None, Some(Reason::DayTwoWays), Some(Reason::NumberTwoWays)]);
+    let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
+    let doubts: Vec<Warning> = found.columns.into_iter().flat_map(|column| column.doubts).collect();
+    let ambiguous = |column: &str, why| Warning::Ambiguous {
+        column: column.into(),
+        why,
+    };
+    assert_eq!(
+        doubts,
+        [
+            ambiguous("day", Reason::DayTwoWays),
+            ambiguous("weight", Reason::NumberTwoWays)
+        ]
+    );
 }
 
 #[test]

@@ -1,108 +1,124 @@
 //! What the values of a column have in common, in bounded memory.
 
-use indexmap::IndexMap;
-use time::{Date, Month};
+use std::collections::HashMap;
 
-use super::LeftOut;
+use super::{
+    LeftOut,
+    ranges::{Histogram, step},
+};
 use crate::{
-    Column, DateForm, NumberForm, PersonKind,
-    description::{MAX_CHOICE_CHARS, MAX_INTEGER},
+    Column, DateForm, MIN_PEOPLE, NumberForm, PersonKind, Warning,
+    description::{MAX_CHOICE_CHARS, MAX_CHOICES, MAX_INTEGER, OTHER, other_among},
     repeats::Repeats,
+    tally::{PersonHash, Tally},
     values::{Reason, WrittenDay, WrittenNumber, check_person, compared, is_missing},
 };
 
-/// Most different texts that become choices.
-const MOST_CHOICES: usize = 100;
-/// Integers from 0 up to this one keep their range, since many people share each value.
-const SMALL_RANGE: i64 = 10;
+/// Different values of all columns together that are remembered to notice a repetition.
+const MOST_REMEMBERED: usize = 1_000_000;
+/// Different words whose people are counted, in one column and in all columns together.
+const MOST_WORDS: usize = 5000;
+const MOST_WORDS_IN_ALL: usize = 200_000;
 /// Texts that stand for a missing value in some files, and for a country, a region or a choice in others.
 const MAYBE_MISSING: [&str; 2] = ["NA", "None"];
 /// Odd values that are taken before the others are known.
 const ODD_AT_FIRST: u64 = 10;
-/// Days within fewer days get a range of whole months, and others one of whole years.
-const SHORT_SPAN: i64 = 200;
+/// Fewest digits of numbers that could be ids. Ages and most amounts have shorter values.
+const ID_DIGITS: usize = 4;
 
 /// Values of a column so far.
 #[derive(Debug)]
 pub(super) struct ColumnStatistics {
     filled: u64,
-    /// Different texts with the number of their rows; `None` if there are too many.
-    texts: Option<IndexMap<String, u64>>,
+    /// Number of values in rows that have a person.
+    counted: u64,
+    /// Length of the shortest value, in bytes.
+    shortest: usize,
+    /// The different texts that could be choices; `None` if there are more than `most_words`.
+    words: Option<HashMap<String, Tally>>,
+    most_words: usize,
     /// Readings of all values as days: as they are, with the day first, and with the month first.
-    days: [Reading<Date>; 3],
+    days: [Reading; 3],
     /// Readings of all values as numbers: as they are, with a decimal comma, and with a decimal point.
-    numbers: [Reading<i64>; 3],
+    numbers: [Reading; 3],
     /// Whether a number has zeros before it, which ids have.
     has_leading_zeros: bool,
-    /// Readings of all values as people, in the order of [`PEOPLE`].
-    people: [Reading<()>; 3],
+    /// Readings of all values as people, in the order of [`ADDRESSES`].
+    addresses: [Reading; 2],
     maybe_missing: [bool; 2],
     repeats: Repeats,
     has_repeats: bool,
 }
 
-/// Kinds of people, the most special one first.
-const PEOPLE: [PersonKind; 3] = [PersonKind::Email, PersonKind::EmailSha256, PersonKind::Id];
+/// The kinds of person ids that can be recognised by their form.
+const ADDRESSES: [PersonKind; 2] = [PersonKind::Email, PersonKind::EmailSha256];
 
 /// All values in one way to read them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Reading<T> {
-    range: Option<(T, T)>,
-    /// Values that cannot be read so; `None` if they are too many, or if one can be read in two ways.
-    odd: Option<u64>,
+#[derive(Debug, Clone, Default)]
+struct Reading {
+    histogram: Histogram,
+    has_values: bool,
+    /// Values that cannot be read in this way.
+    odd: u64,
+    /// Whether too many values are odd, or one can be read in two ways.
+    is_ruled_out: bool,
 }
 
-impl<T: Copy + Ord> Reading<T> {
-    const NEW: Self = Self {
-        range: None,
-        odd: Some(0),
-    };
-
-    /// Adds a value, the last one of `filled`.
-    fn add(&mut self, filled: u64, read: impl FnOnce() -> Result<T, Reason>) {
-        let Some(odd) = self.odd else { return };
-        match (read(), self.range) {
-            (Ok(value), None) => self.range = Some((value, value)),
-            (Ok(value), Some((least, most))) => self.range = Some((least.min(value), most.max(value))),
-            (Err(Reason::DayTwoWays | Reason::NumberTwoWays | Reason::Decimals(_)), _) => self.odd = None,
-            (Err(_), _) => self.odd = Some(odd + 1).filter(|odd| *odd <= ODD_AT_FIRST.max(most_odd(filled))),
+impl Reading {
+    /// Adds a value, the last one of `filled`. `read` returns its step on the ladder.
+    fn add(&mut self, filled: u64, person: Option<PersonHash>, read: impl FnOnce() -> Result<i64, Reason>) {
+        if self.is_ruled_out {
+            return;
+        }
+        match read() {
+            Ok(step) => {
+                self.has_values = true;
+                if let Some(person) = person {
+                    self.histogram.add(step, person);
+                }
+            }
+            Err(Reason::DayTwoWays | Reason::NumberTwoWays | Reason::Decimals(_)) => self.is_ruled_out = true,
+            Err(_) => {
+                self.odd += 1;
+                self.is_ruled_out = self.odd > ODD_AT_FIRST.max(most_odd(filled));
+            }
         }
     }
 
     /// Returns the number of odd values if this is how the values can be read.
     fn odd(&self, filled: u64) -> Option<u64> {
-        let odd = self.odd.filter(|odd| *odd <= most_odd(filled));
-        odd.filter(|_| self.range.is_some())
+        (self.has_values && !self.is_ruled_out && self.odd <= most_odd(filled)).then_some(self.odd)
     }
 
-    /// Returns the ranges of those ways to read that leave the fewest values odd.
-    fn best(readings: &[Self; 3], filled: u64) -> [Option<(T, T)>; 3] {
+    /// Returns those readings that leave the fewest values odd.
+    fn best(readings: &[Self; 3], filled: u64) -> [Option<&Self>; 3] {
         let fewest = readings.iter().filter_map(|reading| reading.odd(filled)).min();
-        readings.map(|reading| {
-            let is_best = fewest.is_some() && reading.odd(filled) == fewest;
-            reading.range.filter(|_| is_best)
-        })
+        let readings = readings.each_ref();
+        readings.map(|reading| (fewest.is_some() && reading.odd(filled) == fewest).then_some(reading))
     }
 }
 
 impl ColumnStatistics {
-    /// Creates the statistics of a column without values, which remember some different ones to notice that they repeat.
-    pub(super) fn new(most_remembered: usize) -> Self {
+    /// Creates empty statistics for one of `columns` columns, which share the memory.
+    pub(super) fn new(columns: usize) -> Self {
         Self {
             filled: 0,
-            texts: Some(IndexMap::new()),
-            days: [Reading::NEW; 3],
-            numbers: [Reading::NEW; 3],
+            counted: 0,
+            shortest: usize::MAX,
+            words: Some(HashMap::new()),
+            most_words: MOST_WORDS.min(MOST_WORDS_IN_ALL / columns.max(1)),
+            days: Default::default(),
+            numbers: Default::default(),
             has_leading_zeros: false,
-            people: [Reading::NEW; 3],
+            addresses: Default::default(),
             maybe_missing: [false; 2],
-            repeats: Repeats::new(most_remembered),
+            repeats: Repeats::new(MOST_REMEMBERED / columns.max(100)),
             has_repeats: false,
         }
     }
 
-    /// Adds a value, without blanks around it.
-    pub(super) fn add(&mut self, text: &str) {
+    /// Adds a trimmed value, with the person of its row. A value without a person only helps to find the column's type.
+    pub(super) fn add(&mut self, text: &str, person: Option<PersonHash>) {
         if is_missing(text) {
             for (is_there, word) in self.maybe_missing.iter_mut().zip(MAYBE_MISSING) {
                 *is_there |= text == word;
@@ -110,35 +126,44 @@ impl ColumnStatistics {
             return;
         }
         self.filled += 1;
+        self.counted += u64::from(person.is_some());
+        self.shortest = self.shortest.min(text.len());
         let forms = [None, Some(DateForm::DayFirst), Some(DateForm::MonthFirst)];
         for (reading, form) in self.days.iter_mut().zip(forms) {
-            reading.add(self.filled, || WrittenDay::read(text, form)?.usual());
+            reading.add(self.filled, person, || {
+                Ok(WrittenDay::read(text, form)?.usual()?.year().into())
+            });
         }
         let forms = [None, Some(NumberForm::DecimalComma), Some(NumberForm::DecimalPoint)];
         for (reading, form) in self.numbers.iter_mut().zip(forms) {
-            reading.add(self.filled, || whole_number(text, form));
+            reading.add(self.filled, person, || whole_number(text, form).map(step));
         }
         self.has_leading_zeros |=
             text.len() > 1 && text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());
-        for (reading, kind) in self.people.iter_mut().zip(PEOPLE) {
-            reading.add(self.filled, || check_person(text, kind));
+        for (reading, kind) in self.addresses.iter_mut().zip(ADDRESSES) {
+            reading.add(self.filled, None, || check_person(text, kind).map(|()| 0));
         }
         self.has_repeats = self.has_repeats || self.repeats.add(&compared(text));
-        self.count(text);
+        self.count(text, person);
     }
 
-    fn count(&mut self, text: &str) {
-        let Some(texts) = &mut self.texts else { return };
-        if let Some(rows) = texts.get_mut(text) {
-            *rows += 1;
-        } else if texts.len() < MOST_CHOICES
-            && text.chars().count() <= MAX_CHOICE_CHARS
-            && !text.contains(char::is_control)
-        {
-            texts.insert(text.to_owned(), 1);
-        } else {
-            self.texts = None;
+    fn count(&mut self, text: &str, person: Option<PersonHash>) {
+        let Some(words) = &mut self.words else { return };
+        let tally = match words.get_mut(text) {
+            Some(tally) => tally,
+            None if text.chars().count() > MAX_CHOICE_CHARS || text.contains(char::is_control) => return,
+            None => words.entry(text.to_owned()).or_default(),
+        };
+        if let Some(person) = person {
+            tally.add(person);
         }
+        if words.len() > self.most_words {
+            self.words = None;
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.filled == 0
     }
 
     /// Returns whether a value occurs in several rows.
@@ -146,120 +171,137 @@ impl ColumnStatistics {
         self.has_repeats
     }
 
-    /// Returns how people would be told apart by this column.
-    pub(super) fn person(&self) -> Option<PersonKind> {
-        let mut kinds = self.people.iter().zip(PEOPLE);
-        let (_, kind) = kinds.find(|(reading, _)| reading.odd(self.filled).is_some())?;
-        let numbers = self.numbers();
-        let is_amount = numbers.is_some_and(|(_, written)| written != Written::Plain);
-        let has_choices = self.choices().is_some() && !self.has_leading_zeros && numbers.is_none();
-        let is_other = self.dates().is_some() || is_amount || has_choices;
-        (kind != PersonKind::Id || !is_other).then_some(kind)
+    /// Returns whether the rows share at most two different values, such as yes and no.
+    pub(super) fn is_flag(&self) -> bool {
+        !self.is_varied() && self.words.as_ref().is_some_and(|words| words.len() <= 2)
     }
 
-    /// Returns the description of the values.
-    pub(super) fn values(&self, from: Option<String>, separator: u8) -> Result<Column, LeftOut> {
-        if self.filled == 0 {
+    /// Returns whether there are many different values, or many for the number of rows.
+    pub(super) fn is_varied(&self) -> bool {
+        let different = self.words.as_ref().map(HashMap::len);
+        different.is_none_or(|different| different > MIN_PEOPLE || different as u64 * 2 > self.filled)
+    }
+
+    /// Returns whether the values could be ids: many different texts, or many different long numbers.
+    pub(super) fn resembles_ids(&self) -> bool {
+        let is_id = match self.numbers() {
+            Some((_, written)) => written == Written::Plain && self.shortest >= ID_DIGITS,
+            None => true,
+        };
+        is_id && self.is_varied() && self.dates().is_none()
+    }
+
+    /// Returns the kind of id that this column would be as the person column.
+    pub(super) fn person_kind(&self) -> PersonKind {
+        let mut kinds = self.addresses.iter().zip(ADDRESSES);
+        let found = kinds.find(|(reading, _)| reading.odd(self.filled).is_some());
+        found.map_or(PersonKind::Id, |(_, kind)| kind)
+    }
+
+    /// Returns the proposed description, and the number of values that it folds or clamps.
+    pub(super) fn propose(&self, from: Option<String>, separator: u8) -> Result<(Column, u64), LeftOut> {
+        if self.is_empty() {
             return Err(LeftOut::Empty);
         }
-        if let Some(((least, most), written)) = self.dates() {
-            let (least, most) = around_days(least, most);
-            return Ok(Column::Date {
-                least: least.to_string(),
-                most: most.to_string(),
+        if let Some((reading, written)) = self.dates() {
+            let (first, last) = reading.histogram.years().ok_or(LeftOut::FewPeople)?;
+            let column = Column::Date {
+                least: format!("{first:04}-01-01"),
+                most: format!("{last:04}-12-31"),
+                clamp: true,
                 from,
                 written,
-            });
+            };
+            return Ok((column, reading.histogram.outside((first, last))));
         }
-        if let Some(((least, most), written)) = self.numbers().filter(|_| !self.has_leading_zeros) {
-            let (least, most) = around_numbers(least, most);
-            return Ok(Column::Integer {
+        if let Some((readings, written)) = self.numbers() {
+            // If the numbers can be read in two ways, the range suits both.
+            let ranges = readings.iter().filter_map(|reading| reading.histogram.numbers());
+            let range = ranges.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
+            let (least, most) = range.ok_or(LeftOut::FewPeople)?;
+            let outside = readings.iter().map(|reading| reading.histogram.outside((least, most)));
+            let column = Column::Integer {
                 least,
                 most,
+                clamp: true,
                 from,
                 written: written.of(separator),
-            });
+            };
+            return Ok((column, outside.max().unwrap_or_default()));
         }
-        let mut choices = self.choices().ok_or(LeftOut::TooManyTexts)?;
+        self.propose_choices(from)
+    }
+
+    fn propose_choices(&self, from: Option<String>) -> Result<(Column, u64), LeftOut> {
+        let words = self.words.as_ref().ok_or(LeftOut::TooManyTexts)?;
+        let common = words.iter().filter(|(_, tally)| tally.people() >= MIN_PEOPLE);
+        let kept: u64 = common.clone().map(|(_, tally)| tally.values).sum();
+        let mut choices: Vec<String> = common.map(|(word, _)| word.clone()).collect();
+        // In a column of names, a few common names would otherwise be proposed.
+        if choices.is_empty() || kept * 2 < self.counted {
+            return Err(LeftOut::RareWords);
+        }
         choices.sort_unstable();
-        Ok(Column::Text { choices, from })
-    }
-
-    /// Returns the number of values that do not fit the description, and are too few to make it another one.
-    pub(super) fn odd(&self) -> u64 {
-        let days = self.days.iter().filter_map(|reading| reading.odd(self.filled)).min();
-        let numbers = self.numbers.iter().filter_map(|reading| reading.odd(self.filled));
-        days.or_else(|| numbers.min()).unwrap_or_default()
-    }
-
-    /// Returns why values can be read in two ways, if nothing in the file tells which one is meant.
-    pub(super) fn doubt(&self) -> Option<Reason> {
-        let is_unclear = self.numbers().is_some_and(|(_, written)| written == Written::Unclear);
-        match Reading::best(&self.days, self.filled) {
-            [None, Some(_), Some(_)] => Some(Reason::DayTwoWays),
-            [None, None, None] if is_unclear => Some(Reason::NumberTwoWays),
-            _ => None,
+        // The choice is added even if no word is rare, because its presence would reveal that one is.
+        let other = other_among(&choices).unwrap_or_else(|| OTHER.to_owned());
+        if !choices.contains(&other) {
+            choices.push(other.clone());
         }
+        if choices.len() > MAX_CHOICES {
+            return Err(LeftOut::TooManyTexts);
+        }
+        let rare_others = words.get(&other).filter(|tally| tally.people() < MIN_PEOPLE);
+        let folded = self.counted - kept - rare_others.map_or(0, |tally| tally.values);
+        let other = Some(other);
+        Ok((Column::Text { choices, other, from }, folded))
     }
 
-    /// Returns texts that were taken for missing values, and may be choices.
-    pub(super) fn maybe_missing(&self) -> Vec<&'static str> {
-        let words = self.maybe_missing.iter().zip(MAYBE_MISSING);
-        words.filter_map(|(is_there, word)| is_there.then_some(word)).collect()
-    }
-
-    /// Returns choices that occur in one row only.
-    pub(super) fn single_choices(&self) -> Vec<String> {
-        let is_text = self.dates().is_none() && (self.numbers().is_none() || self.has_leading_zeros);
-        let texts = self
-            .texts
-            .iter()
-            .filter(|_| is_text && self.choices().is_some())
-            .flatten();
-        texts
-            .filter(|(_, rows)| **rows == 1)
-            .map(|(text, _)| text.clone())
-            .collect()
-    }
-
-    /// Returns the different texts, if they are few for the number of rows.
-    fn choices(&self) -> Option<Vec<String>> {
-        let texts = self.texts.as_ref()?;
-        let different = texts.len() as u64;
-        let is_few = if self.filled < 20 {
-            different < self.filled
-        } else {
-            different * 2 <= self.filled
+    /// Returns warnings about values that may be misread. `header` is the name of the column in the file.
+    pub(super) fn doubts(&self, header: &str) -> Vec<Warning> {
+        let column = || header.to_owned();
+        let (values, ambiguity) = match (Reading::best(&self.days, self.filled), self.numbers()) {
+            ([None, Some(reading), Some(_)], _) => (reading.odd, Some(Reason::DayTwoWays)),
+            ([Some(reading), ..] | [_, Some(reading), _] | [.., Some(reading)], _) => (reading.odd, None),
+            (_, Some((readings, written))) => (
+                readings.first().map_or(0, |reading| reading.odd),
+                (written == Written::Unclear).then_some(Reason::NumberTwoWays),
+            ),
+            (_, None) => {
+                let words = self.maybe_missing.into_iter().zip(MAYBE_MISSING);
+                let words = words.filter(|(is_there, _)| *is_there);
+                return words
+                    .map(|(_, word)| Warning::MaybeMissing { column: column(), word })
+                    .collect();
+            }
         };
-        (is_few || different == 1).then(|| texts.keys().cloned().collect())
+        let odd = (values > 0).then(|| Warning::OddValues {
+            column: column(),
+            values,
+        });
+        let ambiguous = ambiguity.map(|why| Warning::Ambiguous { column: column(), why });
+        odd.into_iter().chain(ambiguous).collect()
     }
 
-    /// Returns the range of days, with their form if they need one.
-    fn dates(&self) -> Option<((Date, Date), Option<DateForm>)> {
-        let [plain, day_first, month_first] = Reading::best(&self.days, self.filled);
-        match (plain, day_first, month_first) {
-            (Some(range), _, _) => Some((range, None)),
-            (None, Some(range), None) => Some((range, Some(DateForm::DayFirst))),
-            (None, None, Some(range)) => Some((range, Some(DateForm::MonthFirst))),
-            // Nothing tells which one it is, so the owner has to.
-            (None, Some((least, most)), Some((other_least, other_most))) => {
-                Some(((least.min(other_least), most.max(other_most)), None))
-            }
-            (None, None, None) => None,
+    /// Returns the reading of the values as days, with their form if they need one.
+    fn dates(&self) -> Option<(&Reading, Option<DateForm>)> {
+        match Reading::best(&self.days, self.filled) {
+            // If nothing tells day from month, the owner has to. The years are the same either way.
+            [Some(reading), ..] | [None, Some(reading), Some(_)] => Some((reading, None)),
+            [None, Some(reading), None] => Some((reading, Some(DateForm::DayFirst))),
+            [None, None, Some(reading)] => Some((reading, Some(DateForm::MonthFirst))),
+            [None, None, None] => None,
         }
     }
 
-    /// Returns the range of whole numbers, and how they are written.
-    fn numbers(&self) -> Option<((i64, i64), Written)> {
-        let [plain, comma, point] = Reading::best(&self.numbers, self.filled);
-        match (plain, comma, point) {
-            (Some(range), _, _) => Some((range, Written::Plain)),
-            (None, Some(range), None) => Some((range, Written::As(NumberForm::DecimalComma))),
-            (None, None, Some(range)) => Some((range, Written::As(NumberForm::DecimalPoint))),
-            (None, Some((least, most)), Some((other_least, other_most))) => {
-                Some(((least.min(other_least), most.max(other_most)), Written::Unclear))
-            }
-            (None, None, None) => None,
+    /// Returns the possible readings of the values as whole numbers, and how they are written.
+    fn numbers(&self) -> Option<(Vec<&Reading>, Written)> {
+        match Reading::best(&self.numbers, self.filled) {
+            _ if self.has_leading_zeros => None,
+            [Some(plain), ..] => Some((vec![plain], Written::Plain)),
+            [None, Some(comma), None] => Some((vec![comma], Written::As(NumberForm::DecimalComma))),
+            [None, None, Some(point)] => Some((vec![point], Written::As(NumberForm::DecimalPoint))),
+            [None, Some(comma), Some(point)] => Some((vec![comma, point], Written::Unclear)),
+            [None, None, None] => None,
         }
     }
 }
@@ -297,34 +339,4 @@ impl Written {
             (Self::Plain | Self::Unclear, _) => None,
         }
     }
-}
-
-/// Returns whole months or years around a range.
-fn around_days(least: Date, most: Date) -> (Date, Date) {
-    let is_short = (most - least).whole_days() < SHORT_SPAN;
-    let (first, last) = if is_short {
-        (least.month(), most.month())
-    } else {
-        (Month::January, Month::December)
-    };
-    let end = last.length(most.year());
-    let day = |year, month, day, or: Date| Date::from_calendar_date(year, month, day).unwrap_or(or);
-    (day(least.year(), first, 1, least), day(most.year(), last, end, most))
-}
-
-/// Returns round numbers around a range, neither of which is a value in it, unless the range is small.
-fn around_numbers(least: i64, most: i64) -> (i64, i64) {
-    if least >= 0 && most <= SMALL_RANGE {
-        return (least, most);
-    }
-    let mut step = 10;
-    while step * 10 <= most - least {
-        step *= 10;
-    }
-    let below = match least {
-        0.. if least < step => 0,
-        _ => (least - 1).div_euclid(step) * step,
-    };
-    let above = (most.div_euclid(step) + 1) * step;
-    (below.max(-MAX_INTEGER), above.min(MAX_INTEGER))
 }

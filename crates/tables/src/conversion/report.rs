@@ -1,0 +1,100 @@
+//! Counts what a conversion does to the rows that it writes, for the warnings to their owner.
+
+use std::hash::RandomState;
+
+use super::MOST_REMEMBERED;
+use crate::{
+    Column, MIN_PEOPLE, Rows, Table, Warning,
+    tally::{PersonHash, RowCounts, Tally},
+};
+
+/// What happened to a value.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Outcome {
+    /// It was neither folded nor clamped, and is not a choice.
+    Unchanged,
+    /// It is the choice at this position.
+    Choice(usize),
+    /// It was folded or clamped.
+    Adjusted,
+}
+
+pub(super) struct Report<'a> {
+    table: &'a Table,
+    /// Counts in the order of the table's columns.
+    columns: Vec<ColumnCounts>,
+    rows: RowCounts,
+    hasher: RandomState,
+}
+
+struct ColumnCounts {
+    adjusted: u64,
+    choices: Vec<Tally>,
+}
+
+impl<'a> Report<'a> {
+    pub(super) fn new(table: &'a Table) -> Self {
+        let counts = |column: &Column| ColumnCounts {
+            adjusted: 0,
+            choices: match column {
+                Column::Text { choices, .. } => vec![Tally::default(); choices.len()],
+                Column::Date { .. } | Column::Integer { .. } => Vec::new(),
+            },
+        };
+        Self {
+            table,
+            columns: table.columns.values().map(counts).collect(),
+            rows: RowCounts::new(MOST_REMEMBERED),
+            hasher: RandomState::new(),
+        }
+    }
+
+    /// Adds a row. The first outcome belongs to the person column.
+    pub(super) fn add(&mut self, person: &str, outcomes: &[Outcome]) {
+        let person = PersonHash::new(&self.hasher, person);
+        if self.table.rows != Rows::One {
+            self.rows.add(person);
+        }
+        for (counts, outcome) in self.columns.iter_mut().zip(outcomes.iter().skip(1)) {
+            match outcome {
+                Outcome::Unchanged => {}
+                Outcome::Adjusted => counts.adjusted += 1,
+                Outcome::Choice(at) => {
+                    if let Some(tally) = counts.choices.get_mut(*at) {
+                        tally.add(person);
+                    }
+                }
+            }
+        }
+    }
+
+    pub(super) fn warnings(&self, without_person: u64) -> Vec<Warning> {
+        let mut warnings = Vec::new();
+        for ((name, column), counts) in self.table.columns.iter().zip(&self.columns) {
+            let header = column.header(name);
+            warnings.extend(column.adjustment(header, counts.adjusted));
+            let Column::Text { choices, other, .. } = column else {
+                continue;
+            };
+            let rare = choices
+                .iter()
+                .zip(&counts.choices)
+                .filter(|(choice, tally)| (1..MIN_PEOPLE).contains(&tally.people()) && Some(*choice) != other.as_ref());
+            let choices: Vec<String> = rare.map(|(choice, _)| choice.clone()).collect();
+            if !choices.is_empty() {
+                let column = header.to_owned();
+                warnings.push(Warning::RareChoices { column, choices });
+            }
+        }
+        let most = self.table.row_limit();
+        let people = self.rows.people_above(most);
+        if people > 0 {
+            let is_exact = self.rows.is_exact();
+            warnings.push(Warning::TooManyRows { people, most, is_exact });
+        }
+        if without_person > 0 {
+            warnings.push(Warning::WithoutPerson { rows: without_person });
+        }
+        warnings
+    }
+}

@@ -1,0 +1,130 @@
+//! Finds the header line. Column names are published, so a first row of data must not be mistaken for it.
+
+use std::collections::BTreeMap;
+
+use super::people::names_ids;
+use crate::{
+    FileError, NumberForm,
+    file::Layout,
+    values::{WrittenDay, WrittenNumber, is_missing},
+};
+
+/// Length from which a field is taken for a hash or a random id if all values below it are equally long.
+const TOKEN_LENGTH: usize = 20;
+
+/// Finds the separator with which most rows have the same number of fields, and the line with the names above them.
+pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileError> {
+    let mut best: Option<((usize, usize), Layout)> = None;
+    for (separator, rows) in readings {
+        let mut lengths: BTreeMap<usize, usize> = BTreeMap::new();
+        for row in rows {
+            *lengths.entry(row.len()).or_default() += 1;
+        }
+        let usual = lengths.into_iter().max_by_key(|(length, count)| (*count, *length));
+        let Some((columns, same)) = usual else { continue };
+        let filled = |row: &Vec<String>| row.iter().filter(|field| !field.is_empty()).count();
+        // A title has fewer fields than the names below it.
+        let header = rows
+            .iter()
+            .position(|row| row.len() >= columns && filled(row) * 2 >= columns);
+        let Some((at, row)) = header.and_then(|at| Some((at, rows.get(at)?))) else {
+            continue;
+        };
+        // One column is no sign of a separator.
+        let rank = if columns == 1 { (0, 1) } else { (same, columns) };
+        if best.as_ref().is_none_or(|(most, _)| rank > *most) {
+            let layout = Layout {
+                separator: *separator,
+                at,
+                headers: row.clone(),
+            };
+            best = Some((rank, layout));
+        }
+    }
+    best.map(|(_, layout)| layout).ok_or(FileError::NoHeader)
+}
+
+/// Refuses a header line that resembles the rows below it. `names` are the column names that would be derived from it.
+pub(super) fn check(headers: &[String], names: &[String], rows: &[Vec<String>]) -> Result<(), FileError> {
+    let evidence: Vec<Evidence> = headers
+        .iter()
+        .enumerate()
+        .map(|(at, header)| {
+            // Files that were joined repeat their header line.
+            let values = rows.iter().filter(|row| *row != headers).filter_map(|row| row.get(at));
+            let values: Vec<&str> = values.map(String::as_str).filter(|value| !is_missing(value)).collect();
+            Evidence::of(header, &values)
+        })
+        .collect();
+    let count = |kind: Evidence| evidence.iter().filter(|found| **found == kind).count();
+    let is_doubtful = count(Evidence::MaybeValue) > count(Evidence::Name) && !names.iter().any(|name| names_ids(name));
+    let has_no_text = headers.iter().all(|header| header.is_empty() || is_number(header));
+    if count(Evidence::Value) > 0 || is_doubtful || has_no_text {
+        return Err(FileError::NoHeader);
+    }
+    Ok(())
+}
+
+/// What a field of the first line appears to be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Evidence {
+    /// An email address, a date, a hash, or an id of the same form as the values below it.
+    Value,
+    /// A number, or a word that occurs in its own column. `2025` and `smoker` can also be names.
+    MaybeValue,
+    /// A word above values that are not words.
+    Name,
+    Unknown,
+}
+
+impl Evidence {
+    fn of(field: &str, values: &[&str]) -> Self {
+        let mostly = |is: &dyn Fn(&str) -> bool| values.iter().filter(|value| is(value)).count() * 2 > values.len();
+        let has_digit = |text: &str| text.contains(|c: char| c.is_ascii_digit());
+        if is_missing(field) {
+            return Self::Unknown;
+        }
+        if field.contains('@') || WrittenDay::read(field, None).is_ok() || is_hexadecimal_id(field) {
+            return Self::Value;
+        }
+        if is_number(field) {
+            return Self::MaybeValue;
+        }
+        let form = shape(field);
+        let is_token = field.len() >= TOKEN_LENGTH || (field.len() >= 8 && has_digit(field));
+        let is_like = |value: &str| value.len() == field.len() && value.contains(char::is_alphabetic);
+        if (has_digit(field) && mostly(&|value| shape(value) == form))
+            || (is_token && !field.contains(['_', ' ']) && mostly(&is_like))
+        {
+            return Self::Value;
+        }
+        if values.contains(&field) {
+            Self::MaybeValue
+        } else if !has_digit(field) && mostly(&|value| has_digit(value) || value.contains('@')) {
+            Self::Name
+        } else {
+            Self::Unknown
+        }
+    }
+}
+
+fn is_number(text: &str) -> bool {
+    let forms = [NumberForm::DecimalPoint, NumberForm::DecimalComma];
+    text.bytes().all(|byte| byte.is_ascii_digit())
+        || forms
+            .into_iter()
+            .any(|form| WrittenNumber::read(text, Some(form)).is_ok())
+}
+
+/// Returns whether a text is a hash or a UUID.
+fn is_hexadecimal_id(text: &str) -> bool {
+    let digits = text.strip_prefix("0x").unwrap_or(text);
+    digits.len() >= 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
+}
+
+/// Replaces each run of digits by one zero, so that `P7` and `P123` have the same shape.
+fn shape(text: &str) -> Vec<char> {
+    let mut shape: Vec<char> = text.chars().map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
+    shape.dedup_by(|one, other| *one == '0' && *other == '0');
+    shape
+}

@@ -1,0 +1,79 @@
+//! Ranges from a fixed ladder. A bound is the step that the 21st most extreme person needs, so it reveals no outlier.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    MIN_PEOPLE,
+    description::MAX_INTEGER,
+    tally::{PersonHash, Tally},
+};
+
+/// Dates that span at least this many years get a range of whole [`YEAR_BLOCK`]s instead of whole years.
+const LONG_SPAN: i64 = 10;
+const YEAR_BLOCK: i64 = 5;
+
+/// The values of a column by their step on the ladder: the year of a date, or the [`step`] of a number.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Histogram(BTreeMap<i64, Tally>);
+
+impl Histogram {
+    pub(super) fn add(&mut self, step: i64, person: PersonHash) {
+        self.0.entry(step).or_default().add(person);
+    }
+
+    /// Returns a range of numbers, or `None` if there are too few people. It always contains 0 and 1, so that a rare flag stays intact.
+    pub(super) fn numbers(&self) -> Option<(i64, i64)> {
+        let (least, most) = self.bounds()?;
+        Some((least.min(0), most.max(1)))
+    }
+
+    /// Returns the first and the last year of a range of dates, or `None` if there are too few people.
+    pub(super) fn years(&self) -> Option<(i64, i64)> {
+        let (first, last) = self.bounds().filter(|(first, last)| first <= last)?;
+        if last - first + 1 < LONG_SPAN {
+            return Some((first, last));
+        }
+        Some((first - first % YEAR_BLOCK, last - last % YEAR_BLOCK + YEAR_BLOCK - 1))
+    }
+
+    /// Returns the number of values outside a range of steps.
+    pub(super) fn outside(&self, (least, most): (i64, i64)) -> u64 {
+        let outside = self.0.iter().filter(|(step, _)| !(least..=most).contains(*step));
+        outside.map(|(_, tally)| tally.values).sum()
+    }
+
+    fn bounds(&self) -> Option<(i64, i64)> {
+        first_common(self.0.iter()).zip(first_common(self.0.iter().rev()))
+    }
+}
+
+/// Returns the step at which more than [`MIN_PEOPLE`] different people have been seen.
+fn first_common<'a>(mut steps: impl Iterator<Item = (&'a i64, &'a Tally)>) -> Option<i64> {
+    let mut seen = Tally::default();
+    steps.find_map(|(step, tally)| {
+        seen.merge(tally);
+        (seen.people() > MIN_PEOPLE).then_some(*step)
+    })
+}
+
+/// Rounds a number away from zero to 1, 2, 5, 10, 20, 50 and so on.
+pub(super) fn step(number: i64) -> i64 {
+    let Some(digits) = number.unsigned_abs().checked_ilog10() else {
+        return 0;
+    };
+    let unit = 10_i64.saturating_pow(digits);
+    let mut steps = [1, 2, 5, 10].into_iter().map(|factor| unit.saturating_mul(factor));
+    let step = steps.find(|step| step.unsigned_abs() >= number.unsigned_abs());
+    number.signum() * step.unwrap_or(MAX_INTEGER).min(MAX_INTEGER)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_rounded_away_from_zero_to_the_ladder() {
+        let numbers = [0, 1, 3, 10, 11, 201, 5000, -6, MAX_INTEGER];
+        assert_eq!(numbers.map(step), [0, 1, 5, 10, 20, 500, 5000, -10, MAX_INTEGER]);
+    }
+}

@@ -1,0 +1,113 @@
+//! Counts of people, in bounded memory.
+
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher as _, RandomState},
+};
+
+use crate::values::compared;
+
+/// Number of people who must share a word before it is proposed. The same number of people is ignored at each end of a range.
+pub const MIN_PEOPLE: usize = 20;
+
+/// A hash of a person's id, in the form in which clean rooms compare ids.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct PersonHash(u64);
+
+impl PersonHash {
+    pub(crate) fn new(hasher: &RandomState, id: &str) -> Self {
+        Self(hasher.hash_one(compared(id)))
+    }
+}
+
+/// The occurrences of a value, and the people who have it. It stops counting people once it has more than [`MIN_PEOPLE`].
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Tally {
+    pub(crate) values: u64,
+    people: Vec<PersonHash>,
+}
+
+impl Tally {
+    pub(crate) fn add(&mut self, person: PersonHash) {
+        self.values += 1;
+        self.remember(person);
+    }
+
+    pub(crate) fn merge(&mut self, other: &Self) {
+        self.values += other.values;
+        for person in &other.people {
+            self.remember(*person);
+        }
+    }
+
+    pub(crate) fn people(&self) -> usize {
+        self.people.len()
+    }
+
+    fn remember(&mut self, person: PersonHash) {
+        if self.people.len() <= MIN_PEOPLE && !self.people.contains(&person) {
+            self.people.push(person);
+        }
+    }
+}
+
+/// The number of rows of each person.
+///
+/// With more people than fit, this is the Misra-Gries summary: a count is too low by at most the number of rows divided by the capacity.
+#[derive(Debug)]
+pub(crate) struct RowCounts {
+    rows: HashMap<PersonHash, u32>,
+    capacity: usize,
+    is_exact: bool,
+}
+
+impl RowCounts {
+    pub(crate) fn new(capacity: usize) -> Self {
+        Self {
+            rows: HashMap::new(),
+            capacity,
+            is_exact: true,
+        }
+    }
+
+    pub(crate) fn add(&mut self, person: PersonHash) {
+        if self.rows.len() < self.capacity || self.rows.contains_key(&person) {
+            let rows = self.rows.entry(person).or_default();
+            *rows = rows.saturating_add(1);
+            return;
+        }
+        self.is_exact = false;
+        self.rows.retain(|_, rows| {
+            *rows -= 1;
+            *rows > 0
+        });
+    }
+
+    /// Returns the number of people with more than `most` rows, which is a lower bound unless [`Self::is_exact`].
+    pub(crate) fn people_above(&self, most: u32) -> u64 {
+        self.rows.values().filter(|rows| **rows > most).count() as u64
+    }
+
+    pub(crate) fn is_exact(&self) -> bool {
+        self.is_exact
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn person_with_many_rows_is_found_among_more_people_than_fit() {
+        let mut counts = RowCounts::new(100);
+        for row in 0..5000 {
+            counts.add(PersonHash(row + 1));
+            if row % 10 == 0 {
+                counts.add(PersonHash(0));
+            }
+            assert!(counts.rows.len() <= 100);
+        }
+        assert_eq!((counts.people_above(400), counts.people_above(500)), (1, 0));
+        assert!(!counts.is_exact());
+    }
+}

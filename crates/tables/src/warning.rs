@@ -1,0 +1,134 @@
+//! What the owner of a table is told before signing. The command line and the web UI both show these texts.
+
+use std::fmt;
+
+use crate::{LeftOut, MIN_PEOPLE, Reason};
+
+/// The notice that stands beside the signature of a description.
+pub const PUBLICATION_NOTICE: &str = "Everybody who has the ledger can read the description, permanently: its column names, its words and \
+                                      its ranges. It cannot be changed or removed after you sign.";
+
+/// Most rare choices that a warning quotes.
+const MAX_QUOTED: usize = 5;
+
+/// Something that the owner should know about a file and its description. `column` is the name in the file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the comment of each variant explains its fields")]
+pub enum Warning {
+    /// The proposed description omits a column.
+    LeftOut { column: String, why: LeftOut },
+    /// Some values are not of the column's type.
+    OddValues { column: String, values: u64 },
+    /// The values can be read in two ways.
+    Ambiguous { column: String, why: Reason },
+    /// A word counts as a missing value, although it may be meant as a choice.
+    MaybeMissing { column: String, word: &'static str },
+    /// Words that the description does not list become the choice `other`.
+    Folded { column: String, values: u64, other: String },
+    /// Values outside the range become its nearest bound.
+    Clamped { column: String, values: u64, range: String },
+    /// The description lists words that fewer than [`MIN_PEOPLE`] people have.
+    RareChoices { column: String, choices: Vec<String> },
+    /// People have more than `most` rows. In a very large file, `people` is only a lower bound.
+    TooManyRows { people: u64, most: u32, is_exact: bool },
+    /// Rows have no value in the person column.
+    WithoutPerson { rows: u64 },
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LeftOut { column, why } => write!(f, "Column {column:?} is left out. {why}"),
+            Self::OddValues { column, values } => {
+                let values = counted(*values, "value does", "values do");
+                write!(
+                    f,
+                    "Column {column:?}: {values} not fit its type. Encrypting the file reports the lines."
+                )
+            }
+            Self::Ambiguous {
+                column,
+                why: Reason::DayTwoWays,
+            } => write!(
+                f,
+                "Column {column:?}: the dates can be read in two ways. The description must say how they are \"written\": \
+                 \"31/12/2025\" or \"12/31/2025\"."
+            ),
+            Self::Ambiguous { column, .. } => write!(
+                f,
+                "Column {column:?}: numbers such as 1.234 can be read in two ways. Check how the description says they are \
+                 \"written\": \"1.234,5\" or \"1,234.5\"."
+            ),
+            Self::MaybeMissing { column, word } => write!(
+                f,
+                "Column {column:?}: {word} counts as a missing value. If it is a real value, add it to the listed words."
+            ),
+            Self::Folded { column, values, other } => {
+                let values = counted(*values, "value is", "values are");
+                write!(
+                    f,
+                    "Column {column:?}: {values} not among the listed words and will count as {other:?}. A word is proposed \
+                     only if at least {MIN_PEOPLE} people have it."
+                )
+            }
+            Self::Clamped { column, values, range } => {
+                let values = counted(*values, "value is", "values are");
+                write!(
+                    f,
+                    "Column {column:?}: {values} outside the range {range} and will be clamped to the nearest end of it."
+                )
+            }
+            Self::RareChoices { column, choices } => {
+                let mut quoted: Vec<String> = choices.iter().take(MAX_QUOTED).map(|one| format!("{one:?}")).collect();
+                if choices.len() > MAX_QUOTED {
+                    quoted.push(format!("and {} more", choices.len() - MAX_QUOTED));
+                }
+                write!(
+                    f,
+                    "Column {column:?}: the description lists words that fewer than {MIN_PEOPLE} people have, which can reveal \
+                     something about them: {}.",
+                    quoted.join(", ")
+                )
+            }
+            Self::TooManyRows { people, most, is_exact } => {
+                let at_least = if *is_exact { "" } else { "At least " };
+                let people = counted(*people, "person has", "people have");
+                write!(
+                    f,
+                    "{at_least}{people} more than {most} rows, the row limit of the description (mostRows). Clean rooms use \
+                     only {most} rows of each person."
+                )
+            }
+            Self::WithoutPerson { rows } => {
+                let rows = counted(*rows, "row has", "rows have");
+                write!(f, "{rows} no person and will be left out.")
+            }
+        }
+    }
+}
+
+impl fmt::Display for LeftOut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Empty => f.write_str("It is empty."),
+            Self::NoName => f.write_str("It has no name in the first line, or the same name as another column."),
+            Self::TooManyTexts => f.write_str("It has too many different texts, such as names or remarks."),
+            Self::Ids => f.write_str("It contains ids, and the description is public."),
+            Self::RareWords => write!(
+                f,
+                "Most of its values are words that fewer than {MIN_PEOPLE} people have, and the description is public."
+            ),
+            Self::FewPeople => write!(
+                f,
+                "Too few people have a value to propose a range that hides the {MIN_PEOPLE} most extreme. You can enter a range \
+                 yourself."
+            ),
+            Self::NoPerson => f.write_str("Its values are proposed once you have chosen the person column."),
+        }
+    }
+}
+
+fn counted(number: u64, one: &str, several: &str) -> String {
+    format!("{number} {}", if number == 1 { one } else { several })
+}
