@@ -1,5 +1,6 @@
 //! Tables of a contract: what their owners have described in words, and the page of each. Clean rooms answer questions about them.
 
+mod consent;
 mod describe;
 mod fields;
 mod problem;
@@ -22,9 +23,10 @@ use axum::{
     extract::{Multipart, Path},
     response::Response,
 };
-use client::{Terms, TermsStatus};
+use client::{Precondition, Terms, TermsStatus, with_precondition};
 use futures_util::{future::join, stream};
 use http::StatusCode;
+use tables::Warning;
 use tokio::sync::mpsc;
 
 use crate::{
@@ -55,7 +57,7 @@ pub(crate) fn routes() -> Routes {
         .form("/ui/contracts/{id}/new-table/{file}/look", Act::Look, describe::look)
         .form(
             "/ui/contracts/{id}/new-table/{file}/describe",
-            Act::Keys,
+            Act::Proposals,
             describe::sign_for,
         )
         .page("/ui/contracts/{id}/tables/{name}", show)
@@ -66,6 +68,7 @@ pub(crate) fn routes() -> Routes {
             MAX_UPLOAD_BYTES,
             replace,
         )
+        .form("/ui/contracts/{id}/tables/{name}/consent", Act::Consent, consent::give)
         .form("/ui/contracts/{id}/tables/{name}/take-back", Act::Keys, take_back)
         .sharing(WaitingFiles::default())
 }
@@ -187,6 +190,9 @@ struct TablePage<'a> {
     document: String,
     file: Option<PresentFile>,
     problem: Option<Problem>,
+    /// Warnings about the file that has just replaced the previous one.
+    warnings: &'a [Warning],
+    read_at: Precondition,
 }
 
 /// The encrypted file of a table, on the machine of its owner.
@@ -198,17 +204,18 @@ struct PresentFile {
     is_read: bool,
 }
 
-/// A table that was asked for.
-struct Found(Described);
+/// A table that was asked for, with a transaction from before it was read.
+struct Found(Described, Precondition);
 
 impl Found {
     async fn read(visit: &PageContext, contract: &str, name: &str) -> Result<Self> {
+        let read_at = visit.service().precondition(contract).await?;
         let all = described::tables(visit.service(), contract).await?;
         let found = all.into_iter().find(|one| one.name == name).ok_or_else(|| {
             let why = "Nobody has signed for one of this name.";
             Refusal::new(StatusCode::NOT_FOUND, "There is no such table.", why)
         })?;
-        Ok(Self(found))
+        Ok(Self(found, read_at))
     }
 
     /// Refuses all but the owner.
@@ -236,7 +243,7 @@ impl Found {
         })
     }
 
-    fn page(&self, visit: &PageContext, contract: &str, problem: Option<Problem>) -> Response {
+    fn page(&self, visit: &PageContext, contract: &str, problem: Option<Problem>, warnings: &[Warning]) -> Response {
         page(&TablePage {
             frame: visit.frame(Section::Contracts),
             contract,
@@ -248,13 +255,15 @@ impl Found {
             document: member::TextKind::UserDocument.address(&self.0.document),
             file: self.file(visit, contract),
             problem,
+            warnings,
+            read_at: self.1,
         })
     }
 }
 
 async fn show(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
     let found = Found::read(&visit, &contract, &name).await?;
-    Ok(found.page(&visit, &contract, None))
+    Ok(found.page(&visit, &contract, None, &[]))
 }
 
 /// Answers with the encrypted file, for an owner whose clean room reads another place.
@@ -302,7 +311,7 @@ async fn replace(
     let store = found.store(&visit, &contract)?;
     let version = match describe::encrypted(&store, found.0.table.clone(), &file, file.leaves_out).await? {
         Ok(version) => version,
-        Err(problem) => return Ok(found.page(&visit, &contract, Some(problem))),
+        Err(problem) => return Ok(found.page(&visit, &contract, Some(problem), &[])),
     };
     let key = Arc::new(VersionKey::new(version.grant.clone()));
     let sent = Arc::clone(&key);
@@ -310,18 +319,23 @@ async fn replace(
         contract: contract.clone(),
         name: name.clone(),
     };
+    let read_at = file.read_at;
     let signing = visit
         .session
-        .signed(|service| async move { sign::replace(&of, &sent, &service).await });
+        .signed(|service| async move { with_precondition(read_at, sign::replace(&of, &sent, &service)).await });
     if let Err(why) = signing.await {
         if !key.may_be_stored() {
             Store::forget(&version);
         }
         let problem = Problem::new(words_of(&why));
-        return Ok(found.page(&visit, &contract, Some(problem)));
+        return Ok(found.page(&visit, &contract, Some(problem), &[]));
     }
     store.keep_only(Some(&version.file));
-    Ok(lead_to(&table_address(&contract, &name)))
+    if version.warnings.is_empty() {
+        return Ok(lead_to(&table_address(&contract, &name)));
+    }
+    let found = Found::read(&visit, &contract, &name).await?;
+    Ok(found.page(&visit, &contract, None, &version.warnings))
 }
 
 /// Takes a table back, with its key and its file.

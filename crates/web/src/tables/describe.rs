@@ -6,12 +6,12 @@ use askama::{Template, filters::Safe};
 use axum::{
     Extension,
     extract::{Multipart, Path, State},
-    response::{Html, Response},
+    response::Html,
 };
 use client::Budget;
 use http::StatusCode;
 use member::tables::{NewTable, Progress};
-use tables::{FileError, Guess, Table, guess};
+use tables::{FileError, Guess, Table, Warning, convert_leaving_out, guess};
 use tokio::task::spawn_blocking;
 
 use super::{
@@ -63,16 +63,19 @@ struct Sheet {
     /// The document as it will be signed.
     document: String,
     seen: String,
+    /// What the owner should know before signing, in sentences.
+    doubts: Vec<String>,
 }
 
 impl Sheet {
-    fn new(table: &Table) -> Self {
+    fn new(table: &Table, doubts: Vec<String>) -> Self {
         let document = table.to_document();
         Self {
             people: words::people(table),
             columns: words::columns(table),
             made_up: words::made_up(table),
             seen: seen(&document),
+            doubts,
             document: serde_json::to_string_pretty(&document).unwrap_or_default(),
         }
     }
@@ -91,20 +94,27 @@ pub(super) async fn take(
     };
     let file = files.take(&site, &contract, form).await.map_err(again)?;
     // What is no table is refused here, and not on the next page.
-    if let Err(why) = guessed(&file).await {
+    if let Err(why) = guessed(&file, None).await {
         files.remove(&file.id);
         return Err(again(why));
     }
     Ok(lead_to(&new_address(&contract, &file.id)))
 }
 
-/// Returns what a file seems to have. It is read once.
-async fn guessed(file: &Arc<WaitingFile>) -> Result<Arc<Guess>> {
-    if let Some(known) = file.guess.get() {
-        return Ok(Arc::clone(known));
+/// Returns what a file seems to have. It is read again only if the owner has chosen another person column.
+async fn guessed(file: &Arc<WaitingFile>, person: Option<usize>) -> Result<Arc<Guess>> {
+    let known = file.guess.lock().clone();
+    let column = known
+        .as_ref()
+        .zip(person)
+        .and_then(|(known, number)| known.columns.get(number));
+    let chosen = column.map(|column| column.name.clone());
+    if let Some(known) = known.filter(|known| chosen.is_none() || known.person == person) {
+        return Ok(known);
     }
     let reading = Arc::clone(file);
-    let found = spawn_blocking(move || guess(reading.open().map_err(FileError::Read)?, u64::MAX)).await;
+    let found =
+        spawn_blocking(move || guess(reading.open().map_err(FileError::Read)?, u64::MAX, chosen.as_deref())).await;
     let found = found.map_err(|why| of_disk(&io::Error::other(why)))?;
     let found = found.map_err(|why| {
         let why = match why {
@@ -123,7 +133,28 @@ async fn guessed(file: &Arc<WaitingFile>) -> Result<Arc<Guess>> {
         );
         return Err(Refusal::invalid("This is no table that the page can read.", why));
     }
-    Ok(Arc::clone(file.guess.get_or_init(|| Arc::new(found))))
+    let found = Arc::new(found);
+    *file.guess.lock() = Some(Arc::clone(&found));
+    Ok(found)
+}
+
+/// Returns the warnings that encrypting a file with a description would produce, or why it would fail. The last result is kept.
+async fn trial_conversion(file: &Arc<WaitingFile>, table: &Table) -> Result<Result<Vec<Warning>, String>> {
+    let key = (table.file_schema(), table.row_limit());
+    let known = file.warnings.lock().clone();
+    if let Some((_, warnings)) = known.filter(|(known, _)| *known == key) {
+        return Ok(Ok(warnings));
+    }
+    let (source, table) = (Arc::clone(file), table.clone());
+    let converted =
+        spawn_blocking(move || convert_leaving_out(&table, source.open().map_err(FileError::Read)?, io::sink())).await;
+    match converted.map_err(|why| of_disk(&io::Error::other(why)))? {
+        Ok(converted) => {
+            *file.warnings.lock() = Some((key, converted.warnings.clone()));
+            Ok(Ok(converted.warnings))
+        }
+        Err(why) => Ok(Err(Problem::of_file(why, &file.name)?.text)),
+    }
 }
 
 /// Answers the page of the contract with the files that the reader has not signed for: somebody may have closed their page.
@@ -160,7 +191,7 @@ impl<'a> Described<'a> {
     ) -> Result<Self> {
         crate::propose::require_membership(visit)?;
         let file = files.get(contract, file)?;
-        let guess = guessed(&file).await?;
+        let guess = guessed(&file, TableFields::chosen_person(form)).await?;
         let budgets = own_budgets(visit, contract).await?;
         let mut fields = TableFields::new(&guess, &file.name, &budgets);
         fields.fill(form);
@@ -178,8 +209,15 @@ impl<'a> Described<'a> {
         self.fields.table(&owner_name(self.visit))
     }
 
-    fn page(&self, problem: Option<Problem>) -> Response {
-        page(&DescribePage {
+    async fn page(&self, problem: Option<Problem>) -> Result {
+        let described = match self.table() {
+            Ok(table) => {
+                let warnings = trial_conversion(&self.file, &table).await?;
+                warnings.map(|warnings| Sheet::new(&table, self.fields.doubts(&warnings)))
+            }
+            Err(why) => Err(why),
+        };
+        Ok(page(&DescribePage {
             frame: self.visit.frame(Section::Contracts),
             contract: self.contract,
             here: new_address(self.contract, &self.file.id),
@@ -188,9 +226,9 @@ impl<'a> Described<'a> {
             rows: count(usize::try_from(self.guess.rows).unwrap_or(usize::MAX)),
             fields: &self.fields,
             budgets: &self.budgets,
-            described: self.table().map(|table| Sheet::new(&table)),
+            described,
             problem,
-        })
+        }))
     }
 }
 
@@ -239,7 +277,7 @@ pub(super) async fn show(
     Path((contract, file)): Path<(String, String)>,
 ) -> Result {
     let described = Described::read(&visit, &files, &contract, &file, &[]).await?;
-    Ok(described.page(None))
+    described.page(None).await
 }
 
 /// Shows the form again, with what its fields say now.
@@ -250,7 +288,7 @@ pub(super) async fn look(
     Form(form): Form<Vec<(String, String)>>,
 ) -> Result {
     let described = Described::read(&visit, &files, &contract, &file, &form).await?;
-    Ok(described.page(None))
+    described.page(None).await
 }
 
 /// Checks the rows, encrypts them, and signs the description.
@@ -261,21 +299,21 @@ pub(super) async fn sign_for(
     Form(form): Form<Vec<(String, String)>>,
 ) -> Result {
     let mut described = Described::read(&visit, &files, &contract, &file, &form).await?;
-    let again = |text: String| Ok(described.page(Some(Problem::new(text))));
+    let again = |text: String| described.page(Some(Problem::new(text)));
     let table = match described.table() {
         Ok(table) => table,
-        Err(why) => return again(why),
+        Err(why) => return again(why).await,
     };
     let shown = form.iter().find(|(field, _)| field == "seen");
     if shown.is_none_or(|(_, shown)| *shown != seen(&table.to_document())) {
-        return again("You have changed the description. Below is what it says now.".into());
+        return again("You have changed the description. Below is what it says now.".into()).await;
     }
     let _one = files.changing.lock().await;
     let name = described.fields.name.clone();
     let owner = visit.session.member_id().unwrap_or_default();
     let new = NewTable::new(&contract, &name, owner, &table);
     let progress = match new.progress(visit.service()).await? {
-        Progress::Taken(why) => return again(format!("{why} Choose another name for the table.")),
+        Progress::Taken(why) => return again(format!("{why} Choose another name for the table.")).await,
         progress => progress,
     };
     let store = Store::new(visit.site.agent(), &contract, owner, &name)?;
@@ -284,7 +322,7 @@ pub(super) async fn sign_for(
         Ok(version) => version,
         Err(problem) => {
             described.fields.doubt(&problem.misfits);
-            return Ok(described.page(Some(problem)));
+            return described.page(Some(problem)).await;
         }
     };
     let key = Arc::new(VersionKey::new(version.grant.clone()));
@@ -300,7 +338,7 @@ pub(super) async fn sign_for(
         if !key.may_be_stored() {
             Store::forget(&version);
         }
-        return again(words_of(&why));
+        return again(words_of(&why)).await;
     }
     store.keep_only(Some(&version.file));
     files.remove(&described.file.id);

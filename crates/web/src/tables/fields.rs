@@ -5,16 +5,14 @@ use std::borrow::Borrow;
 use client::Budget;
 use indexmap::IndexMap;
 use tables::{
-    Column, DateForm, FoundColumn, Guess, LeftOut, Misfit, NumberForm, Person, PersonKind, Reason, Rows, Table, is_name,
+    Column, DEFAULT_MOST_ROWS, DateForm, FoundColumn, Guess, MAX_MOST_ROWS, Misfit, NumberForm, Person, PersonKind,
+    Reason, Rows, Table, Warning, is_name, other_among,
 };
 
-use crate::text::{file_name, list};
+use crate::text::file_name;
 
 /// Longest proposed name of a table, in characters.
 const MAX_NAME_CHARS: usize = 64;
-
-/// Most choices of a column that a doubt names.
-const MAX_DOUBTED: usize = 5;
 
 /// Forms of days and numbers, by example.
 const DAY_FIRST: &str = "31/12/2025";
@@ -30,7 +28,9 @@ pub(super) struct TableFields {
     pub(super) budget: String,
     /// `one`, `several`, or the number of the column that orders the rows of a person.
     pub(super) rows: String,
-    /// Number of the column that tells people apart.
+    /// Most rows of one person that clean rooms use.
+    pub(super) most_rows: String,
+    /// Number of the column that tells people apart. The proposed values were counted by it.
     pub(super) person: Option<usize>,
     pub(super) columns: Vec<ColumnFields>,
 }
@@ -83,8 +83,10 @@ impl TableFields {
         let columns: Vec<ColumnFields> = guess.columns.iter().map(ColumnFields::new).collect();
         let person = guess.person.and_then(|number| guess.columns.get(number));
         let repeats = person.is_some_and(|person| person.repeats);
-        let is_day = |column: &ColumnFields| column.kind == Kind::Date;
-        let order = columns.iter().position(is_day);
+        let is_day = |number: &usize| {
+            Some(*number) != guess.person && columns.get(*number).is_some_and(|column| column.kind == Kind::Date)
+        };
+        let order = (0..columns.len()).find(is_day);
         let rows = match order {
             _ if !repeats => "one".to_owned(),
             Some(day) => day.to_string(),
@@ -94,9 +96,21 @@ impl TableFields {
             name: table_name(file),
             budget: budgets.first().map(|budget| budget.name.clone()).unwrap_or_default(),
             rows,
+            most_rows: DEFAULT_MOST_ROWS.to_string(),
             person: guess.person,
             columns,
         }
+    }
+
+    /// Returns the person column that a form has chosen. The file must be guessed with that column.
+    pub(super) fn chosen_person(form: &[(String, String)]) -> Option<usize> {
+        let (_, number) = form.iter().find(|(field, _)| field == "person")?;
+        number.trim().parse().ok()
+    }
+
+    /// Returns the value of the field `counted-by`, which records the person column with which the form was rendered.
+    pub(super) fn counted_by(&self) -> String {
+        self.person.map(|number| number.to_string()).unwrap_or_default()
     }
 
     /// Takes what the reader has typed or chosen.
@@ -112,8 +126,12 @@ impl TableFields {
         };
         take(&mut self.name, "name");
         take(&mut self.budget, "budget");
+        take(&mut self.most_rows, "most-rows");
+        // Words and ranges that were counted by another column, such as the id of a visit, could be those of one person.
+        if text("counted-by").is_some_and(|counted_by| counted_by != self.counted_by()) {
+            return;
+        }
         take(&mut self.rows, "rows");
-        self.person = text("person").and_then(|number| number.parse().ok()).or(self.person);
         for (number, column) in self.columns.iter_mut().enumerate() {
             let of = |field: &str| format!("{field}-{number}");
             take(&mut column.name, &of("name"));
@@ -159,8 +177,8 @@ impl TableFields {
         self.person == Some(*number.borrow())
     }
 
-    /// Returns what the reader should think about before signing, in sentences.
-    pub(super) fn doubts(&self) -> Vec<String> {
+    /// Returns what the reader should think about before signing, in sentences. `converted` are the warnings of a trial conversion.
+    pub(super) fn doubts(&self, converted: &[Warning]) -> Vec<String> {
         let mut doubts = Vec::new();
         let person = self.person.and_then(|number| self.columns.get(number));
         if let Some(person) = person.filter(|person| person.found.repeats && self.rows == "one") {
@@ -176,22 +194,10 @@ impl TableFields {
                 person.header
             ));
         }
-        for (number, column) in self.columns.iter().enumerate() {
-            let is_named = |choice: &&String| column.choices.lines().any(|line| line.trim() == **choice);
-            let single: Vec<String> = column.found.single_choices.iter().filter(is_named).cloned().collect();
-            if column.kind == Kind::Text && !self.is_person(number) && !single.is_empty() {
-                let named: Vec<String> = single
-                    .iter()
-                    .take(MAX_DOUBTED)
-                    .map(|choice| format!("“{choice}”"))
-                    .collect();
-                doubts.push(format!(
-                    "{}: only one row has {}. Remove what could name somebody, or leave the column out.",
-                    column.header,
-                    list(&named)
-                ));
-            }
-        }
+        let described = self.columns.iter().enumerate();
+        let described = described.filter(|(number, column)| column.kind != Kind::LeftOut && !self.is_person(number));
+        let warnings = described.flat_map(|(_, column)| &column.found.doubts).chain(converted);
+        doubts.extend(warnings.map(ToString::to_string));
         doubts
     }
 
@@ -208,7 +214,7 @@ impl TableFields {
         }
         let person = self.person.and_then(|number| self.columns.get(number));
         let person =
-            person.ok_or("Choose the column that tells people apart, such as an email address or a number.")?;
+            person.ok_or("Choose the column that tells people apart, such as an email address or a patient number. The id of a visit or an order would count one person as several.")?;
         let mut columns = IndexMap::new();
         for (number, column) in self.columns.iter().enumerate() {
             if self.is_person(number) || column.kind == Kind::LeftOut {
@@ -247,10 +253,25 @@ impl TableFields {
                 kind: person.person(),
             },
             rows,
+            most_rows: Some(self.row_limit()?).filter(|most| *most != DEFAULT_MOST_ROWS),
             columns,
         };
         table.check().map_err(|why| format!("{why}."))?;
         Ok(table)
+    }
+
+    fn row_limit(&self) -> Result<u32, String> {
+        let most = self
+            .most_rows
+            .parse()
+            .ok()
+            .filter(|most| (1..=MAX_MOST_ROWS).contains(most));
+        most.ok_or_else(|| {
+            format!(
+                "{:?} is not a row limit. Enter a number from 1 to {MAX_MOST_ROWS}.",
+                self.most_rows
+            )
+        })
     }
 }
 
@@ -299,14 +320,13 @@ impl ColumnFields {
     }
 
     /// Returns why the page proposes to leave the column out; empty if it does not.
-    pub(super) fn note(&self) -> &'static str {
-        match self.found.values {
-            Ok(_) => "",
-            Err(LeftOut::Empty) => "It is empty.",
-            Err(LeftOut::Ids) => "Its texts identify people, and everybody reads the description.",
-            Err(LeftOut::NoName) => "It has no name in the first line, or that of another column.",
-            Err(_) => "It has too many different texts, such as names or remarks.",
-        }
+    pub(super) fn note(&self) -> String {
+        self.found
+            .values
+            .as_ref()
+            .err()
+            .map(ToString::to_string)
+            .unwrap_or_default()
     }
 
     /// Returns whether the column is called otherwise in analyses, by more than its case.
@@ -321,7 +341,7 @@ impl ColumnFields {
 
     /// Returns how people are told apart by it.
     fn person(&self) -> PersonKind {
-        self.found.person.unwrap_or(PersonKind::Id)
+        self.found.person
     }
 
     /// Returns the name in the file, if the column is called otherwise in analyses.
@@ -356,6 +376,7 @@ impl ColumnFields {
                 Ok(Column::Date {
                     least: self.first.clone(),
                     most: self.last.clone(),
+                    clamp: true,
                     from,
                     written,
                 })
@@ -375,6 +396,7 @@ impl ColumnFields {
                 Ok(Column::Integer {
                     least,
                     most,
+                    clamp: true,
                     from,
                     written,
                 })
@@ -385,7 +407,8 @@ impl ColumnFields {
                 if choices.is_empty() {
                     return Err(format!("{header}: write its words, each on a line, or leave it out."));
                 }
-                Ok(Column::Text { choices, from })
+                let other = other_among(&choices);
+                Ok(Column::Text { choices, other, from })
             }
         }
     }
@@ -413,16 +436,34 @@ mod tests {
 
     use super::*;
 
-    const FILE: &str = "E-Mail;Station;Alter;Aufnahme am;Bemerkung\r\n\
-                        ann@ada.example;Herz;41;31.01.2025;\r\n\
-                        bob@ada.example;Lunge;67;01.02.2025;\r\n\
-                        cem@ada.example;Herz;23;13.02.2025;\r\n\
-                        dora@ada.example;Lunge;58;02.03.2025;\r\n";
+    /// Sixty people, of whom one is in a rare ward.
+    fn file() -> String {
+        let row = |number: usize| {
+            let ward = if number == 7 {
+                "Selten"
+            } else {
+                ["Herz", "Lunge"][number % 2]
+            };
+            format!(
+                "p{number}@ada.example;{ward};{};{:02}.02.2025;\r\n",
+                20 + number,
+                number % 28 + 1
+            )
+        };
+        format!(
+            "E-Mail;Station;Alter;Aufnahme am;Bemerkung\r\n{}",
+            (0..60).map(row).collect::<String>()
+        )
+    }
 
-    fn fields() -> TableFields {
-        let found = guess(FILE.as_bytes(), u64::MAX).unwrap();
+    fn fields_by(person: Option<&str>) -> TableFields {
+        let found = guess(file().as_bytes(), u64::MAX, person).unwrap();
         let budget: Budget = serde_json::from_value(serde_json::json!({"name": "privacy", "most": 8000})).unwrap();
         TableFields::new(&found, "Patienten 2025.csv", &[budget])
+    }
+
+    fn fields() -> TableFields {
+        fields_by(None)
     }
 
     fn form(fields: &[(&str, &str)]) -> Vec<(String, String)> {
@@ -436,8 +477,35 @@ mod tests {
         assert_eq!(table.data, "ada/patienten_2025");
         assert_eq!((table.person.kind, &table.rows), (PersonKind::Email, &Rows::One));
         assert_eq!(table.columns.len(), 3, "{table:?}");
-        let converted = tables::convert(&table, FILE.as_bytes(), Vec::new()).unwrap();
-        assert_eq!(converted.rows, 4);
+        let converted = tables::convert(&table, file().as_bytes(), Vec::new()).unwrap();
+        assert_eq!(converted.rows, 60);
+    }
+
+    #[test]
+    fn form_proposes_the_description_and_warnings_of_the_command_line() {
+        let found = guess(file().as_bytes(), u64::MAX, None).unwrap();
+        let table = fields().table("ada").unwrap();
+        assert_eq!(Some(&table), found.table("ada/patienten_2025", "privacy").as_ref());
+        let converted = tables::convert(&table, file().as_bytes(), Vec::new()).unwrap();
+        let warnings: Vec<String> = found.warnings().iter().map(ToString::to_string).collect();
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert_eq!(fields().doubts(&converted.warnings), warnings);
+    }
+
+    #[test]
+    fn words_counted_by_another_person_column_are_discarded() {
+        for (counted_by, words) in [("0", "Selten"), ("2", "Herz\nLunge\nother"), ("", "Herz\nLunge\nother")] {
+            let mut fields = fields();
+            fields.fill(&form(&[
+                ("counted-by", counted_by),
+                ("choices-1", "Selten"),
+                ("name", "stays"),
+            ]));
+            assert_eq!(
+                (fields.columns[1].choices.as_str(), fields.name.as_str()),
+                (words, "stays")
+            );
+        }
     }
 
     #[test]
@@ -482,7 +550,7 @@ mod tests {
             (("first-3", ""), "Aufnahme am: choose its first and its last day"),
             (("choices-1", " \n"), "Station: write its words"),
             (("name-3", "Aufnahme am"), "Aufnahme am: its name has letters"),
-            (("person", "99"), "tells people apart"),
+            (("most-rows", "10001"), "is not a row limit"),
         ] {
             let mut fields = fields();
             fields.fill(&form(&[typed]));
@@ -497,10 +565,10 @@ mod tests {
 
     #[test]
     fn days_that_can_be_read_in_two_ways_are_asked_for() {
-        let file = "id,day\n1001,03/04/2025\n1002,05/06/2025\n1003,07/08/2025\n";
-        let mut fields = TableFields::new(&guess(file.as_bytes(), u64::MAX).unwrap(), "a.csv", &[]);
+        let rows: String = (1001..1050).map(|id| format!("{id},03/04/2025\n")).collect();
+        let file = format!("id,day\n{rows}");
+        let mut fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "a.csv", &[]);
         fields.budget = "privacy".into();
-        fields.fill(&form(&[("person", "0")]));
         let refused = tables::convert(&fields.table("ada").unwrap(), file.as_bytes(), Vec::new());
         let Err(tables::FileError::Misfits(misfits)) = refused else {
             panic!("{refused:?}")
@@ -516,11 +584,11 @@ mod tests {
 
     #[test]
     fn doubts_are_said_before_the_signature() {
-        let mut fields = fields();
-        assert_eq!(fields.doubts(), [""; 0]);
-        // Two people are in each ward.
-        fields.fill(&form(&[("person", "1")]));
-        let doubts = fields.doubts();
+        assert_eq!(fields().doubts(&[]), [""; 0]);
+        // Many people are in each ward.
+        let mut fields = fields_by(Some("Station"));
+        fields.fill(&form(&[("rows", "one")]));
+        let doubts = fields.doubts(&[]);
         assert!(
             doubts
                 .iter()
@@ -528,7 +596,12 @@ mod tests {
             "{doubts:?}"
         );
         let file = "Name;Ort\nAnna Groß;Bonn\nJörg Klein;Köln\nIda Berg;Köln\nUlf Tal;Bonn\n";
-        let fields = TableFields::new(&guess(file.as_bytes(), u64::MAX).unwrap(), "a.csv", &[]);
-        assert!(fields.doubts().iter().any(|doubt| doubt.starts_with("Name has names")));
+        let fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "a.csv", &[]);
+        assert!(
+            fields
+                .doubts(&[])
+                .iter()
+                .any(|doubt| doubt.starts_with("Name has names"))
+        );
     }
 }

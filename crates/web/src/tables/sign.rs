@@ -67,5 +67,9 @@ pub(super) async fn sign(
 /// Those of the service.
 pub(super) async fn replace(of: &TableName, key: &VersionKey, service: &Service) -> client::Result<()> {
     key.store(&of.contract, &of.name, service).await?;
+    // On a desk, consent needs another role and possibly two people, so it has a form of its own.
+    if crate::person::present().is_some() {
+        return Ok(());
+    }
     allow(&of.contract, &of.name, service).await
 }

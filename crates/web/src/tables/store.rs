@@ -17,7 +17,7 @@ use crypto::{
     age::{Encryptor, Identity},
     dataset::{DataGrant, DataLabel, GrantedFiles},
 };
-use tables::{FileError, Table, convert, convert_leaving_out};
+use tables::{FileError, Table, Warning, convert, convert_leaving_out};
 
 use super::waiting::WaitingFile;
 
@@ -42,6 +42,8 @@ pub(super) struct Version {
     pub(super) file: PathBuf,
     /// The key for clean rooms, which opens only this version.
     pub(super) grant: Zeroizing<String>,
+    /// What the owner should know about the rows.
+    pub(super) warnings: Vec<Warning>,
 }
 
 impl Store {
@@ -91,7 +93,12 @@ impl Store {
         finished
             .and_then(|()| begun.as_file().sync_all())
             .map_err(FileError::Write)?;
-        tracing::info!(table = self.name, ?converted, "a table was encrypted");
+        tracing::info!(
+            table = self.name,
+            rows = converted.rows,
+            left_out = converted.left_out,
+            "a table was encrypted"
+        );
         let path = self.folder.join(format!("{}{number}{END}", self.prefix));
         begun
             .persist_noclobber(&path)
@@ -106,6 +113,7 @@ impl Store {
         Ok(Version {
             file: path,
             grant: DataGrant::write(&text, &files),
+            warnings: converted.warnings,
         })
     }
 

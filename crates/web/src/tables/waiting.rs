@@ -5,7 +5,7 @@ use std::{
     fmt, fs,
     io::{self, Write as _},
     path::Path,
-    sync::{Arc, Once, OnceLock},
+    sync::{Arc, Once},
     time::{Duration, Instant},
 };
 
@@ -14,9 +14,10 @@ use axum::{
     body::Bytes,
     extract::{Multipart, multipart::MultipartError},
 };
+use client::Precondition;
 use crypto::age::{Decryptor, Encryptor, Identity};
 use http::StatusCode;
-use tables::Guess;
+use tables::{Guess, Warning};
 use tasks::Mutex;
 use tempfile::TempPath;
 use tokio::sync::mpsc;
@@ -35,6 +36,8 @@ pub(super) const MAX_UPLOAD_BYTES: usize = 16 << 30;
 
 /// Field that is sent if values which do not fit are to be left out.
 pub(super) const LEAVE_OUT: &str = "leave-out";
+/// Field with the precondition of a form that gives consent.
+const READ_AT: &str = "read_at";
 
 /// Most files that wait for one person. The oldest is forgotten for the next one.
 const MAX_OF_PERSON: usize = 4;
@@ -53,6 +56,9 @@ pub(super) struct WaitingFiles {
     pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
+/// The file schema and the row limit of a description, which determine the warnings for a file.
+type TrialKey = (String, u32);
+
 /// A file of a member, encrypted.
 pub(super) struct WaitingFile {
     /// Names the file in addresses. Nobody can guess it.
@@ -66,8 +72,12 @@ pub(super) struct WaitingFile {
     content: SealedFile,
     /// Whether values that do not fit are left out.
     pub(super) leaves_out: bool,
-    /// What it seems to have, once it was read.
-    pub(super) guess: OnceLock<Arc<Guess>>,
+    /// The transaction at which the form was rendered, if the form states it.
+    pub(super) read_at: Option<Precondition>,
+    /// What it seems to have, counted by the person column that was chosen last.
+    pub(super) guess: Mutex<Option<Arc<Guess>>>,
+    /// The warnings of the last trial conversion.
+    pub(super) warnings: Mutex<Option<(TrialKey, Vec<Warning>)>>,
     used: Mutex<Instant>,
 }
 
@@ -166,12 +176,19 @@ impl WaitingFiles {
             None => None,
         };
         check_token(site, token.as_deref())?;
-        let mut chosen = form.next_field().await.map_err(|why| broken(&why))?;
-        let leaves_out = chosen.as_ref().is_some_and(|field| field.name() == Some(LEAVE_OUT));
-        if leaves_out {
-            drop(chosen);
-            chosen = form.next_field().await.map_err(|why| broken(&why))?;
-        }
+        let mut leaves_out = false;
+        let mut read_at = None;
+        let chosen = loop {
+            match form.next_field().await.map_err(|why| broken(&why))? {
+                Some(field) if field.name() == Some(LEAVE_OUT) => leaves_out = true,
+                Some(field) if field.name() == Some(READ_AT) => {
+                    let text = field.text().await.map_err(|why| broken(&why))?;
+                    let invalid = |_| refused("The form is damaged. Reload the page, and choose the file again.");
+                    read_at = Some(text.parse::<Precondition>().map_err(invalid)?);
+                }
+                field => break field,
+            }
+        };
         let chosen = chosen.filter(|field| field.file_name().is_some_and(|name| !name.is_empty()));
         let mut chosen = chosen.ok_or_else(|| refused("Choose a file with a table first."))?;
         let name = chosen.file_name().unwrap_or_default().to_owned();
@@ -213,7 +230,9 @@ impl WaitingFiles {
             person: reader(),
             content,
             leaves_out,
-            guess: OnceLock::new(),
+            read_at,
+            guess: Mutex::default(),
+            warnings: Mutex::default(),
             used: Mutex::new(Instant::now()),
         })
     }
@@ -295,7 +314,9 @@ pub(super) mod tests {
             person: String::new(),
             content: seal(directory, receiver).unwrap(),
             leaves_out: false,
-            guess: OnceLock::new(),
+            read_at: None,
+            guess: Mutex::default(),
+            warnings: Mutex::default(),
             used: Mutex::new(Instant::now()),
         }
     }

@@ -50,6 +50,18 @@ fn kind(kind: PersonKind) -> &'static str {
 /// Describes the values of a column, as HTML.
 fn values(column: &Column) -> String {
     match column {
+        Column::Date {
+            least,
+            most,
+            clamp: true,
+            ..
+        } => format!("{} to {} (clamped)", escape(least), escape(most)),
+        Column::Integer {
+            least,
+            most,
+            clamp: true,
+            ..
+        } => format!("{least} to {most} (clamped)"),
         Column::Date { least, most, .. } => format!("{} to {}", escape(least), escape(most)),
         Column::Integer { least, most, .. } => format!("{least} to {most}"),
         Column::Text { choices, .. } => {
