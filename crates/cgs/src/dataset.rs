@@ -58,18 +58,22 @@ pub(crate) enum DataCommand {
     ///   pg_dump trial | cgs data encrypt - --key data.key --to trial.sql.age
     ///
     /// With --table it encrypts a table for questions: each row is checked against the description, and
-    /// written as clean rooms read it. Values that do not fit are named by line and column.
+    /// written as clean rooms read it. Values that do not fit are named by line and column. Warnings report
+    /// values that were clamped or replaced by `other`, and people above the row limit.
     ///
     ///   cgs data encrypt claims.csv --table claims.json --key data.key
+    ///   cgs data encrypt claims.csv --table claims.json --key data.key --contract study
     #[command(verbatim_doc_comment)]
     Encrypt(encrypt::EncryptArgs),
     /// Propose a description of a table, from its file
     ///
     /// Clean rooms that answer questions know a table by its description: which column is the person, and
-    /// which values the others have. Ranges are rounded, so that nobody's value shows. Read the proposal,
-    /// and correct it: everybody in the contract will see it. Columns that are not described stay here.
+    /// which values the others have. A word is proposed only if at least 20 people have it, and ranges ignore
+    /// the 20 most extreme people at each end. Read the proposal, and correct it: once you sign it, everybody
+    /// who has the ledger can read it, permanently. Columns that are not described stay here.
     ///
     ///   cgs data describe claims.csv > claims.json
+    ///   cgs data describe visits.csv --person patient_id > visits.json
     ///   cgs data describe claims.csv --data birch/claims --budget "privacy of people" > claims.json
     #[command(verbatim_doc_comment)]
     Describe(table::DescribeArgs),
@@ -86,7 +90,7 @@ pub(crate) enum DataCommand {
     ///
     /// Clean rooms refuse files that were exchanged: they open the version that you have encrypted last
     /// under this name, and later ones. Grant again after each new version, so that no earlier one can
-    /// come back.
+    /// come back. For a signed table, they open later files only if those were encrypted with --contract.
     ///
     ///   cgs data grant trial patients --key data.key
     ///   cgs data grant trial patients --key data.key --only patients.tar.age
@@ -94,9 +98,12 @@ pub(crate) enum DataCommand {
     Grant(grant::GrantArgs),
     /// Sign the description of my table, and give the clean rooms of a contract its key
     ///
-    /// From then on analyses can be about the table, once its owner has accepted them. The description
-    /// never changes again; new versions of the data need only `cgs data encrypt --table` and
-    /// `cgs data grant`. The key is that with which the table was encrypted.
+    /// From then on analyses can be about the table, once its owner has accepted them. Everybody who has the
+    /// ledger can read the description, permanently, and it never changes again. New versions of the data need
+    /// only `cgs data encrypt --table` and `cgs data grant`. Use the key with which the table was encrypted.
+    ///
+    /// Clean rooms read the file that you encrypted last with this description, and later files that are
+    /// encrypted with --contract for this contract. They refuse every other file.
     ///
     ///   cgs data sign study claims.json --key data.key
     #[command(verbatim_doc_comment)]

@@ -6,12 +6,15 @@
 //!
 //! A grant is a key file of age with one more line. Where an owner asks for a version, that line is one that earlier releases refuse.
 //! Where it follows from what she has encrypted before, it is a comment to them.
+//!
+//! The grant for a table is also bound to a contract and a description ([`GrantedFiles::Table`]), because an owner can use one key and
+//! one table name in several contracts.
 
 mod version;
 
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use crate::{
     CryptoError, Result, Zeroizing,
@@ -29,6 +32,10 @@ pub struct DataLabel {
     pub name: String,
     /// Time of the encryption in milliseconds since 1970, so that it rises from version to version.
     pub number: u64,
+    /// For a table: the digest of the description by which the rows were converted.
+    pub description: Option<String>,
+    /// For a table: the contract for which it was encrypted, if the owner has specified one.
+    pub contract: Option<String>,
 }
 
 impl DataLabel {
@@ -38,15 +45,19 @@ impl DataLabel {
         Self {
             name: name.into(),
             number,
+            description: None,
+            contract: None,
         }
     }
 
     /// Returns the label as it stands in a file.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        json!({ "name": self.name, "number": self.number })
-            .to_string()
-            .into_bytes()
+        let mut label = Map::from_iter([("name".into(), json!(self.name)), ("number".into(), json!(self.number))]);
+        for (member, text) in [("description", &self.description), ("contract", &self.contract)] {
+            label.extend(text.as_ref().map(|text| (member.to_owned(), json!(text))));
+        }
+        Value::Object(label).to_string().into_bytes()
     }
 
     /// Parses the label of a file; `None` if it is another one.
@@ -56,6 +67,8 @@ impl DataLabel {
         Some(Self {
             name: value.get("name")?.as_str()?.to_owned(),
             number: value.get("number")?.as_u64()?,
+            description: text(&value, "description"),
+            contract: text(&value, "contract"),
         })
     }
 
@@ -89,6 +102,64 @@ pub enum GrantedFiles {
     },
     /// One file.
     Only(Arc<DataVersion>),
+    /// The files of one table in one contract.
+    Table(TableGrant),
+}
+
+/// The files of a table that the clean rooms of a contract can open: the file that the owner has granted, and later files that were
+/// encrypted for this contract with this description.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TableGrant {
+    /// Name in the labels of the files.
+    pub name: String,
+    /// Number of the granted file; [`Self::NO_FILE`] if the table was signed before a file was encrypted.
+    pub since: u64,
+    /// The contract for which the table was granted. Its later versions inherit the grant unchanged.
+    pub contract: String,
+    /// Digest of the signed description.
+    pub description: String,
+}
+
+/// The reason why a [`TableGrant`] does not cover a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TableMismatch {
+    /// The file belongs to data of another name.
+    Name,
+    /// The file was encrypted with another description.
+    Description,
+    /// The file was encrypted for another contract.
+    Contract,
+    /// The file is older than the granted file.
+    Outdated,
+    /// The file specifies no contract, and is not the granted file. It may have been meant for another contract.
+    NotGranted,
+}
+
+impl TableGrant {
+    /// The value of `since` in a grant that specifies no file.
+    pub const NO_FILE: u64 = 0;
+
+    /// Checks the label of a file.
+    ///
+    /// # Errors
+    /// The first difference.
+    pub fn check(&self, label: &DataLabel) -> std::result::Result<(), TableMismatch> {
+        let differs = |found: &Option<String>, granted: &str| found.as_deref().is_some_and(|found| found != granted);
+        let is_granted_file = label.number == self.since && self.since != Self::NO_FILE;
+        if !label.is_of(&self.name) {
+            Err(TableMismatch::Name)
+        } else if differs(&label.description, &self.description) {
+            Err(TableMismatch::Description)
+        } else if differs(&label.contract, &self.contract) {
+            Err(TableMismatch::Contract)
+        } else if label.number < self.since {
+            Err(TableMismatch::Outdated)
+        } else if is_granted_file || (label.contract.is_some() && label.description.is_some()) {
+            Ok(())
+        } else {
+            Err(TableMismatch::NotGranted)
+        }
+    }
 }
 
 /// A key with the files that it opens, as an owner stores it for clean rooms.
@@ -108,10 +179,17 @@ impl DataGrant {
             GrantedFiles::Any => return Zeroizing::new(key_file.to_owned()),
             GrantedFiles::Since { first, is_asked } => {
                 let mark = if *is_asked { "" } else { "# " };
-                let DataLabel { name, number } = first;
+                let DataLabel { name, number, .. } = first;
                 format!("{mark}{LINE}{}", json!({ "name": name, "since": number }))
             }
             GrantedFiles::Only(version) => format!("{LINE}{}", version.to_json()),
+            // Earlier sidecars ignore the last two members, and still check the name and the number.
+            GrantedFiles::Table(table) => {
+                let value = json!({
+                    "name": table.name, "since": table.since, "contract": table.contract, "description": table.description,
+                });
+                format!("{LINE}{value}")
+            }
         };
         let end = if key_file.ends_with('\n') { "" } else { "\n" };
         Zeroizing::new(format!("{key_file}{end}{line}\n"))
@@ -156,7 +234,19 @@ fn granted(value: &str, is_asked: bool) -> Option<GrantedFiles> {
         return Some(GrantedFiles::Only(Arc::new(version)));
     }
     let first = DataLabel::new(value.get("name")?.as_str()?, value.get("since")?.as_u64()?);
-    Some(GrantedFiles::Since { first, is_asked })
+    if value.get("contract").is_none() {
+        return Some(GrantedFiles::Since { first, is_asked });
+    }
+    Some(GrantedFiles::Table(TableGrant {
+        name: first.name,
+        since: first.number,
+        contract: text(&value, "contract")?,
+        description: text(&value, "description")?,
+    }))
+}
+
+fn text(value: &Value, member: &str) -> Option<String> {
+    value.get(member)?.as_str().map(str::to_owned)
 }
 
 #[cfg(test)]
@@ -177,6 +267,7 @@ mod tests {
             (since(false), true),
             (since(true), false),
             (only, false),
+            (GrantedFiles::Table(table_grant(17)), false),
         ] {
             let text = DataGrant::write(&file, &files);
             let grant = DataGrant::read(&text).unwrap();
@@ -186,6 +277,41 @@ mod tests {
         }
         assert!(DataGrant::read(&format!("{}cgs-data: {{\"room\": 1}}\n", *file)).is_err());
         assert!(DataGrant::read(&format!("{}# cgs-data: {{\"room\": 1}}\n", *file)).is_ok());
+    }
+
+    fn table_grant(since: u64) -> TableGrant {
+        TableGrant {
+            name: "patients".into(),
+            since,
+            contract: "study".into(),
+            description: "d1".into(),
+        }
+    }
+
+    #[test]
+    fn table_grant_covers_the_granted_file_and_later_files_for_its_contract() {
+        use TableMismatch::{Contract, Description, Name, NotGranted, Outdated};
+        for (since, name, number, description, contract, expected) in [
+            (10, "patients", 10, Some("d1"), None, Ok(())),
+            (10, "patients.tsv", 10, None, None, Ok(())),
+            (10, "patients", 11, Some("d1"), Some("study"), Ok(())),
+            (10, "patients", 11, Some("d1"), None, Err(NotGranted)),
+            (10, "patients", 11, None, None, Err(NotGranted)),
+            (10, "patients", 11, Some("d1"), Some("other"), Err(Contract)),
+            (10, "patients", 11, Some("d2"), Some("study"), Err(Description)),
+            (10, "controls", 11, Some("d1"), Some("study"), Err(Name)),
+            (10, "patients", 9, Some("d1"), Some("study"), Err(Outdated)),
+            (0, "patients", 9, Some("d1"), Some("study"), Ok(())),
+            (0, "patients", 0, Some("d1"), None, Err(NotGranted)),
+        ] {
+            let label = DataLabel {
+                description: description.map(str::to_owned),
+                contract: contract.map(str::to_owned),
+                ..DataLabel::new(name, number)
+            };
+            let stored = DataLabel::from_bytes(&label.to_bytes()).unwrap();
+            assert_eq!(table_grant(since).check(&stored), expected, "{label:?}");
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crypto::{
     shell_path,
 };
 use serde_json::json;
-use tables::{Converted, Table};
+use tables::{Converted, PUBLICATION_NOTICE, Table};
 
 use super::{
     KeyOption, Place, Progress,
@@ -51,6 +51,9 @@ pub(crate) struct EncryptArgs {
     /// Description of the table in the file, of `cgs data describe`. The encrypted file gets the name of the data
     #[arg(long, value_name = "FILE", conflicts_with = "follow_links")]
     table: Option<PathBuf>,
+    /// Contract that the table is for. Its clean rooms read the file without another grant, and those of other contracts refuse it
+    #[arg(long, value_name = "CONTRACT", requires = "table")]
+    contract: Option<String>,
     /// Leave out values that do not fit the description, instead of refusing the file
     #[arg(long, requires = "table")]
     leave_out: bool,
@@ -90,9 +93,15 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     }
     let target = to.clone();
     let mut label = label_of(&to, &args.source, source.as_ref(), table.as_ref());
-    if args.recipient.is_empty() {
-        label = KeyRecord::of(&args.key.key).next(label);
+    let record = if args.recipient.is_empty() {
+        KeyRecord::of(&args.key.key)
+    } else {
+        KeyRecord::default()
+    };
+    if let Some(table) = &table {
+        bind(&mut label, table, args.contract.as_deref(), &record, context)?;
     }
+    let label = record.next(label);
     let marked = label.clone();
     let leaves_out = args.leave_out;
     let encrypted = Work::run(move |work| {
@@ -114,6 +123,9 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     if args.recipient.is_empty() {
         remember(&label, &args.key, context);
     }
+    if let Encrypted::Table(converted) = &encrypted {
+        table::warn(&converted.warnings, context);
+    }
     let Place::File(file) = to else { return Ok(()) };
     let shown = file.display();
     let (value, size) = match &encrypted {
@@ -122,21 +134,67 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     };
     let mut value = value;
     data::extend(&mut value, "", json!({ "file": file }));
-    let next = match &args.table {
-        Some(description) => format!("sign CONTRACT {}", shell_path(description)),
-        None => "grant CONTRACT NAME".to_owned(),
-    };
     context.show(&value, || {
         context.complete(&format!(
-            "{shown} is encrypted: {size}. Store it where the clean room can fetch it\n\
-             next: cgs data {next}{}",
-            if args.recipient.is_empty() {
-                format!(" --key {}", shell_path(&args.key.key))
-            } else {
-                String::new()
-            }
+            "{shown} is encrypted: {size}. Store it where the clean room can fetch it\n{}",
+            next_step(&args, &label, &record)
         ))
     })
+}
+
+/// Adds the description and the contract to the label of a table's file.
+///
+/// The contract is inferred only for the first file of a table that was signed beforehand. Any later file could equally be meant for a
+/// new contract.
+fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &KeyRecord, context: &Context) -> Result {
+    let name = table::name_of(table);
+    let description = table::digest(table);
+    let contract = match (contract, record.awaiting_file(name, &description).as_slice()) {
+        (Some(contract), _) => Some(contract),
+        (None, []) => None,
+        (None, [only]) => {
+            context.note(format!(
+                "this file is encrypted for the contract {only}, where you have signed {name} without a file"
+            ));
+            Some(*only)
+        }
+        (None, several) => {
+            bail!(
+                "the contracts {} all await a file of {name}: choose one with --contract",
+                several.join(", ")
+            );
+        }
+    };
+    label.contract = contract.map(str::to_owned);
+    label.description = Some(description);
+    Ok(())
+}
+
+/// Returns the command with which the owner continues.
+fn next_step(args: &EncryptArgs, label: &DataLabel, record: &KeyRecord) -> String {
+    let key = if args.recipient.is_empty() {
+        format!(" --key {}", shell_path(&args.key.key))
+    } else {
+        String::new()
+    };
+    let Some(description) = args.table.as_deref().map(shell_path) else {
+        return format!("next: cgs data grant CONTRACT NAME{key}");
+    };
+    let name = &label.name;
+    let granted = record.contracts(name);
+    match label.contract.as_deref() {
+        Some(contract) if granted.contains(&contract) => {
+            format!("next, so that clean rooms refuse earlier files: cgs data grant {contract} {name}{key}")
+        }
+        None if !granted.is_empty() => format!(
+            "next, so that clean rooms read this file: cgs data grant CONTRACT {name}{key}\n\
+             or, for a new contract: cgs data sign CONTRACT {description}{key}"
+        ),
+        contract => format!(
+            "next: cgs data sign {} {description}{key}\n{PUBLICATION_NOTICE}",
+            contract.unwrap_or("CONTRACT")
+        ),
+    }
 }
 
 /// Returns what the encrypted file says of itself: the name of its table, its own name, or that of its source, and the time.

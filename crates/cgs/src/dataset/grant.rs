@@ -5,11 +5,16 @@ use std::{fs::File, path::PathBuf, sync::Arc};
 use crypto::{
     Zeroizing,
     age::{Decryptor, Identity},
-    dataset::{DataGrant, DataLabel, DataVersion, GrantedFiles},
+    dataset::{DataGrant, DataLabel, DataVersion, GrantedFiles, TableGrant, TableMismatch},
 };
 use serde_json::{Value, json};
+use tables::Table;
 
-use super::{KeyOption, Place, record::KeyRecord};
+use super::{
+    KeyOption, Place,
+    record::{DefaultFile, KeyRecord},
+    table,
+};
 use crate::{
     context::{Context, Session},
     error::{CliError, Result, usage},
@@ -40,8 +45,8 @@ struct FilesOption {
     /// Only this encrypted file: clean rooms refuse every other one
     #[arg(long, value_name = "FILE")]
     only: Option<PathBuf>,
-    /// This encrypted file and later ones of the same name: clean rooms refuse earlier and other ones [default: the newest
-    /// one that was encrypted here]
+    /// This encrypted file and later ones of the same name: clean rooms refuse earlier and other ones. Later files of a table
+    /// must be encrypted with --contract [default: the newest one that was encrypted here]
     #[arg(long, value_name = "FILE")]
     since: Option<PathBuf>,
     /// All files that are encrypted to the key, even if others have stored them
@@ -49,37 +54,90 @@ struct FilesOption {
     any: bool,
 }
 
+/// A grant that is ready to be stored.
+pub(super) struct PreparedGrant {
+    key_file: Zeroizing<String>,
+    files: GrantedFiles,
+    record: KeyRecord,
+}
+
+impl PreparedGrant {
+    /// Returns whether this grant is for a table of which no encrypted file is known.
+    pub(super) fn lacks_file(&self) -> bool {
+        matches!(&self.files, GrantedFiles::Table(table) if table.since == TableGrant::NO_FILE)
+    }
+}
+
 impl GrantArgs {
-    /// Returns the arguments that grant the version which was encrypted last.
-    pub(super) fn newest(contract: &str, name: &str, key: KeyOption) -> Self {
+    /// Returns the arguments that grant the file `since`, or else the file that was encrypted last.
+    pub(super) fn since(contract: &str, name: &str, key: KeyOption, since: Option<PathBuf>) -> Self {
         Self {
             contract: contract.to_owned(),
             name: name.to_owned(),
             key,
-            files: FilesOption::default(),
+            files: FilesOption {
+                since,
+                ..FilesOption::default()
+            },
             replace: false,
         }
     }
 
-    /// Stores the key for clean rooms. Returns its id, and the files that it opens.
-    pub(super) async fn store(&self, session: &Session, context: &Context) -> Result<(String, GrantedFiles)> {
-        let Self { contract, name, .. } = self;
-        let (keys, text) = self.key.read_with_text(context)?;
+    /// Determines the granted files without changing anything. `table` is the description, if the data are a table.
+    pub(super) async fn prepare(&self, table: Option<&Table>, context: &Context) -> Result<PreparedGrant> {
+        let (keys, key_file) = self.key.read_with_text(context)?;
         let record = KeyRecord::of(&self.key.key);
-        let files = self.files.read(keys, self, &record).await?;
+        let table = table.map(|table| TableGrant {
+            name: self.name.clone(),
+            since: TableGrant::NO_FILE,
+            contract: self.contract.clone(),
+            description: table::digest(table),
+        });
+        let files = self.files.read(keys, self, table, &record).await?;
+        Ok(PreparedGrant {
+            key_file,
+            files,
+            record,
+        })
+    }
+
+    /// Stores the key for clean rooms, and returns its id.
+    pub(super) async fn store(&self, grant: &PreparedGrant, session: &Session) -> Result<String> {
+        let Self { contract, name, .. } = self;
+        let PreparedGrant {
+            key_file,
+            files,
+            record,
+        } = grant;
         session.contract(contract).await?;
-        let id = store(self, &text, &files, &record, session).await?;
-        // It only saves the next grant a question.
-        let _ = KeyRecord::update(&self.key.key, |record| record.set_granted(contract, name, &files));
-        Ok((id, files))
+        let id = store(self, key_file, files, record, session).await?;
+        // Without the record, the next grant needs --since or --replace.
+        let _ = KeyRecord::update(&self.key.key, |record| record.set_granted(contract, name, files));
+        Ok(id)
     }
 }
 
 pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) -> Result {
     let GrantArgs { contract, name, .. } = args;
-    let (id, files) = args.store(session, context).await?;
+    let table = table::signed(contract, name, session).await?;
+    let grant = args.prepare(table.as_ref(), context).await?;
+    if grant.lacks_file() {
+        return Err(usage!(
+            "no file of the table {name} was encrypted here with the description that {contract} has. Encrypt one with --table, or \
+             specify the encrypted file with --since FILE"
+        ));
+    }
+    let id = args.store(&grant, session).await?;
+    let record = &grant.record;
+    let other = record.contracts(name).into_iter().find(|other| other != contract);
+    if let (Some(other), GrantedFiles::Since { .. }) = (other, &grant.files) {
+        context.note(format!(
+            "warning: {other} also has this key for {name:?}, so the storage provider can give either contract's file to the other. \
+             If they must read different data, use a separate key for each contract, or --only FILE"
+        ));
+    }
     let file = args.key.key.display();
-    let described = described(&files);
+    let described = described(&grant.files);
     let value = json!({ "secretId": id, "contractId": contract, "name": name, "files": described.0 });
     context.show(&value, || {
         context.complete(&format!(
@@ -104,6 +162,20 @@ fn described(files: &GrantedFiles) -> (Value, String) {
             let text = format!("{:?}, as you have encrypted it last, and later versions", first.name);
             (json!({ "name": first.name, "since": first.number }), text)
         }
+        GrantedFiles::Table(TableGrant {
+            name,
+            since,
+            contract,
+            description,
+        }) => {
+            let text = format!(
+                "the granted file of the table {name:?}, and later files that are encrypted with --contract {contract}"
+            );
+            (
+                json!({ "name": name, "since": since, "contract": contract, "description": description }),
+                text,
+            )
+        }
         _ => {
             let text = "all of them. Who stores the files can exchange one for another: --since FILE prevents it";
             (json!("any"), text.to_owned())
@@ -112,14 +184,23 @@ fn described(files: &GrantedFiles) -> (Value, String) {
 }
 
 impl FilesOption {
-    async fn read(&self, keys: Vec<Identity>, args: &GrantArgs, record: &KeyRecord) -> Result<GrantedFiles> {
+    async fn read(
+        &self,
+        keys: Vec<Identity>,
+        args: &GrantArgs,
+        table: Option<TableGrant>,
+        record: &KeyRecord,
+    ) -> Result<GrantedFiles> {
         let name = args.name.clone();
         if let Some(path) = self.only.clone().or_else(|| self.since.clone()) {
             let is_only = self.only.is_some();
-            return Work::run(move |work| read_file(&keys, &path, is_only.then_some(work), &name)).await;
+            return Work::run(move |work| read_file(&keys, &path, is_only.then_some(work), &name, table)).await;
         }
         if self.any {
             return Ok(GrantedFiles::Any);
+        }
+        if let Some(table) = table {
+            return default_table_file(table, record).map(GrantedFiles::Table);
         }
         let Some(newest) = record.newest(&name) else {
             return Ok(GrantedFiles::Any);
@@ -137,24 +218,68 @@ impl FilesOption {
     }
 }
 
+/// Completes the grant for a table with the file that was encrypted for it last, if there is one.
+fn default_table_file(table: TableGrant, record: &KeyRecord) -> Result<TableGrant> {
+    let TableGrant { name, contract, .. } = &table;
+    match record.default_file(contract, name, &table.description) {
+        DefaultFile::Number(since) => Ok(TableGrant { since, ..table }),
+        DefaultFile::Unknown => Ok(table),
+        DefaultFile::GrantedTo(other) => Err(usage!(
+            "the newest encrypted file of {name} is already granted to the contract {other}. Specify the file that {contract} must \
+             read with --since FILE (it can be the same file), or first encrypt one with --contract {contract}"
+        )),
+    }
+}
+
+/// Refuses a file that was encrypted as another table or for another contract.
+fn check_table_file(table: &TableGrant, label: &DataLabel, place: &Place) -> Result {
+    let TableGrant { name, contract, .. } = table;
+    let found = match table.check(label) {
+        Err(TableMismatch::Name) if label.description.is_some() => format!("as the table {:?}", label.name),
+        Err(TableMismatch::Description) => "with another description".to_owned(),
+        Err(TableMismatch::Contract) => "for another contract".to_owned(),
+        _ => return Ok(()),
+    };
+    Err(usage!(
+        "{place} was encrypted {found}. Encrypt it again with the description of {name} and --contract {contract}"
+    ))
+}
+
 /// Reads the version of a file, which the key must open: its digests, or else its label.
-fn read_file(keys: &[Identity], path: &std::path::Path, whole: Option<&Work>, name: &str) -> Result<GrantedFiles> {
+fn read_file(
+    keys: &[Identity],
+    path: &std::path::Path,
+    whole: Option<&Work>,
+    name: &str,
+    table: Option<TableGrant>,
+) -> Result<GrantedFiles> {
     let place = Place::of(path, "standard input");
     let open = || File::open(path).map_err(place.fault());
     let opened = Decryptor::new(keys, open()?).map_err(|why| place.fault()(why.into()))?;
+    let label = opened.label().and_then(DataLabel::from_bytes);
+    if let Some((table, label)) = table.as_ref().zip(label.as_ref()) {
+        check_table_file(table, label, &place)?;
+    }
     if let Some(work) = whole {
         let length = path.metadata().map_err(place.fault())?.len();
         let version = DataVersion::of(super::Checked::new(open()?, work), length).map_err(place.fault())?;
         work.check()?;
         return Ok(GrantedFiles::Only(Arc::new(version)));
     }
-    let label = opened.label().and_then(DataLabel::from_bytes).ok_or_else(|| {
+    let label = label.ok_or_else(|| {
         usage!(
             "{place} does not say which data it has, since another program or an earlier release has encrypted it: encrypt it \
              again, or grant this file alone with --only"
         )
     })?;
     let name = if label.is_of(name) { name } else { &label.name };
+    if let Some(table) = table {
+        return Ok(GrantedFiles::Table(TableGrant {
+            name: name.to_owned(),
+            since: label.number,
+            ..table
+        }));
+    }
     Ok(GrantedFiles::Since {
         first: DataLabel::new(name, label.number),
         is_asked: true,

@@ -1,6 +1,6 @@
 //! What was encrypted with a key, and granted: a small file beside the key, so that `cgs data grant` can name the version by itself.
 //!
-//! It has no secret. Without it, a grant names no version unless its owner asks for one.
+//! It has no secret. Without it, the owner must specify the file of a table, and a grant for other data names no version.
 
 use std::{
     collections::BTreeMap,
@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crypto::dataset::{DataLabel, GrantedFiles};
+use crypto::dataset::{DataLabel, GrantedFiles, TableGrant};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -28,6 +28,29 @@ pub(super) struct KeyRecord {
     /// What was granted last, by contract and name.
     #[serde(default)]
     granted: BTreeMap<String, GrantedSince>,
+    /// The newest file for each combination of table name, description and contract, the newest last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    tables: Vec<TableFile>,
+}
+
+/// The label of a table's file.
+#[derive(Debug, Serialize, Deserialize)]
+struct TableFile {
+    name: String,
+    number: u64,
+    description: String,
+    contract: Option<String>,
+}
+
+/// The file that a grant for a table means, if the owner specifies none.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum DefaultFile {
+    /// The file with this number.
+    Number(u64),
+    /// The newest file was granted to this other contract, so it may not be meant for the present one.
+    GrantedTo(String),
+    /// This record has no file that suits the table.
+    Unknown,
 }
 
 /// A grant that can be written again from this record.
@@ -36,6 +59,9 @@ struct GrantedSince {
     name: String,
     since: u64,
     is_asked: bool,
+    /// For a table: the digest of its description.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    description: Option<String>,
 }
 
 impl KeyRecord {
@@ -68,6 +94,21 @@ impl KeyRecord {
             let oldest = oldest.map(|(name, _)| name.clone());
             oldest.and_then(|oldest| self.encrypted.remove(&oldest));
         }
+        let Some(description) = label.description.clone() else {
+            return;
+        };
+        self.tables.retain(|file| {
+            (&file.name, &file.description, &file.contract) != (&label.name, &description, &label.contract)
+        });
+        self.tables.push(TableFile {
+            name: label.name.clone(),
+            number: label.number,
+            description,
+            contract: label.contract.clone(),
+        });
+        if self.tables.len() > MAX_NAMES {
+            self.tables.remove(0);
+        }
     }
 
     /// Returns the newest version of data with a name.
@@ -86,15 +127,79 @@ impl KeyRecord {
         let after = self
             .newest(&label.name)
             .map_or(0, |newest| newest.number.saturating_add(1));
-        DataLabel::new(label.name, label.number.max(after))
+        DataLabel {
+            number: label.number.max(after),
+            ..label
+        }
+    }
+
+    /// Returns the file that the owner means by granting a table to a contract. It is never older than the file granted before.
+    pub(super) fn default_file(&self, contract: &str, name: &str, description: &str) -> DefaultFile {
+        let named = || self.tables.iter().filter(|file| file.name == name);
+        // A file that was encrypted without --table, or by an earlier version, has no entry among the tables.
+        let plain = self.newest(name).map(|label| label.number);
+        let plain = plain.filter(|number| named().all(|file| file.number < *number));
+        let described = || named().filter(|file| file.description == description);
+        let newest = described().max_by_key(|file| file.number);
+        let unbound = plain.or(newest.filter(|file| file.contract.is_none()).map(|file| file.number));
+        let bound = described().find(|file| file.contract.as_deref() == Some(contract));
+        let granted = self.granted.get(&id(contract, name));
+        let number = unbound.or(bound.map(|file| file.number));
+        let number = number.filter(|number| granted.is_none_or(|granted| granted.since <= *number));
+        let is_described = |granted: &&GrantedSince| granted.description.as_deref() == Some(description);
+        let present = granted.filter(is_described).map(|granted| granted.since);
+        let present = present.filter(|since| *since != TableGrant::NO_FILE);
+        let Some(number) = number.or(present) else {
+            return DefaultFile::Unknown;
+        };
+        let mut others = self.grants_of(name).filter(|(other, _)| *other != contract);
+        match others.find(|(_, granted)| granted.since == number) {
+            Some((other, _)) if present != Some(number) => DefaultFile::GrantedTo(other.to_owned()),
+            _ => DefaultFile::Number(number),
+        }
+    }
+
+    /// Returns the contracts for which a table was signed without a file, and for which none has been encrypted since.
+    pub(super) fn awaiting_file(&self, name: &str, description: &str) -> Vec<&str> {
+        let has_file = |contract: &str| {
+            let mut files = self.tables.iter();
+            files.any(|file| {
+                file.name == name && file.description == description && file.contract.as_deref() == Some(contract)
+            })
+        };
+        let awaiting = self.grants_of(name).filter(|(contract, granted)| {
+            granted.since == TableGrant::NO_FILE
+                && granted.description.as_deref() == Some(description)
+                && !has_file(contract)
+        });
+        awaiting.map(|(contract, _)| contract).collect()
+    }
+
+    /// Returns the contracts to which data of this name were granted.
+    pub(super) fn contracts(&self, name: &str) -> Vec<&str> {
+        self.grants_of(name).map(|(contract, _)| contract).collect()
+    }
+
+    fn grants_of(&self, name: &str) -> impl Iterator<Item = (&str, &GrantedSince)> {
+        let end = id("", name);
+        let grants = self.granted.iter();
+        grants.filter_map(move |(id, granted)| Some((id.strip_suffix(end.as_str())?, granted)))
     }
 
     /// Returns what was granted last under a name.
     pub(super) fn granted(&self, contract: &str, name: &str) -> Option<GrantedFiles> {
         let granted = self.granted.get(&id(contract, name))?;
-        Some(GrantedFiles::Since {
-            first: DataLabel::new(&granted.name, granted.since),
-            is_asked: granted.is_asked,
+        Some(match &granted.description {
+            Some(description) => GrantedFiles::Table(TableGrant {
+                name: granted.name.clone(),
+                since: granted.since,
+                contract: contract.to_owned(),
+                description: description.clone(),
+            }),
+            None => GrantedFiles::Since {
+                first: DataLabel::new(&granted.name, granted.since),
+                is_asked: granted.is_asked,
+            },
         })
     }
 
@@ -107,6 +212,16 @@ impl KeyRecord {
                     name: first.name.clone(),
                     since: first.number,
                     is_asked: *is_asked,
+                    description: None,
+                };
+                self.granted.insert(id, granted);
+            }
+            GrantedFiles::Table(table) => {
+                let granted = GrantedSince {
+                    name: table.name.clone(),
+                    since: table.since,
+                    is_asked: true,
+                    description: Some(table.description.clone()),
                 };
                 self.granted.insert(id, granted);
             }
@@ -131,6 +246,63 @@ fn file_of(key: &Path) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn encrypt(record: &mut KeyRecord, number: u64, description: &str, contract: Option<&str>) {
+        record.add(&DataLabel {
+            description: Some(description.to_owned()),
+            contract: contract.map(str::to_owned),
+            ..DataLabel::new("patients", number)
+        });
+    }
+
+    fn grant(record: &mut KeyRecord, contract: &str, since: u64) {
+        let files = GrantedFiles::Table(TableGrant {
+            name: "patients".into(),
+            since,
+            contract: contract.into(),
+            description: "d1".into(),
+        });
+        record.set_granted(contract, "patients", &files);
+        assert_eq!(record.granted(contract, "patients"), Some(files));
+    }
+
+    #[test]
+    fn default_file_is_never_one_of_another_contract_or_description() {
+        use DefaultFile::{GrantedTo, Number, Unknown};
+        let default = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1");
+        let mut record = KeyRecord::default();
+        encrypt(&mut record, 1, "d2", None);
+        assert_eq!(default(&record, "study"), Unknown);
+        encrypt(&mut record, 2, "d1", None);
+        assert_eq!(default(&record, "study"), Number(2));
+        grant(&mut record, "study", 2);
+        assert_eq!(default(&record, "other"), GrantedTo("study".into()));
+        encrypt(&mut record, 3, "d1", Some("study"));
+        assert_eq!(
+            (default(&record, "study"), default(&record, "other")),
+            (Number(3), Unknown)
+        );
+        // Another machine has encrypted a later file.
+        grant(&mut record, "study", 9);
+        assert_eq!(default(&record, "study"), Number(9));
+    }
+
+    #[test]
+    fn record_of_an_earlier_version_provides_the_default_file() {
+        let text = r#"{"encrypted": {"patients": 7}, "granted": {"study/patients": {"name": "patients", "since": 7, "is_asked": false}}}"#;
+        let record: KeyRecord = serde_json::from_str(text).unwrap();
+        assert_eq!(record.default_file("study", "patients", "d1"), DefaultFile::Number(7));
+    }
+
+    #[test]
+    fn table_that_was_signed_first_awaits_one_file() {
+        let mut record = KeyRecord::default();
+        grant(&mut record, "study", TableGrant::NO_FILE);
+        assert_eq!(record.awaiting_file("patients", "d1"), ["study"]);
+        assert!(record.awaiting_file("patients", "d2").is_empty());
+        encrypt(&mut record, 1, "d1", Some("study"));
+        assert!(record.awaiting_file("patients", "d1").is_empty());
+    }
 
     #[test]
     fn the_newest_version_of_a_name_is_found_again() {

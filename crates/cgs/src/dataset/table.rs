@@ -6,13 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::ClientError;
+use client::{ClientError, ContractState};
 use crypto::shell_path;
 use member::tables::{NewTable, Progress as TableProgress};
 use serde_json::{Value, json};
-use tables::{
-    Column, Converted, FileError, FoundColumn, Guess, LeftOut, Reason, Table, convert, convert_leaving_out, guess,
-};
+use tables::{Converted, FileError, Guess, PUBLICATION_NOTICE, Table, Warning, convert, convert_leaving_out, guess};
 
 use super::{KeyOption, Place, Progress, grant::GrantArgs};
 use crate::{
@@ -27,8 +25,8 @@ use crate::{
 const MAX_GUESSED: u64 = 1 << 30;
 /// The budget in a description, until its owner names another one.
 const BUDGET: &str = "privacy of people";
-/// Choices that are named because one row only has them.
-const MAX_NAMED: usize = 5;
+/// Most candidates for the person column that an error lists.
+const MAX_CANDIDATES: usize = 10;
 
 /// Arguments of `cgs data describe`.
 #[derive(Debug, clap::Args)]
@@ -41,6 +39,9 @@ pub(crate) struct DescribeArgs {
     /// Budget of the contract that protects the people in the table
     #[arg(long, value_name = "NAME", default_value = BUDGET)]
     budget: String,
+    /// Column that identifies a person [default: the only column that clearly does]
+    #[arg(long, value_name = "COLUMN")]
+    person: Option<String>,
 }
 
 /// Prints the description that a file seems to have.
@@ -55,10 +56,11 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
         ),
     };
     let place = from.clone();
+    let person = args.person.clone();
     let found = Work::run(move |work| {
         let read = |source: &mut dyn Read, total| {
             let mut progress = Progress::new(total, work);
-            let found = guess(Followed::new(source, &mut progress), MAX_GUESSED);
+            let found = guess(Followed::new(source, &mut progress), MAX_GUESSED, person.as_deref());
             progress.end();
             found.map_err(|why| explain(why, &place, &place))
         };
@@ -72,19 +74,21 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
         }
     })
     .await?;
-    let table = found.table(&data, &args.budget).ok_or_else(|| {
-        usage!("{from} has no column that tells people apart, such as an email address or the id of a person: add one")
-    })?;
-    for remark in remarks(&found) {
-        context.note(remark);
+    let table = found.table(&data, &args.budget);
+    let table = table.ok_or_else(|| unknown_person(&found, &from))?;
+    warn(&found.warnings(), context);
+    if !found.is_complete {
+        context.note(format!("only the first {} rows were read", found.rows));
     }
     let source = match &from {
         Place::File(path) => shell_path(path),
         Place::Stream(_) => "FILE".to_owned(),
     };
     context.remark(&format!(
-        "{} rows. Read their description, and correct it. Then: cgs data encrypt {source} --table DESCRIPTION",
-        found.rows
+        "{} rows, with people identified by {:?}. Read their description, and correct it. {PUBLICATION_NOTICE} \
+         Then: cgs data encrypt {source} --table DESCRIPTION",
+        found.rows,
+        table.person.header()
     ));
     Ok(context.output.json(&table.to_document())?)
 }
@@ -101,69 +105,31 @@ fn table_name(file: &Path) -> String {
     }
 }
 
-/// Says what the owner should look at: columns that are left out, and choices that tell of one person.
-fn remarks(found: &Guess) -> Vec<String> {
-    let mut remarks = Vec::new();
-    let person = found.person.and_then(|at| found.columns.get(at));
-    for column in found.columns.iter().filter(|column| Some(*column) != person) {
-        let header = &column.header;
-        match &column.values {
-            Ok(_) => remarks.extend(doubts(column).map(|doubt| format!("column {header:?} {doubt}"))),
-            Err(LeftOut::Empty) => {}
-            Err(LeftOut::NoName) => remarks.push(format!(
-                "column {header:?} is left out: it has no name of its own in the first line"
-            )),
-            Err(LeftOut::Ids) => remarks.push(format!(
-                "column {header:?} is left out: it has ids, and everybody reads the description"
-            )),
-            Err(_) => remarks.push(format!(
-                "column {header:?} is left out: it has too many different texts"
-            )),
-        }
+/// Asks the owner to choose the person column.
+fn unknown_person(found: &Guess, from: &Place) -> CliError {
+    let candidates = found.candidates.iter().filter_map(|at| found.columns.get(*at));
+    let candidates: Vec<String> = candidates
+        .take(MAX_CANDIDATES)
+        .map(|column| format!("{:?}", column.header))
+        .collect();
+    if candidates.is_empty() {
+        return usage!(
+            "{from} has no column that tells people apart, such as an email address or the id of a person: add one, or specify it \
+             with --person COLUMN"
+        );
     }
-    if !found.is_complete {
-        remarks.push(format!("only the first {} rows were read", found.rows));
-    }
-    remarks
+    usage!(
+        "it is not clear which column of {from} identifies a person. Candidates: {}. Specify it with --person COLUMN. The id of a visit \
+         or an order would count one person as several",
+        candidates.join(", ")
+    )
 }
 
-/// Says what could be wrong in the proposal for a column.
-fn doubts(column: &FoundColumn) -> impl Iterator<Item = String> {
-    let single: Vec<String> = column
-        .single_choices
-        .iter()
-        .take(MAX_NAMED)
-        .map(|choice| format!("{choice:?}"))
-        .collect();
-    let single = (!single.is_empty()).then(|| {
-        format!(
-            "has choices that one row only has, and everybody reads the description: {}",
-            single.join(", ")
-        )
-    });
-    let odd = (column.odd > 0).then(|| {
-        let values = if column.odd == 1 {
-            "value that does"
-        } else {
-            "values that do"
-        };
-        format!(
-            "has {} {values} not fit: `cgs data encrypt` names the lines",
-            column.odd
-        )
-    });
-    let is_written = matches!(&column.values, Ok(Column::Integer { written: Some(_), .. }));
-    let doubt = column.doubt.as_ref().map(|doubt| match doubt {
-        Reason::NumberTwoWays if is_written => {
-            "can be other numbers, as in 1.234: check \"written\" in the description".to_owned()
-        }
-        doubt => doubt.to_string(),
-    });
-    let missing = column
-        .maybe_missing
-        .iter()
-        .map(|word| format!("has rows with {word}, which counts as no value: if it is one, add it to the choices"));
-    single.into_iter().chain(odd).chain(doubt).chain(missing)
+/// Prints warnings about a file and its description.
+pub(super) fn warn(warnings: &[Warning], context: &Context) {
+    for warning in warnings {
+        context.note(format!("warning: {warning}"));
+    }
 }
 
 /// Arguments of `cgs data sign`.
@@ -175,6 +141,9 @@ pub(crate) struct SignArgs {
     table: PathBuf,
     #[command(flatten)]
     key: KeyOption,
+    /// Encrypted file that the clean rooms must read [default: the newest one that was encrypted here with this description]
+    #[arg(long, value_name = "FILE")]
+    since: Option<PathBuf>,
 }
 
 /// Signs for a table as its owner: proposes the description, stores the key of the data, and accepts.
@@ -183,6 +152,7 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
         contract,
         table: file,
         key,
+        since,
     } = args;
     let table = read(&file)?;
     let name = name_of(&table);
@@ -195,10 +165,21 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
     if let TableProgress::Taken(why) = &progress {
         return Err(usage!("{why} Give the data another name in {}", file.display()));
     }
+    let granting = GrantArgs::since(&contract, name, key, since);
+    let grant = granting.prepare(Some(&table), context).await?;
+    context.note(PUBLICATION_NOTICE);
     let proposal = new.propose(progress, session).await?;
-    let (id, _) = GrantArgs::newest(&contract, name, key).store(session, context).await?;
+    let id = granting.store(&grant, session).await?;
     if let Some(proposal) = proposal {
         new.accept(&proposal, session).await?;
+    }
+    if grant.lacks_file() {
+        context.remark(&format!(
+            "warning: no file was encrypted here with this description, so clean rooms cannot read {name} yet. Encrypt one: \
+             cgs data encrypt FILE --table {} --contract {contract}\n\
+             or grant a file that is already encrypted: cgs data grant {contract} {name} --since FILE",
+            shell_path(&file)
+        ));
     }
     let document = member::tables::document(&contract, name);
     context.show(&json!({ "document": document, "secretId": id, "table": name }), || {
@@ -243,6 +224,27 @@ async fn check_budget(table: &Table, contract: &str, session: &Session) -> Resul
 /// Returns the name of the data of a table, without their owner.
 pub(super) fn name_of(table: &Table) -> &str {
     table.data.split_once('/').map_or(&table.data, |(_, name)| name)
+}
+
+/// Returns the digest that binds encrypted files and grants to a description.
+pub(super) fn digest(table: &Table) -> String {
+    hex::encode(crypto::sha256(table.file_schema().as_bytes()))
+}
+
+/// Returns the description that the caller has signed for data of this name, if they are a table.
+pub(super) async fn signed(contract: &str, name: &str, session: &Session) -> Result<Option<Table>> {
+    if !tables::is_name(name) {
+        return Ok(None);
+    }
+    let document = match session.user_document(&member::tables::document(contract, name)).await {
+        Err(ClientError::Refused { status: 404, .. }) => return Ok(None),
+        document => document?,
+    };
+    let mut approvers = document.approvers.iter().flatten();
+    let is_mine = approvers.any(|approver| Some(approver.id.as_str()) == session.me());
+    let is_signed = is_mine && document.state == ContractState::Accepted;
+    let table = Table::from_document(&document.data).ok();
+    Ok(table.filter(|table| is_signed && name_of(table) == name))
 }
 
 /// Reads a description from a file.
@@ -298,17 +300,9 @@ fn explain(why: FileError, from: &Place, to: &Place) -> CliError {
     }
 }
 
-/// Says how many rows were written, and what was left out.
+/// Says how many rows were written, and how many values were left out.
 pub(super) fn counted(converted: &Converted) -> String {
     let mut text = format!("{} rows", converted.rows);
-    if converted.without_person > 0 {
-        let rows = if converted.without_person == 1 {
-            "row that has"
-        } else {
-            "rows that have"
-        };
-        text += &format!(", without {} {rows} no person", converted.without_person);
-    }
     if converted.left_out > 0 {
         let values = if converted.left_out == 1 {
             "value that does"
@@ -324,6 +318,7 @@ pub(super) fn counted(converted: &Converted) -> String {
 pub(super) fn as_json(converted: &Converted) -> Value {
     json!({
         "rows": converted.rows, "rowsWithoutPerson": converted.without_person, "valuesLeftOut": converted.left_out,
+        "warnings": converted.warnings.iter().map(ToString::to_string).collect::<Vec<_>>(),
     })
 }
 

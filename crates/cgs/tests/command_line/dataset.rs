@@ -205,3 +205,42 @@ fn mistakes_are_explained_and_leave_nothing() {
         "{said}"
     );
 }
+
+#[test]
+fn describe_asks_for_the_person_column_and_publishes_no_rare_value() {
+    let (_scratch, person) = owner();
+    let file = |name: &str| person.directory.join(name);
+    let row = |visit: usize| match visit % 60 {
+        7 => format!("{visit},7,dolutegravir,2125000\n"),
+        patient => format!("{visit},{patient},aspirin,{}\n", patient * 10),
+    };
+    let rows: String = (0..1800).map(row).collect();
+    fs::write(file("visits.csv"), format!("visit_id,mrn,drug,amount\n{rows}")).unwrap();
+    let said = person.say("data describe visits.csv --data ada/visits").ended_with(1);
+    assert!(
+        said.contains(r#""visit_id", "mrn""#) && said.contains("--person"),
+        "{said}"
+    );
+
+    let description = person.ask("data describe visits.csv --data ada/visits --person mrn");
+    let columns = &description["table"]["columns"];
+    assert_eq!(columns["drug"]["choices"], serde_json::json!(["aspirin", "other"]));
+    assert_eq!(columns["amount"]["most"], 500);
+    fs::write(file("visits.json"), description.to_string()).unwrap();
+    for command in [
+        "describe visits.csv --person mrn",
+        "encrypt visits.csv --table visits.json",
+    ] {
+        let said = person.say(&format!("data {command}")).ended_with(0);
+        for warning in [
+            "30 values are not among the listed words",
+            "300 values are outside the range 0 to 500",
+            "permanently",
+        ] {
+            assert!(
+                said.contains(warning) && !said.contains("dolutegravir"),
+                "{command}: {said}"
+            );
+        }
+    }
+}

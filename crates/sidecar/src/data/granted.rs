@@ -1,6 +1,6 @@
 //! Whether a file is of the version that its owner has granted.
 
-use crypto::dataset::{DataLabel, GrantedFiles, is_file_of};
+use crypto::dataset::{DataLabel, GrantedFiles, TableGrant, TableMismatch, is_file_of};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::EncryptedFile;
@@ -8,10 +8,41 @@ use crate::{Result, SidecarError};
 
 /// Checks the label of a file. That a file is the only granted one is checked piece by piece, while it is read.
 pub(super) fn check(files: &GrantedFiles, label: Option<&[u8]>, file: &EncryptedFile) -> Result<()> {
-    let GrantedFiles::Since { first, is_asked } = files else {
-        return Ok(());
-    };
     let label = label.and_then(DataLabel::from_bytes);
+    match files {
+        GrantedFiles::Since { first, is_asked } => check_since(first, *is_asked, label, file),
+        GrantedFiles::Table(grant) => check_table(grant, label, file),
+        _ => Ok(()),
+    }
+}
+
+fn check_table(grant: &TableGrant, label: Option<DataLabel>, file: &EncryptedFile) -> Result<()> {
+    let TableGrant { name, contract, .. } = grant;
+    let found = match label.map(|label| (grant.check(&label), label)) {
+        Some((Ok(()), _)) => return Ok(()),
+        Some((Err(TableMismatch::Name), label)) => format!("was encrypted as {:?}", label.name),
+        Some((Err(TableMismatch::Description), _)) => "was encrypted with another description".to_owned(),
+        Some((Err(TableMismatch::Contract), _)) => "was encrypted for another contract".to_owned(),
+        Some((Err(TableMismatch::Outdated), _)) => format!("is older than the granted file of {}", date(grant.since)),
+        Some((Err(TableMismatch::NotGranted), _)) => "specifies no contract, and is not the granted file".to_owned(),
+        None => "has no label, because another program or an earlier version encrypted it".to_owned(),
+    };
+    let message = format!(
+        "{file} {found}, so it is not read as the table {name:?} of {contract}. Provide the granted file. To use a new file, the \
+         owner must encrypt it with --table and --contract {contract}, or grant it: cgs data grant {contract} {name}."
+    );
+    Err(SidecarError::input("DataExchanged", message))
+}
+
+fn check_since(first: &DataLabel, is_asked: bool, label: Option<DataLabel>, file: &EncryptedFile) -> Result<()> {
+    // This grant does not say which contract it is for, so the file could belong to any.
+    if label.as_ref().is_some_and(|label| label.contract.is_some()) {
+        let message = format!(
+            "{file} was encrypted for a specific contract, but the grant is not bound to a contract. The owner must grant the \
+             table again: cgs data grant CONTRACT NAME."
+        );
+        return Err(SidecarError::input("DataExchanged", message));
+    }
     let stem = file.stem();
     if label
         .as_ref()
@@ -87,6 +118,15 @@ mod tests {
                 "exchanged"
             );
         }
+    }
+
+    #[test]
+    fn unbound_grant_rejects_a_file_for_a_specific_contract() {
+        let label = DataLabel {
+            contract: Some("other".into()),
+            ..DataLabel::new("adults", 99)
+        };
+        assert!(!takes(false, "adults.age", Some(label)));
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use std::{fs, path::Path, process::Command};
 
-use serde_json::Value;
-use suites::{Result, World, cgs, run};
+use serde_json::{Value, json};
+use suites::{Result, World, action, cgs, run};
 
 use crate::sidecar::place::Sidecar;
 
@@ -213,5 +213,110 @@ async fn d52_a_program_gets_the_granted_version_in_parts_or_an_error_that_says_w
     // The owner can leave it open, as earlier releases did.
     grant("adults", &["--any"])?;
     assert_eq!(sidecar.curl(&[&format!("{data}/adults")])?.body, "child;6\n");
+    Ok(())
+}
+
+/// Accepts contracts that have a budget and admit the genuine clean room.
+async fn accept_contracts(world: &World, ids: &[&str]) -> Result<()> {
+    let api = world.member()?;
+    for id in ids {
+        let path = format!("/app/contracts/{id}");
+        let parties = [&world.consortium.members[0].id];
+        let terms = json!({"parties": parties, "budgets": [{"name": "privacy of people", "most": 5000}]});
+        let draft = json!({"data": "study", "terms": terms});
+        api.put(&path, &draft).await?.expect_status(200)?;
+        let contract = api.post(&path).await?.expect_status(200)?.json()?;
+        world
+            .pass(&[action("set_contract", &json!({"contractId": id, "contract": contract}))])
+            .await?;
+        let claims = json!({"x-ms-sevsnpvm-hostdata": world.room.host_data});
+        let policy = json!({"contractId": id, "type": "add", "policyType": "snp-caci", "claims": claims});
+        world.pass(&[action("set_clean_room_policy", &policy)]).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
+    let world = World::start("sidecar-tables").await?;
+    accept_contracts(&world, &["study", "other"]).await?;
+    let home = world.node.directory().join("owner");
+    fs::create_dir_all(home.join("store"))?;
+    let path = |name: &str| home.join(name).display().to_string();
+    let profiles = home.join("profiles");
+    let owner = &world.consortium.members[0];
+    world
+        .node
+        .log_in(&profiles, "owner", owner, &[])?
+        .succeeded("cgs login")?;
+    let (key, copy, table) = (path("data.key"), path("copy.key"), path("patients.json"));
+    ask(&profiles, &["data", "keygen", &key])?;
+    // Another machine has the key, but not the record beside it.
+    fs::copy(&key, &copy)?;
+    for (file, rows) in [(&table, "one"), (&path("changed.json"), "several")] {
+        let description = json!({"table": {
+            "data": format!("{}/patients", owner.id), "budget": "privacy of people",
+            "person": {"column": "id", "kind": "id"}, "rows": rows, "columns": {},
+        }});
+        fs::write(file, description.to_string())?;
+    }
+    // Each file has one person, whose id is the name of the file.
+    let encrypt = |name: &str, table: &str, key: &str, more: &[&str]| {
+        let (rows, to) = (path("rows.csv"), path(name));
+        fs::write(&rows, format!("id\n{name}\n"))?;
+        let words = ["data", "encrypt", &rows, "--table", table, "--key", key, "--to", &to];
+        ask(&profiles, &[&words, more].concat())
+    };
+    let sidecar = Sidecar::start(
+        &world.node,
+        "sidecar",
+        &["--contract", "study", "--data-dir", &path("store")],
+    )?;
+    let readable = |names: &[&'static str]| -> Result<Vec<&'static str>> {
+        let mut read = Vec::new();
+        for name in names {
+            fs::copy(path(name), path("store/patients.age"))?;
+            let got = sidecar.curl(&[&format!("/data/{}/patients", owner.id)])?;
+            if got.body == format!("id\n{name}\n") {
+                read.push(*name);
+            } else {
+                assert_eq!(got.json(400)?["error"]["code"], "DataExchanged", "{name}");
+            }
+        }
+        Ok(read)
+    };
+
+    // Signing before encrypting grants no file, except the next one from this machine.
+    encrypt("elsewhere", &table, &copy, &[])?;
+    let signed = cgs(&profiles, &["data", "sign", "study", &table, "--key", &key])?;
+    let is_told = signed.stderr.contains("cannot read patients yet") && signed.stderr.contains("permanently");
+    assert!(signed.code == 0 && is_told, "{signed:?}");
+    encrypt("first", &table, &key, &[])?;
+    encrypt("unsigned", &table, &key, &[])?;
+    encrypt("foreign", &table, &copy, &["--contract", "other"])?;
+    encrypt("changed", &path("changed.json"), &copy, &["--contract", "study"])?;
+    encrypt("nightly", &table, &copy, &["--contract", "study"])?;
+    let files = ["elsewhere", "first", "unsigned", "foreign", "changed", "nightly"];
+    assert_eq!(readable(&files)?, ["first", "nightly"]);
+
+    // The newest file of another contract is granted only if the owner specifies it.
+    ask(&profiles, &["data", "sign", "other", &table, "--key", &key])?;
+    let grant = ["data", "grant", "study", "patients", "--key", &key];
+    let refused = cgs(&profiles, &grant)?;
+    assert!(
+        refused.code == 1 && refused.stderr.contains("granted to the contract other"),
+        "{refused:?}"
+    );
+    let refused = cgs(&profiles, &[&grant[..], &["--since", &path("foreign")]].concat())?;
+    assert!(
+        refused.code == 1 && refused.stderr.contains("for another contract"),
+        "{refused:?}"
+    );
+    ask(&profiles, &[&grant[..], &["--since", &path("unsigned")]].concat())?;
+    assert_eq!(readable(&files)?, ["unsigned", "nightly"]);
+
+    encrypt("refreshed", &table, &key, &[])?;
+    ask(&profiles, &grant)?;
+    assert_eq!(readable(&["unsigned", "nightly", "refreshed"])?, ["refreshed"]);
     Ok(())
 }
