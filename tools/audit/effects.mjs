@@ -14,6 +14,7 @@ import {
   ENDORSEMENT, LAST_RECOVERY_TYPE, NODE_SECRETS, NODES_INFO, PREVIOUS_IDENTITY, RECOVERY_SHARES, SECRETS, SERVICE_INFO,
   SHARE_DIGESTS, SHARE_PROOFS, SUBMITTED_SHARES,
 } from "./tables.mjs";
+import { keepUnconfirmed } from "./rollbacks.mjs";
 import { checkHolders } from "./share-holders.mjs";
 import { ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import { removeTokenKeys, setTokenKeys } from "./tokens.mjs";
@@ -85,6 +86,7 @@ function acceptShares(draft, info, previous, next) {
   }
   checkNext(next, info);
   draft.entries(SUBMITTED_SHARES).forEach(([id]) => draft.remove(SUBMITTED_SHARES, id));
+  keepUnconfirmed(draft, info.recovery_count);
   const version = draft.written(SERVICE_INFO, ONLY);
   const waiting = { ...info, status: "WaitingForRecoveryShares", previous_service_identity_version: version };
   draft.put(SERVICE_INFO, ONLY, binaryOf(sortedJson(waiting)));

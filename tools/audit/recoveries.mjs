@@ -11,11 +11,11 @@
 import { X509Certificate } from "node:crypto";
 
 import { issueShares } from "./effects.mjs";
+import { endAbsence } from "./rollbacks.mjs";
 import { Draft, ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import {
   ENDORSEMENT, MEMBERS_INFO, NODES_CERTIFICATES, NODES_INFO, PREVIOUS_IDENTITY, PREVIOUS_ROOT, RECOVERIES,
   RECOVERY_SHARES, RESUME_WITNESSES, SECRETS, SERVICE_CONFIG, SERVICE_INFO, SIGNATURES, SUBMITTED_SHARES,
-  UNCONFIRMED_RECOVERY,
 } from "./tables.mjs";
 
 // Tables in which the recovering node allows its own claims, where members have no rule for them.
@@ -138,7 +138,7 @@ function end(step) {
   const isOwner = (id) => jsonOf(draft.get(MEMBERS_INFO, id))?.recovery_role === "Owner";
   const isEnough = submitted.some(isOwner) || submitted.length >= needed;
   step.expect(isEnough, "number of submitted recovery shares", `at least ${needed}`, submitted.length);
-  submitted.filter((id) => draft.has(UNCONFIRMED_RECOVERY, id)).forEach((id) => draft.remove(UNCONFIRMED_RECOVERY, id));
+  submitted.forEach((id) => endAbsence(draft, id));
   clearShares(draft);
   const created = info.current_service_create_txid;
   const [view, seqno] = created.split(".").map(Number);

@@ -4,8 +4,10 @@
 import { isDeepStrictEqual } from "node:util";
 
 import {
-  CONTRACT_TERMS, MEMBERS_ACKS, PROPOSALS, RECOVERY_CONFIRMATIONS, SERVICE_INFO, TRANSPARENCY_LEDGERS, UNCONFIRMED_RECOVERY,
+  ACCEPTED_ROLLBACKS, CONTRACT_TERMS, MEMBERS_ACKS, PROPOSALS, RECOVERY_CONFIRMATIONS, SERVICE_INFO, TRANSPARENCY_LEDGERS,
+  UNCONFIRMED_RECOVERY,
 } from "./tables.mjs";
+import { endAbsence, hasRollbackAfter, presenceConfirms, rollbackWrites } from "./rollbacks.mjs";
 import { ONLY, jsonOf } from "./state.mjs";
 
 // Members without whom the recovered service was opened are noted by the constitution. The note ends with an acknowledgement.
@@ -15,8 +17,8 @@ import { ONLY, jsonOf } from "./state.mjs";
 export function noteBallot(draft, member, proposal) {
   const { current_service_create_txid: created } = jsonOf(draft.get(SERVICE_INFO, ONLY));
   const isLater = draft.written(PROPOSALS, proposal) > Number(created?.split(".")[1]);
-  if (draft.has(UNCONFIRMED_RECOVERY, member) && isLater) {
-    draft.remove(UNCONFIRMED_RECOVERY, member);
+  if (isLater) {
+    endAbsence(draft, member);
   }
 }
 
@@ -24,17 +26,29 @@ export function noteBallot(draft, member, proposal) {
 export function checkConfirmations(entry, state, report) {
   const found = [...(entry.tables.get(RECOVERY_CONFIRMATIONS) ?? [])].map(([key, value]) => [key, value && jsonOf(value)]);
   const acks = entry.tables.get(MEMBERS_ACKS) ?? new Map();
-  const confirmed = [...acks].filter((ack) => isAcknowledged(ack, state)).filter(([key]) => isOfRecovery(key, state));
+  const signed = [...acks].filter((ack) => isAcknowledged(ack, state));
+  checkRollbacks(signed, entry, state, report);
+  const confirmed = signed.filter(([key]) => isOfRecovery(key, state));
   const expected = confirmed.flatMap(([key]) => confirmationOf(key, state));
   if (!isDeepStrictEqual(found, expected)) {
     const [wanted, given] = [expected, found].map((records) => JSON.stringify(records.map(([, record]) => record)));
     report.difference(entry, undefined, RECOVERY_CONFIRMATIONS, wanted, given);
   }
-  const ended = confirmed.filter(([key]) => state.get(UNCONFIRMED_RECOVERY, key) !== undefined).map(([key]) => [key, null]);
+  const ended = confirmed
+    .filter((ack) => state.get(UNCONFIRMED_RECOVERY, ack[0]) !== undefined && presenceConfirms(hasRollbackAfter(ack, state), state))
+    .map(([key]) => [key, null]);
   const written = [...(entry.tables.get(UNCONFIRMED_RECOVERY) ?? [])];
   if (!isDeepStrictEqual(written, ended)) {
     const [wanted, given] = [ended, written].map((records) => `${records.length} members who confirm it`);
     report.difference(entry, undefined, UNCONFIRMED_RECOVERY, wanted, given);
+  }
+}
+
+function checkRollbacks(signed, entry, state, report) {
+  const expected = signed.flatMap((ack) => rollbackWrites(ack, state));
+  const written = [...(entry.tables.get(ACCEPTED_ROLLBACKS) ?? [])];
+  if (!isDeepStrictEqual(written, expected)) {
+    report.difference(entry, undefined, ACCEPTED_ROLLBACKS, JSON.stringify(expected), JSON.stringify(written));
   }
 }
 

@@ -12,6 +12,7 @@ export const MEMBERS_CERTS = "public:ccf.gov.members.certs";
 export const MEMBERS_INFO = "public:ccf.gov.members.info";
 export const MEMBERS_KEYS = "public:ccf.gov.members.encryption_public_keys";
 export const THRESHOLD_FOLLOWS = "public:ccf.gov.recovery_threshold_follows";
+export const ACCEPTED_ROLLBACKS = "public:ccf.gov.members.accepted_rollbacks";
 export const UNCONFIRMED_RECOVERY = "public:ccf.gov.members.unconfirmed_recovery";
 export const USERS_CERTS = "public:ccf.gov.users.certs";
 export const USER_IDENTITIES = "public:ccf.gov.user_identities";

@@ -2,6 +2,7 @@
 //
 // Governance tables that such a transaction may write, and the reason:
 //
+//   members.accepted_rollbacks     the member has accepted a rollback, or confirmed its consents after one (rollbacks.mjs)
 //   members.acks                   a member asked for a digest, or confirmed it
 //   members.info                   the member who confirmed it is active now
 //   members.unconfirmed_recovery   the member has confirmed the state of a recovered service (recovery-confirmations.mjs)
@@ -19,12 +20,13 @@ import { isDeepStrictEqual } from "node:util";
 import {
   APPLICATION, BUDGETS, CHARGES, MEMBERS_ACKS, MEMBERS_INFO, MEMBER_CERTIFICATES, NODES_CERTIFICATES, NODES_CLAIMS, NODES_INFO,
   MEMBERS_KEYS, OPEN_PROPOSALS, OPEN_SUBJECTS, RECENT_PROPOSERS, RECOVERY_REQUESTS, RELEASES, RESUME_MODE, RESUME_WITNESSES,
-  SERVICE_CONFIG, SIGNATURES, SIGNED_TIME, THRESHOLD_FOLLOWS, UNCONFIRMED_RECOVERY, WAITS,
+  SERVICE_CONFIG, SIGNATURES, SIGNED_TIME, THRESHOLD_FOLLOWS, UNCONFIRMED_RECOVERY, WAITS, ACCEPTED_ROLLBACKS,
 } from "./tables.mjs";
 import { checkTrustedNodes } from "./nodes.mjs";
 import { checkConfirmations } from "./recovery-confirmations.mjs";
 import { readRequest } from "./requests.mjs";
-import { Resumes } from "./resumes.mjs";
+import { Resumes, decides } from "./resumes.mjs";
+import { faultOfStatement, statementOf } from "./rollbacks.mjs";
 import { checkRunningTime } from "./running-time.mjs";
 import { ONLY, binaryOf, jsonOf, sortedJson, textOf } from "./state.mjs";
 import { ISSUERS, TOKEN_KEYS } from "./tokens.mjs";
@@ -65,7 +67,7 @@ export class Outside {
     this.#resumes.check(entry, state, report);
     for (const [table, writes] of entry.tables) {
       const isGoverned = table.startsWith(GOVERNANCE) || [...LISTS, ...SETTINGS].includes(table);
-      if (!isGoverned || [...OF_NODES, UNCONFIRMED_RECOVERY].includes(table)) {
+      if (!isGoverned || [...OF_NODES, UNCONFIRMED_RECOVERY, ACCEPTED_ROLLBACKS].includes(table)) {
         continue;
       }
       for (const [key, value] of writes) {
@@ -105,7 +107,11 @@ export class Outside {
     if (fault !== undefined) {
       return fault;
     }
-    const confirmed = request.type === "ack" ? JSON.parse(request.payload).stateDigest : undefined;
+    const refusal = faultOfStatement(value, decides(jsonOf(state.get(MEMBERS_INFO, key))), state);
+    if (refusal !== undefined) {
+      return refusal;
+    }
+    const confirmed = request.type === "ack" ? statementOf(request.payload).digest : undefined;
     const isRight = confirmed === before.state_digest && after.state_digest === before.state_digest && confirmed !== "";
     if (isRight) {
       report.signedByMembers = Math.max(report.signedByMembers, this.#roots.get(confirmed) ?? 0);

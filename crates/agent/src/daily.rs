@@ -2,7 +2,7 @@
 //!
 //! Members vouch for the history of a service up to their last signatures, and auditors can find out what was forged before them. By the
 //! date of a signature a contract ends in time, also where the host sets its clock back. And a member without whom a recovered service was
-//! opened gets its data released again.
+//! opened gets its data released again, unless it has accepted a rollback: only a person can confirm the consents after that.
 
 use std::time::{Duration, Instant};
 

@@ -13,6 +13,7 @@ pub fn item_page(item: &InboxItem) -> String {
     let contract = escape(item.contract.as_deref().unwrap_or_default());
     match item.kind {
         InboxKind::Membership | InboxKind::Invitation | InboxKind::Recovery | InboxKind::Date => "/ui/start".into(),
+        InboxKind::Rollback => "/ui/rollback".into(),
         InboxKind::Resume => "/ui/restart".into(),
         InboxKind::Certificate | InboxKind::SpareKey | InboxKind::Rehearsal => "/ui/members".into(),
         InboxKind::ServiceCertificate | InboxKind::CaBundle | InboxKind::TokenIssuer | InboxKind::Rules => {

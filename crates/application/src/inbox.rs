@@ -40,6 +40,7 @@ pub struct InboxItem {
     #[schemars(extend("enum" = [
         "membership", "resume", "removal", "ownRemoval", "spareKey", "recovery", "budget", "limit", "software",
         "proposal", "userDocument", "review", "result", "date", "rules", "tokenIssuer", "withdrawal", "rehearsal",
+        "rollback",
     ]))]
     pub kind: String,
     /// Id of the member, proposal, document or result; name of the token issuer, of the budget, or of the product line of the software; number of the
@@ -131,9 +132,10 @@ fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
     items.extend(spare_key(tx, me, clock)?);
     items.extend(upkeep::of_member(tx, me, clock)?);
     // One signature confirms the recovery for all contracts.
-    let is_absent = items
-        .iter()
-        .any(|item| item.get("kind").is_some_and(|kind| kind == "recovery"));
+    let is_absent = items.iter().any(|item| {
+        item.get("kind")
+            .is_some_and(|kind| kind == "recovery" || kind == "rollback")
+    });
     let unconfirmed = terms::awaiting_confirmation(tx, me)?.into_iter().filter(|_| !is_absent);
     items.extend(unconfirmed.map(|contract| json!({ "kind": "recovery", "id": contract, "contractId": contract })));
     items.extend(terms::low_budgets(tx, me, clock)?.into_iter().map(|(contract, budget)| {

@@ -1,17 +1,18 @@
-//! Members who have not confirmed that nothing of theirs is lost: those whom all others are removing, since their keys are lost (D43), and
-//! those without whom a recovered service was opened (D46).
+//! Members who have not confirmed that nothing of theirs is lost: those whom all others are removing, since their keys are lost (D43),
+//! those without whom a recovered service was opened (D46), and those that have accepted a rollback (D57).
 //!
 //! After a restart the service waits until every member with a vote has confirmed that nothing is missing, and not for these. Its
 //! host could have undone the last requests of such a member alone, such as a withdrawn consent or a deleted secret. So nothing
 //! that belongs to the member is released before it has confirmed the restart itself, or has left.
 
+use ::records::tables::ACCEPTED_ROLLBACKS;
 use api::{ApiError, Result};
 use kv::Tx;
 use serde_json::Value;
 
 use crate::{
     proposals,
-    records::{self, JsonFields, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WAITING_DECISIONS},
+    records::{self, JsonFields, MEMBERS_INFO, RESUME_WITNESSES, UNCONFIRMED_RECOVERY, WAITING_DECISIONS},
 };
 
 /// Returns the decisions of all others that can still be ended: id of the proposal, and the record of its waiting time.
@@ -37,8 +38,20 @@ pub(crate) fn removed_members(wait: &Value) -> impl Iterator<Item = &str> {
 
 /// Returns the members without whom a recovered service was opened, and who have not confirmed its state since.
 pub(crate) fn absent_since_recovery(tx: &mut Tx) -> Vec<String> {
-    let absent = tx.entries(UNCONFIRMED_RECOVERY);
-    absent.into_iter().map(|(id, _)| records::lossy(&id)).collect()
+    members_in(tx, UNCONFIRMED_RECOVERY)
+}
+
+/// Returns the members that have accepted a rollback and have not confirmed their consents since.
+pub(crate) fn accepted_rollback(tx: &mut Tx) -> Vec<String> {
+    members_in(tx, ACCEPTED_ROLLBACKS)
+}
+
+/// Returns the current members among the keys of a table. A constitution that does not know the table leaves the record of a removed
+/// member behind, and that member could never confirm anything.
+fn members_in(tx: &mut Tx, table: &'static str) -> Vec<String> {
+    let entries = tx.entries(table).into_iter();
+    let members = entries.filter(|(id, _)| tx.has(MEMBERS_INFO, id));
+    members.map(|(id, _)| records::lossy(&id)).collect()
 }
 
 /// Returns why something is not released after a restart or recovery; `None` if it belongs to no member that has to confirm that
@@ -47,6 +60,13 @@ pub(crate) fn absent_since_recovery(tx: &mut Tx) -> Vec<String> {
 /// # Errors
 /// 500 if a record is invalid.
 pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> bool) -> Result<Option<ApiError>> {
+    if let Some(member) = accepted_rollback(tx).into_iter().find(|member| belongs_to(member)) {
+        let message = format!(
+            "Member m[{member}] has accepted a rollback of the service, so its last requests may be lost. {what} is not released until \
+             that member has reviewed and confirmed its consents (`cgs member review`, `cgs member confirm`)."
+        );
+        return Ok(Some(ApiError::new(503, "RecoveryNotConfirmed", message)));
+    }
     if let Some(member) = absent_since_recovery(tx).into_iter().find(|member| belongs_to(member)) {
         let message = format!(
             "The service was recovered without member m[{member}], whose last requests may be lost. {what} belongs to it, and is not \

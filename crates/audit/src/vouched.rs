@@ -60,6 +60,7 @@ impl Vouched {
             return None;
         }
         let payload: Value = serde_json::from_slice(&request.payload()).ok()?;
-        self.roots.find(payload.get("stateDigest")?.as_str()?)
+        self.roots
+            .find(payload.get(::records::AckStatement::of(&payload).field())?.as_str()?)
     }
 }

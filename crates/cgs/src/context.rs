@@ -10,6 +10,7 @@ use crate::{
     follow_up::FollowUp,
     key_files,
     known_names::KnownNames,
+    member::rollback,
     output::{Format, Printer, one_line},
 };
 
@@ -177,6 +178,13 @@ impl Context {
         let live = LiveService::new(source);
         let service = live.service().await?;
         self.tell_recovered(service.recovered());
+        match service.report_rollback().await {
+            Ok(report) => rollback::tell_report(report, self),
+            // A withdrawal must still work. Requests that would confirm anything repeat the report, and fail without it.
+            Err(why) => self.note(format!(
+                "warning: the accepted rollback is not reported to the service yet: {why}"
+            )),
+        }
         let session = Session { service, profile };
         let outcome = work(&session).await;
         if let Err(CliError::Client(client::ClientError::Unreachable { .. })) = &outcome {

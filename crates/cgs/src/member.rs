@@ -9,6 +9,7 @@ mod list;
 mod recover;
 mod rehearse;
 mod renew;
+pub(crate) mod rollback;
 mod share_key;
 mod spare;
 
@@ -51,6 +52,8 @@ pub(crate) enum MemberCommand {
     Recover(recover::MemberRecoverArgs),
     Rehearse(rehearse::MemberRehearseArgs),
     Witness(activate::WitnessArgs),
+    Review(rollback::ReviewArgs),
+    Confirm(rollback::ConfirmArgs),
 }
 
 /// Write an invitation file for a new member
@@ -94,6 +97,8 @@ pub(crate) async fn run(verb: &MemberCommand, context: &Context) -> Result {
         MemberCommand::Recover(args) => recover::run(args, context).await,
         MemberCommand::Rehearse(args) => rehearse::run(args, context).await,
         MemberCommand::Witness(args) => activate::witness(args, context).await,
+        MemberCommand::Review(args) => rollback::review(args, context).await,
+        MemberCommand::Confirm(args) => rollback::confirm(args, context).await,
     }
 }
 

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use crate::{
     context::Context,
     error::{CliError, Result, usage},
+    member::rollback,
     output::one_line,
     people::People,
     voting,
@@ -86,6 +87,7 @@ impl<'a> Recovery<'a> {
         if self.context.pin() == PinPolicy::Forget {
             self.context
                 .note("warning: not checked whether transactions are missing (--accept-rollback)");
+            rollback::tell_report(self.recovering.accept_rollback().await?, self.context);
             return Ok(None);
         }
         let pin = self.recovering.check_pin().await.inspect_err(|why| {
@@ -113,7 +115,8 @@ impl<'a> Recovery<'a> {
         }
         if state.is_open() {
             // The members' signatures prove its identity.
-            Service::open(self.context.profiles()?, &self.context.profile()?, PinPolicy::Forget).await?;
+            let service = Service::open(self.context.profiles()?, &self.context.profile()?, PinPolicy::Forget).await?;
+            rollback::tell_report(service.report_rollback().await?, self.context);
         } else {
             self.recovering.forget_pin()?;
         }

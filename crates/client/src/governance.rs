@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use ledger::ballots;
+use records::AckStatement;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -90,7 +91,8 @@ impl Service {
     }
 
     /// Signs a request without sending it, and returns its path and body for [`Connection::post`](crate::Connection::post). The
-    /// service executes it once, however often it arrives.
+    /// service executes it once, however often it arrives. A rollback that the profile has accepted is
+    /// [reported](Self::report_rollback) first, since the service would take the signature for a confirmation.
     ///
     /// # Errors
     /// [`ClientError::NoIdentity`], [`ClientError::PrivateKey`], and errors of the key; [`ClientError::ServiceLives`] for a proposal
@@ -99,6 +101,7 @@ impl Service {
         if let MemberRequest::Proposal(_) | MemberRequest::Ballot { .. } = request {
             self.check_predecessor().await?;
         }
+        self.report_rollback().await?;
         let digests = || Ok::<_, ClientError>(format!("members/state-digests/{}", self.connection().identity()?.id()));
         match request {
             MemberRequest::Proposal(text) => {
@@ -203,6 +206,16 @@ impl Service {
     pub async fn acknowledge(&self, state_digest: &str) -> Result<()> {
         let payload = json!({ "stateDigest": state_digest }).to_string();
         self.submit(MemberRequest::Acknowledgement(&payload)).await.map(|_| ())
+    }
+
+    /// Requests a state digest and signs a statement about it, without reporting a rollback first.
+    pub(crate) async fn acknowledge_with(&self, statement: AckStatement) -> Result<()> {
+        let digests = format!("members/state-digests/{}", self.connection().identity()?.id());
+        let (update, ack) = (format!("{digests}:update"), format!("{digests}:ack"));
+        let answer = self.sign_and_post(&update, "state_digest", b"").await?;
+        let digest = answer.json::<StateDigest>("the state digest")?.state_digest;
+        let payload = json!({ statement.field(): digest }).to_string();
+        self.sign_and_post(&ack, "ack", payload.as_bytes()).await.map(drop)
     }
 
     /// Submits a proposal.

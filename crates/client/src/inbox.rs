@@ -114,6 +114,9 @@ pub enum InboxKind {
     Rules,
     /// The caller should prove that its key opens its recovery share: it has not done so for eleven months, or not with its present key.
     Rehearsal,
+    /// The caller has accepted a rollback. None of its data is released until it has [reviewed](Service::permissions) and confirmed its
+    /// consents.
+    Rollback,
 }
 
 impl InboxItem {
@@ -160,6 +163,7 @@ impl InboxItem {
             InboxKind::TokenIssuer => "jwt-issuer list".into(),
             InboxKind::Rules => "constitution diff".into(),
             InboxKind::Rehearsal => "member rehearse".into(),
+            InboxKind::Rollback => "member review".into(),
             InboxKind::Removal => format!("proposal show {}", id.get(..SHORT_ID_CHARS).unwrap_or(&id)),
         }
     }

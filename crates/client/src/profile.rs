@@ -13,12 +13,14 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     ClientError, Connection, Identity, Member, NodePolicy, Result, Token, endpoint::base_url, files,
-    known_service::KnownService, pin::PinFile, witnesses::key_id,
+    known_service::KnownService, pin::PinFile, recovery::RollbackFile, witnesses::key_id,
 };
 
 const PROFILE: &str = "profile.json";
 
 const PIN: &str = "pin.json";
+
+const ROLLBACK: &str = "rollback.json";
 
 const SERVICE: &str = "service.json";
 
@@ -198,6 +200,8 @@ impl Profiles {
         let before: Option<Profile> = files::optional_json(&directory.join(PROFILE), "a profile")?;
         match before {
             Some(before) if !before.has_service_of(profile).unwrap_or(false) => {
+                // The other service can be a recovered copy that lacks the pinned transaction.
+                self.rollback_file(name)?.note(false)?;
                 self.pin_file(name)?.forget()?;
                 self.forget(name, SERVICE)?;
             }
@@ -316,6 +320,10 @@ impl Profiles {
 
     pub(crate) fn pin_file(&self, name: &str) -> Result<PinFile> {
         Ok(PinFile::new(self.of(name)?.join(PIN)))
+    }
+
+    pub(crate) fn rollback_file(&self, name: &str) -> Result<RollbackFile> {
+        Ok(RollbackFile::new(self.of(name)?.join(ROLLBACK)))
     }
 
     fn of(&self, name: &str) -> Result<PathBuf> {

@@ -13,11 +13,16 @@
 //!
 //! While the earlier service still answers with a majority of its nodes, its profiles stay with it, and nobody signs anything
 //! for the copy or gives a share ([`check_ended`]).
+//!
+//! A member that accepts the loss of transactions [reports that](crate::Service::report_rollback) to the service, which holds back the
+//! member's data until the member confirms its [`Permission`]s.
 
 mod opening;
 mod predecessor;
 mod recovering;
 mod rehearsal;
+mod review;
+mod rollback;
 mod successor;
 
 use std::collections::BTreeMap;
@@ -28,6 +33,9 @@ pub use opening::votes_to_reopen;
 pub(crate) use predecessor::Predecessor;
 pub use predecessor::{check_address, check_ended};
 pub use recovering::{Recovering, ShareReceipt};
+pub use review::{Permission, PermissionKind};
+pub(crate) use rollback::RollbackFile;
+pub use rollback::RollbackReport;
 pub use successor::{Successor, successor};
 
 pub use crate::types::Recovered;

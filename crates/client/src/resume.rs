@@ -163,7 +163,7 @@ impl Service {
     }
 
     /// Checks that a restarted service has all that the open profile saw before, if the signature of the caller is missing.
-    /// With [`PinPolicy::Forget`] nothing is checked.
+    /// With [`PinPolicy::Forget`] nothing is checked, and the caller's data is [held back](Self::report_rollback) after it has signed.
     ///
     /// # Errors
     /// [`ClientError::Forked`] if a transaction is missing; [`ClientError::NothingSeen`] if the profile saw nothing before
@@ -228,6 +228,10 @@ impl Service {
     /// [`ClientError::Refused`] with the code `ResumeMismatch` if the service has restarted again, with `ServiceNotResuming`
     /// if the signature is not needed any more.
     pub async fn witness_resume(&self, checked: &Checked) -> Result<Signatures> {
+        if let Some(file) = self.rollback_file().filter(|_| checked.last_seen.is_none()) {
+            file.note(false)?;
+        }
+        self.report_rollback().await?;
         let path = format!("resume/members/{}:witness", self.connection().identity()?.id());
         let statement = json!(checked.status.statement).to_string();
         let answer = self.sign_and_post(&path, MESSAGE, statement.as_bytes()).await?;

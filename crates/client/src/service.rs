@@ -16,7 +16,7 @@ use crate::{
     endpoint::{authority, base_url},
     known_service::KnownService,
     pin::{Fork, Pin, PinFile},
-    recovery::Predecessor,
+    recovery::{Predecessor, RollbackFile},
     types::Recovered,
 };
 
@@ -32,7 +32,8 @@ const INVALID: &str = "Invalid";
 pub enum PinPolicy {
     /// Reject a service that does not continue the pinned history.
     Enforce,
-    /// Remove the pin, for a service that was restored from a backup on purpose.
+    /// Remove the pin, for a service that was restored from a backup on purpose. After a recovery or a witnessed restart, the member's
+    /// data is then [held back](Service::report_rollback) until the member confirms its consents.
     Forget,
 }
 
@@ -44,6 +45,8 @@ pub struct Service {
     recovered: Vec<Recovered>,
     /// The service that this one replaces, while its members recover it.
     predecessor: Option<Predecessor>,
+    /// Where the profile notes an accepted rollback; `None` without a profile.
+    rollback_file: Option<RollbackFile>,
     /// Whether the service is known not to wait for its members after a recovery. The next recovery gives it another certificate, so it
     /// stays like that.
     is_open: AtomicBool,
@@ -68,6 +71,7 @@ impl Service {
             stored: None,
             recovered: Vec::new(),
             predecessor: None,
+            rollback_file: None,
             is_open: AtomicBool::new(false),
             max_lag: MAX_LAG,
         }
@@ -88,6 +92,18 @@ impl Service {
     /// Sets the service that this one replaces.
     pub(crate) fn replacing(self, predecessor: Option<Predecessor>) -> Self {
         Self { predecessor, ..self }
+    }
+
+    /// Sets the file in which the profile notes an accepted rollback.
+    pub(crate) fn with_rollback_file(self, file: RollbackFile) -> Self {
+        Self {
+            rollback_file: Some(file),
+            ..self
+        }
+    }
+
+    pub(crate) fn rollback_file(&self) -> Option<&RollbackFile> {
+        self.rollback_file.as_ref()
     }
 
     /// Checks, before a member signs a proposal or ballot, that this is no second service beside the one that it replaces.

@@ -6,6 +6,7 @@
 
 mod endorsement;
 mod rehearsal;
+mod rollback;
 mod submit;
 
 use api::{ApiError, Output};
@@ -35,6 +36,7 @@ use crate::{
 pub use ::records::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS, UNCONFIRMED_RECOVERY as UNCONFIRMED};
 pub(crate) use endorsement::{confirm, note_ballot};
 pub use rehearsal::{REHEARSALS, Rehearsal, Rehearsed, is_known_rehearsal, rehearse, valid_rehearsal};
+pub(crate) use rollback::record_statement;
 pub use submit::{Submitted, SubmittedShare, submit_share};
 pub(crate) use submit::{is_same, keep as keep_request};
 
@@ -298,6 +300,7 @@ pub(crate) fn accept_shares(tx: &mut Tx, info: ServiceInfo, previous: Option<&st
         });
     }
     submit::clear(tx);
+    rollback::keep_unconfirmed(tx, info.recovery_count);
     let waiting = ServiceInfo {
         status: ServiceStatus::WaitingForRecoveryShares,
         previous_service_identity_version: service::record_seqno(tx),

@@ -5,7 +5,7 @@ use base64::prelude::*;
 use crypto::cose::Sign1;
 use kv::{Tx, UNIT_KEY};
 use ledger::tables;
-use records::JsonFields;
+use records::{AckStatement, JsonFields};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -68,10 +68,12 @@ pub fn update(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Output> {
 }
 
 /// `POST /gov/members/state-digests/{memberId}:ack`: acknowledges the digest, which activates the member. If the member
-/// holds a recovery share of an open service, new shares are issued to all holders.
+/// holds a recovery share of an open service, new shares are issued to all holders. The payload can instead accept a rollback, or
+/// confirm the member's consents after one ([`AckStatement`]).
 ///
 /// # Errors
-/// 400 `InvalidAuthenticationInfo`, `InvalidInput`, `StateDigestMismatch`; 403 `AuthorizationFailed` without a digest.
+/// 400 `InvalidAuthenticationInfo`, `InvalidInput`, `StateDigestMismatch`; 403 `AuthorizationFailed` without a digest, or if a
+/// member without a vote accepts a rollback.
 pub fn acknowledge(
     tx: &mut Tx,
     signed: &Signed,
@@ -81,7 +83,7 @@ pub fn acknowledge(
     signed.check_signer(member_id)?;
     let mut ack = acknowledgement(tx, member_id)?
         .ok_or_else(|| ApiError::forbidden("AuthorizationFailed", no_record(member_id)))?;
-    check_digest(&ack.state_digest, &signed.payload)?;
+    let statement = check_digest(&ack.state_digest, &signed.payload)?;
     if is_repeated(tx, &ack, signed)? {
         return Ok(Acknowledged {
             output: Output::no_content(),
@@ -91,6 +93,7 @@ pub fn acknowledge(
     let holder = is_share_holder(tx, member_id)?;
     let status = service::status(tx)?;
     check_recovery(tx, member_id, holder, status)?;
+    recovery::record_statement(tx, member_id, statement)?;
     recovery::confirm(tx, member_id)?;
     ack.cose_sign1_req = Some(BASE64_STANDARD.encode(&signed.raw));
     put(tx, member_id, &ack);
@@ -124,11 +127,13 @@ pub(crate) fn activate(tx: &mut Tx, member_id: &str) -> Result<bool, GovernanceE
     Ok(true)
 }
 
-fn check_digest(expected: &str, payload: &[u8]) -> Result {
-    let received = stored::signed_text(payload, "stateDigest")?;
+/// Checks that a payload contains the requested digest, and returns what the member states with it.
+fn check_digest(expected: &str, payload: &[u8]) -> Result<AckStatement> {
+    let statement = AckStatement::of(&stored::signed_json(payload)?);
+    let received = stored::signed_text(payload, statement.field())?;
     // An empty digest means that the member has not requested one.
     if received == expected && !expected.is_empty() {
-        return Ok(());
+        return Ok(statement);
     }
     let message = format!("Submitted state digest is not valid.\nExpected\n {expected}\nReceived\n {received}");
     Err(ApiError::bad_request("StateDigestMismatch", message))

@@ -3,6 +3,7 @@
 //! A rule of the constitution that programs have to know stands here once, in Rust. The service, `client` and all that build on it
 //! ask here.
 
+mod acknowledgement;
 mod actions;
 mod answers;
 mod deciders;
@@ -13,6 +14,7 @@ mod rehearsal;
 mod results;
 pub mod tables;
 
+pub use acknowledgement::AckStatement;
 pub use actions::{Action, Phrases, ShippedAction, argument, shipped_action, shipped_actions};
 pub use answers::{FailedCheck, Reason, TenantIssuer};
 pub use deciders::{ActionView, Deciders, Matter, Parties, actions_in, parties_in};

@@ -76,5 +76,9 @@ pub const RECOVERIES: &str = "public:cgs.recoveries";
 pub const RECOVERY_CONFIRMATIONS: &str = "public:cgs.recovery_confirmations";
 
 /// Members without whom a recovered service was opened, and who have not confirmed its state since: member id to `{recovery}`, its
-/// number. The constitution writes it.
+/// number. The constitution writes it, and the service adds the members in [`ACCEPTED_ROLLBACKS`].
 pub const UNCONFIRMED_RECOVERY: &str = "public:ccf.gov.members.unconfirmed_recovery";
+
+/// Members that have accepted a rollback and have not yet confirmed their consents: member id to `{}`. The service writes this table
+/// when a member signs either statement, whatever its constitution is.
+pub const ACCEPTED_ROLLBACKS: &str = "public:ccf.gov.members.accepted_rollbacks";

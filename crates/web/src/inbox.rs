@@ -369,6 +369,9 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
         InboxKind::Review => "A result of {contract} awaits your review: {result}",
         InboxKind::Result => "A result of {contract} is there for you: {result}",
         InboxKind::Resume => "The service was restarted: confirm that nothing is missing",
+        InboxKind::Rollback => {
+            "Review your consents after the rollback: none of your data is released until you confirm them"
+        }
         InboxKind::Certificate => "Renew {summary}: type cgs member renew",
         InboxKind::ServiceCertificate => "Vote to renew {summary}. Note: {pods}",
         InboxKind::CaBundle => "Vote to renew {summary}",

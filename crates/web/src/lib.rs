@@ -41,6 +41,7 @@ mod reading;
 mod refusal;
 mod restart;
 mod results;
+mod rollback;
 mod rooms;
 mod routes;
 mod search;
@@ -170,6 +171,7 @@ fn routes() -> Routes {
         questions::routes(),
         restart::routes(),
         results::routes(),
+        rollback::routes(),
         rooms::routes(),
         service::routes(),
         start::routes(),

@@ -351,6 +351,7 @@ fn kind_in_words(kind: InboxKind) -> &'static str {
         InboxKind::Removal => "removal",
         InboxKind::SpareKey => "your spare key",
         InboxKind::Recovery => "recovery",
+        InboxKind::Rollback => "your consents after a rollback",
         InboxKind::Budget => "budget",
         InboxKind::Limit => "limit of releases",
         InboxKind::Software => "new release of software",

@@ -36,8 +36,12 @@ pub(super) fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>>
     Ok(items)
 }
 
-/// Returns an item if a recovered service was opened without the member, and it has not confirmed its state since.
+/// Returns an item if the member's data is held back until it confirms: it has accepted a rollback, or a recovered service was opened
+/// without it.
 fn absence(tx: &mut Tx, me: &str) -> Option<Value> {
+    if leaving::accepted_rollback(tx).iter().any(|member| member == me) {
+        return Some(json!({ "kind": "rollback", "id": me }));
+    }
     let is_absent = leaving::absent_since_recovery(tx).iter().any(|member| member == me);
     is_absent.then(|| json!({ "kind": "recovery", "id": me }))
 }
@@ -107,6 +111,24 @@ mod tests {
         assert_eq!(kinds(&mut tx, 9), ["tokenIssuer"]);
         tx.put(UNCONFIRMED_RECOVERY, "active", r#"{"recovery":1}"#);
         assert_eq!(kinds(&mut tx, 9), ["recovery", "tokenIssuer"]);
+    }
+
+    #[test]
+    fn d57_an_accepted_rollback_holds_back_the_data_of_current_members_only() {
+        let mut tx = world();
+        let refusal = |tx: &mut Tx, owner: &str| {
+            let obstacle = leaving::obstacle(tx, "Secret 'key'", |member| member == owner).unwrap();
+            obstacle.map(|why| why.code)
+        };
+        for member in ["active", "removed"] {
+            tx.put(::records::tables::ACCEPTED_ROLLBACKS, member, "{}");
+        }
+        assert_eq!(refusal(&mut tx, "active"), Some("RecoveryNotConfirmed"));
+        for member in ["active", "removed"] {
+            tx.put(UNCONFIRMED_RECOVERY, member, r#"{"recovery":1}"#);
+        }
+        assert_eq!(kinds(&mut tx, 9), ["rollback"]);
+        assert_eq!(refusal(&mut tx, "removed"), None);
     }
 
     #[test]

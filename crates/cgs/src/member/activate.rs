@@ -6,7 +6,7 @@ use client::{ClientError, assessment, resume::Checked};
 use serde_json::json;
 use signer::KeyReference;
 
-use super::spare;
+use super::{rollback, spare};
 use crate::{
     context::{Context, Session},
     data::extend,
@@ -65,6 +65,7 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
             context.show(&value, || {
                 context.complete(&format!("acknowledged state {digest}\nnext: {next}"))
             })?;
+            rollback::remind(session, context).await;
             match spare? {
                 Some(spare) => spare.remarks().for_each(|remark| context.note(remark)),
                 None => advise_spare_key(session, context).await,
@@ -133,6 +134,9 @@ async fn accept(session: &Session, context: &Context) -> Result<String> {
 /// restart. Otherwise it ends with exit code 11 and names the missing transaction. A profile that saw
 /// nothing before the restart cannot confirm it. If nothing awaits me, the command says so.
 ///
+/// With --accept-rollback it signs without the comparison. None of my data is then released until I
+/// have run `cgs member review` and `cgs member confirm`.
+///
 ///   cgs member witness
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -149,6 +153,7 @@ async fn confirm(session: &Session, context: &Context) -> Result {
     if let Some(checked) = &checked {
         context.note(describe(checked));
         service.witness_resume(checked).await?;
+        rollback::remind(service, context).await;
     }
     let (status, members) = tokio::join!(service.resume_status(), service.members());
     let status = status?;

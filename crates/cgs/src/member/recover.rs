@@ -1,10 +1,10 @@
 use std::path::{Path, PathBuf};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{ClientError, Service, TxId};
+use client::{ClientError, PinPolicy, Service, TxId};
 use serde_json::json;
 
-use super::share_key::ShareKey;
+use super::{rollback, share_key::ShareKey};
 use crate::{
     context::Context,
     data::extend,
@@ -26,6 +26,9 @@ use crate::{
 /// The command can be repeated at any time. It says who else is needed. If the others have opened the
 /// service without this member, it signs the state of the service: nothing that belongs to the member
 /// is released before.
+///
+/// With --accept-rollback the member helps although transactions may be lost. None of its data is then
+/// released until it has run `cgs member review` and `cgs member confirm`.
 ///
 ///   cgs member recover
 ///   cgs member recover --url https://10.0.0.6:8080        # if the service has a new address
@@ -88,11 +91,15 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
     show(&state, pin, gives || is_given, context)
 }
 
-/// Signs the state of the open service if the others have recovered it without this member.
+/// Signs the state of the open service if the others have recovered it without this member. If the member accepts a rollback, its
+/// pin is discarded by now.
 async fn confirm(context: &Context) -> Result {
-    let service = Service::open(context.profiles()?, &context.profile()?, context.pin()).await?;
+    let service = Service::open(context.profiles()?, &context.profile()?, PinPolicy::Enforce).await?;
+    rollback::tell_report(service.report_rollback().await?, context);
     if service.confirm_recovery().await? {
         context.note("you have confirmed the state of the recovered service: what belongs to you is released again");
+    } else if context.pin() == PinPolicy::Enforce {
+        rollback::remind(&service, context).await;
     }
     Ok(())
 }

@@ -525,6 +525,58 @@ fn a_member_does_not_help_to_recover_an_older_copy() {
     me.say("node backup copy").ended_with(0);
 }
 
+/// One member proposes the opening, one votes, and one is absent. All three have seen the lost withdrawal.
+#[test]
+fn d57_members_that_accept_a_rollback_confirm_their_consents_separately() {
+    let (scratch, mut node, me) = open_service();
+    let ada = me.with_member("ada");
+    me.write("trial.json", &json!({"text": "§ 1"}));
+    me.say("contract create trial --file trial.json").ended_with(0);
+    me.decide_with(&ada, "trial");
+    let bob = crate::resume::third("bob", &me, &ada);
+    ada.say("secret put trial key --value very-secret").ended_with(0);
+    me.say("node backup copy").ended_with(0);
+    ada.say("consent withdraw trial").ended_with(0);
+    for member in [&me, &bob] {
+        member.say("consent show trial").ended_with(0);
+    }
+    lose(&mut node);
+    let successor = recover(scratch.path(), &me, "copy");
+    let accept = format!("--url {} --accept-rollback", successor.url);
+    let proposed = ada.say(&format!("service recover --no-wait {accept}")).ended_with(6);
+    assert!(proposed.contains("none of your data is released"), "{proposed}");
+    for member in [&me, &ada] {
+        member.say(&format!("member recover {accept}")).ended_with(0);
+    }
+    me.say("contract list").ended_with(0);
+    // The rollback is accepted in one command, and the next command would confirm the recovery.
+    bob.say(&format!("login bob {accept}")).ended_with(0);
+    bob.say("member recover").ended_with(0);
+    ada.say("service verify --accept virtual-platform").ended_with(0);
+    let activated = ada.say("member activate").ended_with(0);
+    assert!(activated.contains("still held back"), "{activated}");
+
+    let contract = json!({"contract": "trial", "kind": "contract", "name": "trial"});
+    let secret = json!({"contract": "trial", "kind": "secret", "name": "key"});
+    assert!(ada.say("member confirm").ended_with(1).contains("cgs member review"));
+    assert_eq!(ada.ask("member review")["permissions"], json!([contract, secret]));
+    ada.say("consent withdraw trial").ended_with(0);
+    ada.say("secret delete trial key").ended_with(0);
+    ada.say("secret put trial other --value x").ended_with(0);
+    assert!(ada.say("member confirm").ended_with(13).contains("secret other"));
+    ada.say("secret delete trial other").ended_with(0);
+    assert_eq!(ada.ask("member confirm"), json!({"hasSigned": true, "permissions": []}));
+    for member in [&me, &bob] {
+        assert_eq!(me.ask("consent show trial")["reason"]["code"], "RecoveryNotConfirmed");
+        let inbox = member.ask("inbox");
+        let item = inbox.as_array().unwrap().iter().find(|item| item["kind"] == "rollback");
+        let review = member.paste(item.unwrap()["next"][0].as_str().unwrap()).ended_with(0);
+        assert!(review.contains("consent withdraw trial"), "{review}");
+        assert_eq!(member.ask("member confirm")["permissions"], json!([contract]));
+    }
+    assert_eq!(me.ask("consent show trial")["reason"]["code"], "ContractDisabled");
+}
+
 #[test]
 fn wrong_turns_of_a_recovery_name_the_right_one() {
     let (scratch, _node, me) = open_service();

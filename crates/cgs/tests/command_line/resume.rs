@@ -154,7 +154,7 @@ fn d31_a_restarted_service_releases_nothing_until_each_member_or_its_agent_has_c
 }
 
 /// Adds a third member, with the votes of the first two.
-fn third(name: &str, me: &Person, ada: &Person) -> Person {
+pub(crate) fn third(name: &str, me: &Person, ada: &Person) -> Person {
     write_keys(name, &me.directory);
     me.say(&format!("member add {name} --cert {name}_cert.pem --vote"))
         .ended_with(0);
@@ -270,25 +270,57 @@ fn d31_a_service_on_an_older_disk_gets_no_signature_of_a_member_who_saw_more() {
 }
 
 #[test]
+fn d57_a_rollback_at_a_restart_releases_nothing_until_the_member_confirms_its_consents() {
+    let (scratch, mut node, me) =
+        open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
+    me.write("trial.json", &json!({"purpose": "trial"}));
+    me.say("contract create trial --file trial.json").ended_with(0);
+    me.say("contract propose trial").ended_with(0);
+    me.say("contract vote trial --accept").ended_with(0);
+    me.say(&format!("policy propose trial --host-data {HOST_DATA} --vote"))
+        .ended_with(0);
+    let stored = me.ask("secret put trial key --value very-secret");
+    let secret = format!("/app/contracts/trial/secrets/{}", stored["secretId"].as_str().unwrap());
+    node.kill();
+    let yesterday = scratch.path().join("yesterday");
+    copy(&node.directory, &yesterday);
+    node.start();
+    me.say("member witness").ended_with(0);
+    me.say("consent withdraw trial").ended_with(0);
+    node.kill();
+    for name in ["ledger", "ledger.state"] {
+        fs::remove_dir_all(node.directory.join(name)).unwrap();
+        copy(&yesterday.join(name), &node.directory.join(name));
+    }
+    node.start();
+
+    me.say("member witness").ended_with(11);
+    me.say("member witness --accept-rollback").ended_with(0);
+    assert!(awaited(&me).is_empty());
+    Agent::of(&me, "me").says("signed the state of the service");
+    assert_eq!(CleanRoom::of(&node).ask(&secret), 503);
+    with_browser(&me, |browser| {
+        assert!(browser.get("/ui").contains("/ui/rollback"));
+        let page = browser.get("/ui/rollback");
+        assert!(
+            page.contains("Consent to the contract") && page.contains("Stored secret"),
+            "{page}"
+        );
+        let confirm = |fields: &str| browser.post(&page, "/ui/rollback/confirmation", fields);
+        assert!(confirm(&format!("to=on&seen={}", "ab".repeat(32))).starts_with("HTTP/1.1 409"));
+        assert!(confirm(&format!("to=off&seen={}", seen(&page))).starts_with("HTTP/1.1 4"));
+        assert_eq!(CleanRoom::of(&node).ask(&secret), 503);
+        assert!(confirm(&format!("to=on&seen={}", seen(&page))).starts_with("HTTP/1.1 303"));
+    });
+    assert_eq!(CleanRoom::of(&node).ask(&secret), 200);
+}
+
+#[test]
 fn d31_the_page_signs_the_restart_that_it_showed() {
     let (_scratch, mut node, me, _ada) = witnessed();
     node.kill();
     node.start();
-    let mut serving = me
-        .command(&["ui", "--no-browser"])
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(serving.stdout.take().unwrap())
-        .lines()
-        .map(Result::unwrap);
-    let address = lines
-        .find(|line| line.contains("/ui/open?key="))
-        .unwrap()
-        .trim()
-        .to_owned();
-    let outcome = std::panic::catch_unwind(|| {
-        let browser = Browser::open(&address);
+    with_browser(&me, |browser| {
         let inbox = browser.get("/ui");
         assert!(
             inbox.contains("The service was restarted") && inbox.contains("/ui/restart"),
@@ -306,13 +338,7 @@ fn d31_the_page_signs_the_restart_that_it_showed() {
             ["ada", "member0"],
             "neither another form nor the agent of the page has signed"
         );
-        let seen = page
-            .split("name=\"seen\" value=\"")
-            .nth(1)
-            .unwrap()
-            .split('"')
-            .next()
-            .unwrap();
+        let seen = seen(&page);
         assert!(
             browser
                 .post(&page, "/ui/restart", &format!("seen={seen}"))
@@ -325,7 +351,31 @@ fn d31_the_page_signs_the_restart_that_it_showed() {
         );
         assert_eq!(awaited(&me), ["ada"]);
     });
+}
+
+/// Runs `cgs ui` for a person while `visit` uses it.
+fn with_browser(person: &Person, visit: impl FnOnce(&Browser)) {
+    let mut serving = person
+        .command(&["ui", "--no-browser"])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(serving.stdout.take().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    let address = lines
+        .find(|line| line.contains("/ui/open?key="))
+        .unwrap()
+        .trim()
+        .to_owned();
+    let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| visit(&Browser::open(&address))));
     serving.kill().unwrap();
     serving.wait().unwrap();
     outcome.unwrap();
+}
+
+/// Returns the digest in the form of a page.
+fn seen(page: &str) -> &str {
+    let rest = page.split("name=\"seen\" value=\"").nth(1).unwrap();
+    rest.split('"').next().unwrap()
 }

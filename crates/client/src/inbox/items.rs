@@ -242,6 +242,7 @@ fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
         | InboxKind::Date
         | InboxKind::Rules
         | InboxKind::Rehearsal
+        | InboxKind::Rollback
         | InboxKind::Certificate
         | InboxKind::ServiceCertificate
         | InboxKind::CaBundle => None,
@@ -295,6 +296,10 @@ impl InboxEntry {
                 "rules of this release: now a lost service needs every member to open it again".to_owned()
             }
             InboxKind::Rehearsal => "recovery: prove once a year that my key opens my recovery share".to_owned(),
+            InboxKind::Rollback => {
+                "my consents after the rollback that I accepted: none of my data is released until I confirm them"
+                    .to_owned()
+            }
             // Only clients know of these.
             InboxKind::Invitation | InboxKind::Certificate | InboxKind::ServiceCertificate | InboxKind::CaBundle => {
                 return None;

@@ -60,6 +60,7 @@ impl Profiles {
         self.save(name, &profile)?;
         if let Some(pin) = &earlier.pin {
             self.remember(name, PIN, pin)?;
+            self.rollback_file(name)?.remove()?;
         }
         Ok(profile)
     }

@@ -20,11 +20,13 @@ pub fn votes_to_reopen(members: &[Member], recovery_threshold: u64, constitution
 
 impl Service {
     /// Signs the state of a recovered service if it was opened without the caller, and releases nothing that belongs to it before.
-    /// Returns whether that was so. This service has the last transaction that the profile has seen, or it would not be open.
+    /// Returns whether that was so. This service has the last transaction that the profile has seen, or it would not be open. A caller
+    /// that has accepted a rollback instead must use [`Self::confirm_permissions`]: this method then returns `false`.
     ///
     /// # Errors
     /// As [`Self::inbox`].
     pub async fn confirm_recovery(&self) -> Result<bool> {
+        self.report_rollback().await?;
         let is_asked = |item: &InboxItem| item.kind == InboxKind::Recovery && item.contract.is_none();
         if !self.inbox().await?.items.iter().any(is_asked) {
             return Ok(false);

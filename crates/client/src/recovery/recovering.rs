@@ -5,7 +5,7 @@ use ledger::continuity::Continuity;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Predecessor, Recoveries,
+    Predecessor, Recoveries, RollbackFile, RollbackReport,
     successor::{Candidate, recoveries},
 };
 use crate::{
@@ -25,6 +25,7 @@ pub struct Recovering {
     earlier: Certificate,
     pin: Option<Pin>,
     stored: PinFile,
+    rollback_file: RollbackFile,
 }
 
 /// Answer to a submitted recovery share.
@@ -115,11 +116,13 @@ impl Recovering {
                 predecessor.check_ended().await?;
             }
             let stored = profiles.pin_file(name)?;
+            let rollback_file = profiles.rollback_file(name)?;
             return Ok(Self {
-                service: service.replacing(predecessor),
+                service: service.replacing(predecessor).with_rollback_file(rollback_file.clone()),
                 earlier,
                 pin: stored.read()?,
                 stored,
+                rollback_file,
             });
         }
         Err(failures.into_error())
@@ -176,12 +179,23 @@ impl Recovering {
         Ok(Some(tx_id))
     }
 
+    /// Tells the service that the caller accepts the loss of transactions. Call it before voting to open the service without a
+    /// [check of the pin](Self::check_pin).
+    ///
+    /// # Errors
+    /// As [`Service::report_rollback`].
+    pub async fn accept_rollback(&self) -> Result<RollbackReport> {
+        self.rollback_file.note_in_recovery()?;
+        self.service.report_rollback().await
+    }
+
     /// Removes the stored pin, because the caller has accepted that the recovered ledger lacks its transaction. Otherwise the
     /// profile would not follow the service after it was opened.
     ///
     /// # Errors
     /// [`ClientError::File`].
     pub fn forget_pin(&self) -> Result<()> {
+        self.rollback_file.note_in_recovery()?;
         self.stored.forget()
     }
 
@@ -203,6 +217,9 @@ impl Recovering {
         self.service.check_predecessor().await?;
         if policy == PinPolicy::Enforce {
             self.check_pin().await?;
+            self.service.report_rollback().await?;
+        } else {
+            self.accept_rollback().await?;
         }
         let identity = self.service.connection().identity()?;
         let share = Zeroizing::new(BASE64_STANDARD.encode(share));

@@ -88,6 +88,7 @@ impl Service {
         known.preferred.iter().for_each(|url| connection.prefer(url));
         Ok(Self {
             stored: Some(stored),
+            rollback_file: Some(profiles.rollback_file(name)?),
             ..Self::without_pin(connection)
         })
     }
@@ -97,6 +98,7 @@ impl Service {
         if policy == PinPolicy::Forget {
             // Keep the pin until the service answers: if it does not, the pin still protects the next call.
             self.network().await?;
+            stored.profiles.rollback_file(&stored.name)?.note(false)?;
             return stored.pin.forget();
         }
         match stored.pin.read()? {
@@ -215,6 +217,8 @@ async fn follow(
     let service = Service::of_profile(profiles, name, &moved, &known)?.after(found.recoveries);
     if policy == PinPolicy::Enforce {
         service.check_stored_pin().await?;
+    } else {
+        profiles.rollback_file(name)?.note(true)?;
     }
     profiles.move_to(name, &moved, &known)?;
     if policy == PinPolicy::Forget {

@@ -10,7 +10,7 @@ use ledger::tables;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::CompleteInput;
+use super::{CompleteInput, rollback};
 use crate::{
     GovernanceError, Result, service,
     stored::{self, sorted_text},
@@ -103,9 +103,9 @@ fn failed(why: impl std::fmt::Display) -> GovernanceError {
 // Members who have signed a state of the recovered service. Releases under limits wait for them, since what was released after the last
 // recovered transaction is not counted; and so do releases to software that its maker signs, since a party may have withdrawn it.
 
-/// Notes that a member takes part in the recovered service.
+/// Notes that a member takes part in the recovered service. That confirms the recovery, unless the member has accepted a rollback.
 pub(super) fn end_absence(tx: &mut Tx, member_id: &str) {
-    if tx.has(UNCONFIRMED, member_id.as_bytes()) {
+    if tx.has(UNCONFIRMED, member_id.as_bytes()) && !rollback::stays_unconfirmed(tx, member_id) {
         tx.remove(UNCONFIRMED, member_id.to_owned());
     }
 }

@@ -1,7 +1,7 @@
-//! A member is away while the others recover the service (D46).
+//! A member is away while the others recover the service (D46), or helps although it misses transactions (D57).
 
 use serde_json::{Value, json};
-use suites::{Node, Result, action, recompute, wait_until_recovered};
+use suites::{API_VERSION, Node, Result, action, recompute, wait_until_recovered};
 
 use crate::drill::lost::{CONTRACT, Lost, SECRET, lost};
 
@@ -59,6 +59,56 @@ async fn d46_two_of_three_open_the_service_and_the_third_keeps_its_say() -> Resu
     assert_eq!(voted["proposalState"], "Accepted");
     assert_eq!(reason().await?, Value::Null);
     assert_eq!(lost.secret(&node).await?, SECRET);
+    both_audits_accept(&node)
+}
+
+/// Signs the state digest as a member, under the field of a statement about a rollback. Returns the status of the response.
+async fn state(lost: &Lost, node: &Node, member: usize, field: &str) -> Result<u16> {
+    let (api, member) = (node.api(None)?, &lost.consortium().members[member]);
+    let path = |verb: &str| format!("/gov/members/state-digests/{}:{verb}?{API_VERSION}", member.id);
+    let request = member.sign("state_digest", None, b"")?;
+    let digest = api.post_signed(&path("update"), request).await?.json()?;
+    let payload = json!({ field: digest["stateDigest"] }).to_string();
+    let request = member.sign("ack", None, payload.as_bytes())?;
+    Ok(api.post_signed(&path("ack"), request).await?.status)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn d57_a_member_that_accepts_a_rollback_stays_unconfirmed_until_it_confirms_its_consents() -> Result<()> {
+    let lost = lost().await?;
+    let consortium = lost.consortium();
+    let node = lost.start("drill-rollback", &lost.ledger()).await?;
+    assert_eq!(state(lost, &node, 1, "rollbackAccepted").await?, 204);
+    assert_eq!(state(lost, &node, 1, "consentsConfirmed").await?, 400, "not open yet");
+    recover_without_the_third(lost, &node).await?;
+    let api = node.api(None)?;
+    // The absent member accepts the rollback later.
+    assert_eq!(state(lost, &node, 2, "rollbackAccepted").await?, 204);
+
+    // Neither the recovery share, nor an acknowledgement, nor a ballot confirms anything.
+    let option = json!({"option": "autoapprove-constitution-proposal", "status": "enabled"});
+    let actions = [action("set_cgs_runtime_options", &option)];
+    let proposed = consortium.propose(&api, 0, &actions).await?.json()?;
+    let proposal = proposed["proposalId"].as_str().ok_or("no id")?;
+    consortium.activate(&api).await?;
+    for member in [0, 1, 2] {
+        let voted = consortium.accept(&api, member, proposal).await?.json()?;
+        assert_eq!(voted["proposalState"], "Open");
+    }
+    for index in [2, 1] {
+        assert_eq!(lost.limited_secret(&node).await?, "RecoveryNotConfirmed");
+        let voted = consortium.accept(&api, 0, proposal).await?.json()?;
+        assert_eq!(voted["proposalState"], "Open");
+        let member = &consortium.members[index];
+        let inbox = node.api(Some(member))?.get("/app/inbox").await?.json()?;
+        assert_eq!(inbox["value"], json!([{"kind": "rollback", "id": member.id}]));
+        assert_eq!(state(lost, &node, index, "consentsConfirmed").await?, 204);
+    }
+    assert_eq!(lost.secret(&node).await?, SECRET);
+    both_audits_accept(&node)
+}
+
+fn both_audits_accept(node: &Node) -> Result<()> {
     recompute(&node.ledger(), &[])?.succeeded("recompute.mjs")?;
     let report = node.directory().join("report.json").display().to_string();
     let audited = suites::audit_report(&node.ledger(), &node.service_certificate(), &["--file", &report])?;

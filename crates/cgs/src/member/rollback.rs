@@ -1,0 +1,165 @@
+//! `cgs member review` and `cgs member confirm`: a member's consents after it has accepted a rollback.
+
+use std::collections::BTreeSet;
+
+use client::{
+    PinPolicy, Service,
+    recovery::{Permission, PermissionKind, RollbackReport},
+};
+use crypto::shell_word;
+use serde_json::json;
+
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result},
+    output::one_line,
+};
+
+/// File of the profile with the permissions that `cgs member review` has shown.
+const REVIEWED: &str = "reviewed.json";
+
+const HELD: &str = "you have accepted a rollback, so none of your data is released until you confirm your consents. When the \
+                    service is open, review them with: cgs member review";
+
+/// List my consents and stored secrets, to review them after a rollback
+///
+/// A rollback can restore a consent that I had withdrawn, or a secret that I had deleted or replaced.
+/// After --accept-rollback in a recovery or a witnessed restart, none of my data is released until I
+/// have reviewed this list and run `cgs member confirm`. Each entry shows the command that removes it.
+///
+///   cgs member review
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ReviewArgs {}
+
+/// Confirm my consents after a rollback, so that my data is released again
+///
+/// Run `cgs member review` first, and withdraw or delete whatever must not be in force. This command
+/// signs nothing, and exits with code 13, if a consent or secret is in force that the review did not show.
+///
+///   cgs member confirm
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ConfirmArgs {}
+
+pub(crate) async fn review(_: &ReviewArgs, context: &Context) -> Result {
+    context
+        .online(async |session| show_review(session, context).await)
+        .await
+}
+
+pub(crate) async fn confirm(_: &ConfirmArgs, context: &Context) -> Result {
+    context
+        .online(async |session| sign_review(session, context).await)
+        .await
+}
+
+/// Tells the member whether the service holds back its data after a rollback.
+pub(crate) fn tell_report(report: RollbackReport, context: &Context) {
+    match report {
+        RollbackReport::Held => {
+            // A review of an earlier rollback does not count. If the file stays, a confirmation is still limited to its entries.
+            if let (Ok(profiles), Ok(name)) = (context.profiles(), context.profile()) {
+                let _ = profiles.forget(&name, REVIEWED);
+            }
+            context.remark(HELD);
+        }
+        RollbackReport::Unsupported => context.remark(
+            "warning: the node is of an earlier version and cannot hold back your data. A consent that you withdrew in a lost \
+             transaction is in force again as soon as the service serves clean rooms. Check your consents with: cgs member review",
+        ),
+        RollbackReport::NotHeld if context.pin() == PinPolicy::Forget => context.remark(
+            "warning: the service does not wait for your confirmation, so a consent that you withdrew in a lost transaction is in \
+             force again. Check your consents with: cgs member review",
+        ),
+        _ => {}
+    }
+}
+
+/// Reminds a member, after a signature that usually confirms everything, that its data is still held back.
+pub(crate) async fn remind(service: &Service, context: &Context) {
+    // The signature is recorded, so a failed look at the inbox must not fail the command.
+    if service.awaits_consent_review().await.unwrap_or_default() {
+        context.remark("your data is still held back after the rollback. Next: cgs member review");
+    }
+}
+
+async fn show_review(session: &Session, context: &Context) -> Result {
+    let permissions = session.permissions().await?;
+    let is_held = session.awaits_consent_review().await?;
+    let value = json!({ "awaitsConfirmation": is_held, "permissions": permissions });
+    context.show(&value, || {
+        let mut lines = Vec::new();
+        for permission in &permissions {
+            let removal = context.command(&removal(permission));
+            lines.push(format!(
+                "{}\n  to remove it: {}",
+                describe(permission),
+                one_line(&removal)
+            ));
+        }
+        if permissions.is_empty() {
+            lines.push("you have no consent in force and no stored secret".to_owned());
+        }
+        lines.push(if is_held {
+            let confirm = context.command("member confirm");
+            format!("\nnone of your data is released yet. Remove what must not be in force, then: {confirm}")
+        } else {
+            "\nno rollback awaits your confirmation".to_owned()
+        });
+        lines.join("\n")
+    })?;
+    if is_held {
+        context.profiles()?.remember(&session.profile, REVIEWED, &permissions)?;
+    }
+    Ok(())
+}
+
+async fn sign_review(session: &Session, context: &Context) -> Result {
+    let profiles = context.profiles()?;
+    if !session.awaits_consent_review().await? {
+        profiles.forget(&session.profile, REVIEWED)?;
+        let value = json!({ "hasSigned": false, "permissions": [] });
+        return context.show(&value, || "no rollback awaits your confirmation".to_owned());
+    }
+    let reviewed: Option<BTreeSet<Permission>> = profiles.recall(&session.profile, REVIEWED)?;
+    let reviewed = reviewed.ok_or_else(|| {
+        CliError::usage("you have not reviewed your consents: first run `cgs member review` and read its output")
+    })?;
+    let confirmed = session.confirm_permissions(&reviewed).await?.map_err(|unseen| {
+        let unseen: Vec<String> = unseen.iter().map(describe).collect();
+        CliError::NotAsExpected(format!(
+            "not confirmed, since the review did not show: {}. Run `cgs member review` again",
+            unseen.join("; ")
+        ))
+    })?;
+    profiles.forget(&session.profile, REVIEWED)?;
+    context.show(&json!({ "hasSigned": true, "permissions": confirmed }), || {
+        let mut lines = vec![format!(
+            "confirmed: your data is no longer held back. Consents and secrets in force: {}",
+            confirmed.len()
+        )];
+        lines.extend(confirmed.iter().map(|permission| format!("  {}", describe(permission))));
+        lines.join("\n")
+    })
+}
+
+fn describe(permission: &Permission) -> String {
+    let Permission { contract, name, .. } = permission;
+    let text = match permission.kind {
+        PermissionKind::Contract => format!("consent to contract {contract}"),
+        PermissionKind::Document => format!("consent to document {name} of contract {contract}"),
+        PermissionKind::Secret => format!("secret {name} in contract {contract}"),
+    };
+    one_line(&text).into_owned()
+}
+
+/// Returns the arguments of `cgs` that withdraw a consent or delete a secret.
+fn removal(permission: &Permission) -> String {
+    let (contract, name) = (shell_word(&permission.contract), shell_word(&permission.name));
+    match permission.kind {
+        PermissionKind::Contract => format!("consent withdraw {contract}"),
+        PermissionKind::Document => format!("consent withdraw {contract} --document {name}"),
+        PermissionKind::Secret => format!("secret delete {contract} {name}"),
+    }
+}

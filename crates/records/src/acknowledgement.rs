@@ -1,0 +1,41 @@
+//! The statements that a member can sign about a state digest.
+
+use serde_json::Value;
+
+use crate::JsonFields;
+
+/// What a member states when it signs a state digest. The payload is a JSON object with the digest under [`Self::field`].
+///
+/// The rollback statements have their own fields instead of a flag beside `stateDigest`, so that a node of an earlier version refuses
+/// them. It would ignore a flag, and count the signature as a confirmation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AckStatement {
+    /// The member acknowledges the state, as in CCF.
+    State,
+    /// The member accepts that transactions may be lost. None of its data is released until it signs [`Self::ConsentsConfirmed`].
+    RollbackAccepted,
+    /// The member has reviewed the consents and secrets that are in force after a rollback, and confirms them.
+    ConsentsConfirmed,
+}
+
+impl AckStatement {
+    /// Returns the name of the JSON field that contains the digest.
+    #[must_use]
+    pub const fn field(self) -> &'static str {
+        match self {
+            Self::State => "stateDigest",
+            Self::RollbackAccepted => "rollbackAccepted",
+            Self::ConsentsConfirmed => "consentsConfirmed",
+        }
+    }
+
+    /// Returns the statement in a payload. A payload with `stateDigest` is an ordinary acknowledgement whatever else it contains, as in
+    /// earlier versions, and so is a payload with none of the fields.
+    #[must_use]
+    pub fn of(payload: &Value) -> Self {
+        [Self::State, Self::RollbackAccepted, Self::ConsentsConfirmed]
+            .into_iter()
+            .find(|statement| payload.text(statement.field()).is_some())
+            .unwrap_or(Self::State)
+    }
+}

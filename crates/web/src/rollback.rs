@@ -1,0 +1,116 @@
+//! The page on which a member reviews and confirms its consents after it has accepted a rollback.
+
+use std::collections::BTreeSet;
+
+use askama::Template;
+use client::{
+    ClientError,
+    recovery::{Permission, PermissionKind},
+};
+use serde::Deserialize;
+
+use crate::{
+    Act,
+    context::PageContext,
+    form::{Form, check_seen, seen},
+    page::{Frame, Section, lead_to, page},
+    refusal::Result,
+    routes::Routes,
+    text::segment,
+};
+
+const ADDRESS: &str = "/ui/rollback";
+
+pub(crate) fn routes() -> Routes {
+    Routes::new()
+        .page(ADDRESS, review)
+        .form("/ui/rollback/confirmation", Act::Consent, confirm)
+}
+
+#[derive(Template)]
+#[template(path = "rollback.html")]
+struct RollbackPage {
+    frame: Frame,
+    /// Whether the service holds back the member's data.
+    is_held: bool,
+    rows: Vec<PermissionRow>,
+    /// Digest of the permissions on the page.
+    seen: String,
+}
+
+struct PermissionRow {
+    contract: String,
+    kind: &'static str,
+    name: String,
+    /// Address of the page on which the member can remove the permission.
+    address: String,
+}
+
+impl PermissionRow {
+    fn new(permission: &Permission) -> Self {
+        let contract = format!("/ui/contracts/{}", segment(&permission.contract));
+        let (kind, address) = match permission.kind {
+            PermissionKind::Contract => ("Consent to the contract", contract),
+            PermissionKind::Document => (
+                "Consent to the document",
+                format!("/ui/user-documents/{}", segment(&permission.name)),
+            ),
+            PermissionKind::Secret => ("Stored secret", format!("{contract}/secrets")),
+        };
+        Self {
+            contract: permission.contract.clone(),
+            kind,
+            name: permission.name.clone(),
+            address,
+        }
+    }
+}
+
+async fn review(visit: PageContext) -> Result {
+    let service = visit.service();
+    let is_held = service.awaits_consent_review().await?;
+    let permissions = if is_held {
+        service.permissions().await?
+    } else {
+        BTreeSet::new()
+    };
+    Ok(page(&RollbackPage {
+        frame: visit.frame(Section::Inbox),
+        is_held,
+        rows: permissions.iter().map(PermissionRow::new).collect(),
+        seen: seen(&permissions),
+    }))
+}
+
+#[derive(Debug, Deserialize)]
+struct ConfirmationForm {
+    seen: String,
+    /// A team portal reads this field of every consent form, and needs no second person for `off`. So only `on` is accepted.
+    #[serde(rename = "to")]
+    _to: ConsentGiven,
+}
+
+#[derive(Debug, Deserialize)]
+enum ConsentGiven {
+    #[serde(rename = "on")]
+    On,
+}
+
+/// Confirms the permissions that the page showed.
+async fn confirm(visit: PageContext, Form(form): Form<ConfirmationForm>) -> Result {
+    if visit.service().awaits_consent_review().await? {
+        let permissions = visit.service().permissions().await?;
+        check_seen("The list of your consents", &form.seen, &permissions)?;
+        let signed = visit.session.signed(|service| async move {
+            // An error, so that the audit log of a team portal does not record a signature.
+            let changed = |_| ClientError::Refused {
+                status: 409,
+                code: "StateChanged".into(),
+                message: "The list of your consents has changed. Review it again.".into(),
+            };
+            service.confirm_permissions(&permissions).await?.map_err(changed)
+        });
+        signed.await?;
+    }
+    Ok(lead_to(ADDRESS))
+}
