@@ -18,8 +18,9 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{CleanRoom, Result, Secret, SidecarError, TokenAlgorithm, TokenOptions, TokenRequest};
 
-/// Requested lifetime. It is halved as long as the accepted maximum is shorter.
-const MAX_LIFETIME: Duration = Duration::from_secs(3600);
+/// Lifetime that is requested by default, as by the sidecar of Azure CGS. A token stays valid after a withdrawal of consent, so its
+/// lifetime is short. The lifetime is halved as long as the voted maximum is shorter.
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(300);
 /// Smallest maximum that the members can set.
 const MIN_LIFETIME: Duration = Duration::from_secs(60);
 /// Some SDKs read the file only every ten minutes (`azure-identity`), and a token is renewed after half its lifetime.
@@ -72,11 +73,19 @@ impl TokenFile {
             path,
             request,
             group: None,
-            lifetime: MAX_LIFETIME,
+            lifetime: DEFAULT_LIFETIME,
             written: None,
             due: Instant::now(),
             retry: MIN_BACKOFF,
         })
+    }
+
+    /// Requests tokens with this lifetime instead of five minutes, for SDKs that cache the content of the file. The lifetime is at least
+    /// one minute, and at most the maximum that the members have voted.
+    #[must_use]
+    pub fn valid_for(mut self, lifetime: Duration) -> Self {
+        self.lifetime = lifetime.max(MIN_LIFETIME);
+        self
     }
 
     /// Lets the members of a group read the file, for programs that run as another user.
@@ -307,11 +316,13 @@ mod tests {
         let mut file = TokenFile::new("token", request()).unwrap();
         let seconds = |file: &mut TokenFile, outcome| file.pause(&outcome).as_secs();
         let failure = || Err(SidecarError::answer("x"));
-        assert_eq!(seconds(&mut file, Ok(MAX_LIFETIME)), 1800);
+        assert_eq!(file.lifetime.as_secs(), 300);
+        assert_eq!(seconds(&mut file, Ok(DEFAULT_LIFETIME)), 150);
         let pauses: Vec<_> = (0..7).map(|_| seconds(&mut file, failure())).collect();
         assert_eq!(pauses, [2, 4, 8, 16, 32, 60, 60]);
         assert_eq!(seconds(&mut file, Ok(MIN_LIFETIME)), 30);
         assert_eq!(seconds(&mut file, failure()), 2);
+        let mut file = file.valid_for(Duration::from_secs(3600));
         let mut lifetimes = Vec::new();
         while file.lifetime > MIN_LIFETIME {
             file.shorten();

@@ -162,6 +162,13 @@ pub(super) struct TokenFiles {
     /// Tenant whose issuer these tokens name [default: the issuer of the service]
     #[arg(long, env = "ccrgovTokenTenant", value_name = "TID")]
     token_tenant: Option<String>,
+    /// Lifetime of these tokens, up to the voted maximum. A token stays valid after consent is withdrawn.
+    /// Use 1200 for libraries that read the file only every ten minutes, such as azure-identity [default: 300]
+    #[arg(
+        long, env = "ccrgovTokenLifetime", value_name = "SECONDS",
+        value_parser = clap::value_parser!(u64).range(60..=86_400)
+    )]
+    token_lifetime: Option<u64>,
 }
 
 /// Writes the first tokens before the clean room reports readiness.
@@ -206,6 +213,9 @@ impl TokenFiles {
                     ..usual
                 },
             )?;
+            if let Some(seconds) = self.token_lifetime {
+                file = file.valid_for(std::time::Duration::from_secs(seconds));
+            }
             if let Some(group) = self.token_group {
                 file = file.readable_by(group)?;
             }
