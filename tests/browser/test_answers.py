@@ -35,6 +35,7 @@ PRESSES = 17
 FIELDS = 3
 WAITING_SECONDS = 60.0
 PATIENTS = 600
+MARGIN = "Margin of error: ±12 people"
 # The last two try to be more than text.
 WARDS = ("Herz und Gefäße", '<b class="planted">', "=1+1")
 
@@ -111,7 +112,8 @@ def write_tables(directory: Path) -> dict[str, Path]:
     days = [
         f"p{number}@example.com,2025-{number % 12 + 1:02}-15,{number % 900}" for number in range(200, PATIENTS + 200)
     ]
-    claims.write_text("\n".join(["email,day,amount", *days, ""]))
+    # Each person has two claims, so that their amounts have a total.
+    claims.write_text("\n".join(["email,day,amount", *days, *days, ""]))
     return {"ada": patients, "birch": claims}
 
 
@@ -152,7 +154,8 @@ def test_two_people_get_a_number_without_a_command_line(browser: Browser, pages:
     birch.press(birch.page.get_by_role("link", name="agree on an analysis"))
     birch.choose(birch.page.get_by_label("Groups").first, "patients.ward")
     expect(birch.page.get_by_role("heading", name="An answer from made-up rows")).to_be_visible()
-    expect(birch.page.get_by_text("6 people, for 95 of 100 numbers")).to_be_visible()
+    expect(birch.page.get_by_role("definition").filter(has_text=MARGIN)).to_be_visible()
+    expect(birch.page.get_by_text("Uses ε = 0.5 of the privacy budget of 8")).to_be_visible()
     looked = look(birch.page, "agree")
     birch.press(birch.page.get_by_role("button", name="Sign: propose it"))
     expect(birch.page.get_by_text("It awaits ada.")).to_be_visible()
@@ -162,6 +165,7 @@ def test_two_people_get_a_number_without_a_command_line(browser: Browser, pages:
     open_first(ada, f"An analysis awaits your approval: {sentence}")
     expect(ada.page.get_by_role("heading", level=1)).to_have_text(sentence)
     expect(ada.page.get_by_role("heading", name="An answer from made-up rows")).to_be_visible()
+    expect(ada.page.get_by_role("definition").filter(has_text=MARGIN)).to_be_visible()
     keep_picture(ada.page, "approve")
     ada.press(ada.page.get_by_role("button", name="Sign: approve this analysis"))
 
@@ -184,6 +188,7 @@ def test_two_people_get_a_number_without_a_command_line(browser: Browser, pages:
     expect(answer).to_have_text(chart.inner_text(), use_inner_text=True)
     took = time.monotonic() - began - looked
     keep_picture(birch.page, "answer")
+    expect(birch.page.get_by_role("heading", level=1)).to_have_text(sentence)
     check_counts(answer)
     check_spreadsheet(birch.page)
     expect(birch.page.locator(".planted")).to_have_count(0)
@@ -192,6 +197,24 @@ def test_two_people_get_a_number_without_a_command_line(browser: Browser, pages:
     print(f"{len(signatures)} signatures, {presses} presses, {fields} fields, {took:.0f} seconds")
     assert (signatures, presses, fields) == (SIGNATURES, PRESSES, FIELDS)
     assert took < WAITING_SECONDS * slowness()
+
+
+def test_the_author_enters_the_bound_of_a_total(browser: Browser, pages: dict[str, str]) -> None:
+    """The builder proposes no bound, also not the one of the previous column, and shows the clean room's margins."""
+    page = person(browser, pages, "birch", 1280).page
+    page.goto(f"{CONTRACT}/new-analysis?table=claims&table=patients&sum=patients.age")
+    most = page.get_by_label("Largest value of a person in the sum")
+    expect(most).not_to_have_value("")
+    page.get_by_label("Column of the sum").select_option("claims.amount")
+    expect(page.get_by_role("alert")).to_contain_text("Enter the bounds for one person's total of claims.amount")
+    expect(most).to_have_value("")
+    expect(page.get_by_role("button", name="Sign: propose it")).to_be_hidden()
+    most.fill("20000")
+    most.blur()
+    for words in ("±24 people and ±330000 for sums", "a person above 20000 counts as 20000"):
+        expect(page.get_by_role("definition").filter(has_text=words)).to_be_visible()
+        expect(page.locator("#tried")).to_contain_text(words)
+    keep_picture(page, "sum")
 
 
 def test_a_table_changes_with_its_files(browser: Browser, pages: dict[str, str]) -> None:
@@ -218,8 +241,7 @@ def test_a_table_changes_with_its_files(browser: Browser, pages: dict[str, str])
     sign.click()
     # What is signed has stood on the page before.
     expect(page.get_by_role("alert")).to_contain_text("You have changed the description.")
-    sign.click()
-    expect(page.get_by_role("alert")).to_contain_text("Betrag (EUR), lines 42, 43,")
+    expect(page.locator("#sheet")).to_contain_text('Column "Betrag (EUR)": 40 values are outside the range 0 to 40')
     most.fill("100")
     show.click()
     sign.click()
@@ -261,11 +283,12 @@ def test_a_stopped_contract_takes_no_question(browser: Browser, pages: dict[str,
 
 def check_counts(answer: Locator) -> None:
     """Compares the numbers with those of the files. One in a million answers is further off."""
+    expect(answer.page.get_by_text(MARGIN)).to_be_visible()
     for ward in WARDS:
         expected = sum(1 for number in range(200, PATIENTS) if WARDS[number % 3] == ward)
         row = answer.get_by_role("row").filter(has=answer.page.get_by_role("rowheader", name=ward, exact=True))
         people = int(row.locator("td.number b").inner_text().replace(",", ""))
-        assert abs(people - expected) < 30, f"{ward}: {people} instead of {expected}"
+        assert abs(people - expected) < 60, f"{ward}: {people} instead of {expected}"
 
 
 def check_spreadsheet(page: Page) -> None:
@@ -273,7 +296,9 @@ def check_spreadsheet(page: Page) -> None:
     with page.expect_download() as download:
         page.get_by_role("link", name="CSV").click()
     lines = download.value.path().read_text().splitlines()
-    assert len(lines) == 1 + len(WARDS)
+    # The head, the wards, and the group "other".
+    assert len(lines) == 2 + len(WARDS)
+    assert all("Count people in claims and patients, by patients.ward" in line for line in lines[1:]), lines
     assert any(line.startswith('"\'=1+1",') for line in lines), lines
 
 

@@ -33,7 +33,7 @@ cat >cost.json <<'JSON'
   "text": "people in patients and claims\nwith patients.Geburtstag $born to 1989-12-31\nby patients.Station\nsum total claims.amount 0 to 1000",
   "parameters": {"born": {"type": "date", "least": "1940-01-01", "most": "1980-01-01"}},
   "smallestGroup": 10,
-  "amounts": {"privacy of people": 2000}
+  "amounts": {"privacy of people": "2"}
 }}
 JSON
 ada user-document create trial.cost --contract trial --file cost.json

@@ -21,7 +21,7 @@ ANALYSIS = {
     "language": "people_1",
     "text": "people in patients\nby patients.ward",
     "smallestGroup": 10,
-    "amounts": {"privacy of people": 5000},
+    "amounts": {"privacy of people": "10"},
 }
 CHANGING = re.compile(r'"(time|uptime|begun|request|commitment|question|left)":("[^"]*"|{[^}]*})')
 """Members of records that differ for each question."""
@@ -60,7 +60,7 @@ def test_a_faulty_room_charges_once_and_answers_once(installed: tools.Installed,
     (tmp_path / "patients.tsv").write_text("person\tward\n" + rows)
     (tmp_path / "trial.patients.json").write_text(json.dumps({"table": TABLE}))
     (tmp_path / "wards.json").write_text(json.dumps({"analysis": ANALYSIS}))
-    budget = "privacy of people: 100; only approved analyses"
+    budget = "privacy of people: 200; only approved analyses"
     with tools.trial(["--data", "ada/patients=patients.tsv", "--budget", budget], tmp_path) as trial:
         tools.run(["bash", "-c", AGREEMENT], tmp_path, trial.settings)
         program = tools.REPOSITORY / "packages/answers/tests/faulty_room.py"
@@ -90,7 +90,8 @@ def test_two_parties_ask_and_read_an_answer(tmp_path: Path) -> None:
     files.mkdir()
     words: list[str | Path] = [tools.CGS, "dev", "--answers", "--", "bash", script]
     said = tools.run(words, tmp_path, {"TMPDIR": str(files), "XDG_DATA_HOME": str(tmp_path)})
-    assert "too few to show" not in said, said
+    # Nobody is in the group "other", which every proposed description has.
+    assert not re.search(r"(Herz|Lunge) +too few to show", said), said
     answer = json.loads((tmp_path / "answer.json").read_text())["answer"]
     assert answer["by"] == ["patients.Station"]
     groups = {group["group"][0]: group for group in answer["groups"]}
@@ -99,6 +100,11 @@ def test_two_parties_ask_and_read_an_answer(tmp_path: Path) -> None:
     for ward, people in (("Herz", 400), ("Lunge", 200)):
         assert abs(groups[ward]["people"] - people) < 5 * answer["peopleWithin"], said
         assert abs(groups[ward]["sum"] - people * 399) < 5 * answer["sumWithin"], said
-    assert answer["peopleWithin"] == 3
-    assert answer["sumWithin"] == 2100
+    assert answer["peopleWithin"] == 6
+    assert answer["sumWithin"] == 4100
+    assert answer["sumBounds"] == {"least": 0, "most": 1000}
+    assert "Question: trial.cost born=1940-01-01" in said
+    # The approvers are warned, and so is the reader of the answer.
+    assert "a person above the upper bound counts as the upper bound" in said
+    assert "a person above 1000 counts as 1000" in said
     assert not list(files.iterdir()), "cgs dev has left files"

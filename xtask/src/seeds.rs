@@ -161,7 +161,7 @@ const SIMULATIONS: &[Simulation] = &[
     Simulation {
         package: "answers",
         suite: PYTHON,
-        test: "test_answers_are_exact_and_nobody_changes_them_by_more_than_one",
+        test: "test_d58_results_are_exact_and_neighbours_are_within_the_sensitivity",
         length: Length::Seeds(400),
     },
 ];
