@@ -144,6 +144,39 @@ def test_who_has_asked_reads_why_a_colleague_declines(people: People) -> None:
     eve.set_viewport_size({"width": LAPTOP, "height": 844})
 
 
+def test_a_table_is_signed_by_two_people_and_restored_by_consent(people: People) -> None:
+    """The second person reads the description as the first one edited it. A newer file alone gives no consent."""
+    lea, lou, me, name = people.lea, people.lou, "ada-hospital", "Ada Hospital"
+    terms = ["--party", name, "--budget", "privacy: 8", "--reviewer", name, "--recipient", name]
+    people.consortium.cgs(me, "contract", "create", "wards", "--file", "-", "--text", *terms, stdin="1. Purpose.\n")
+    people.consortium.cgs(me, "contract", "propose", "wards", "--vote")
+    file = people.consortium.directory.parent / "export.csv"
+    file.write_text("email,ward\n" + "".join(f"p{n}@ada.example,{('heart', 'lungs')[n % 2]}\n" for n in range(200)))
+
+    lea.goto("/ui/contracts/wards")
+    lea.get_by_label("Bring a table").set_input_files(file)
+    lea.get_by_role("button", name="Describe it").click()
+    lea.get_by_label("Name of the table").fill("patients")
+    lea.get_by_role("button", name="Show what this describes").click()
+    lea.get_by_role("button", name="Sign: this is patients").click()
+    expect(lea.get_by_text("once a second person has read it")).to_be_visible()
+    lou.goto(lea.url)
+    expect(lou.get_by_role("heading", level=1)).to_have_text("Lea wants to bring the table patients to wards.")
+    expect(lou.get_by_role("main").locator("div.sheet")).to_contain_text("patients has")
+    lou.get_by_text("Confirm", exact=True).click()
+    lou.get_by_role("button", name=re.compile("^Sign: bring")).click()
+
+    lou.goto("/ui/contracts/wards/tables/patients")
+    lou.get_by_text("Take back", exact=True).click()
+    lou.get_by_role("button", name="Sign: take patients back").click()
+    lou.get_by_label("Drop a CSV file here").set_input_files(file)
+    lou.get_by_role("button", name="Bring it back").click()
+    expect(lou.get_by_role("heading", name="Give consent again")).to_be_visible()
+    expect(lou.get_by_text("You have taken it back.")).to_be_visible()
+    lou.get_by_role("button", name="Sign: allow questions about patients again").click()
+    expect(lou.get_by_text("You have signed for it.")).to_be_visible()
+
+
 def test_what_waits_for_a_new_sign_in_is_kept(people: People, browser: Browser) -> None:
     """Lea has signed in too long ago to sign. After a new sign-in she finds what she has written."""
     propose(people, "sleep")

@@ -21,7 +21,7 @@ use crate::{
     endpoint::{self, Endpoint, NodeRequest},
     error,
     pin::RollbackDetector,
-    tls, writes,
+    request_filter, tls, writes,
 };
 
 pub(crate) use failover::{Lag, MAX_LAG};
@@ -379,6 +379,7 @@ impl Connection {
 
     /// Sends a request to a node that has the transactions in earlier responses, and returns its response.
     async fn exchange(&self, mut request: NodeRequest<'_>, repeat: Repeat) -> Result<Answer> {
+        request_filter::check(&request.method, request.path)?;
         if repeat == Repeat::IfNotSent {
             self.leave_silent_node().await;
         }

@@ -51,10 +51,12 @@ mod message;
 mod news;
 mod node_attestation;
 pub mod pin;
+mod precondition;
 mod profile;
 pub mod receipts;
 pub mod recovery;
 mod registry;
+mod request_filter;
 pub mod resume;
 mod service;
 mod tls;
@@ -63,6 +65,7 @@ mod witnesses;
 mod writes;
 
 pub use application::CleanRoomEvidence;
+pub use application::InactiveDelegate;
 pub use application::StatementEntry;
 pub use application::{
     Approver, ApproverKind, Authority, CleanRoomResult, Consent, Delegate, Event, Events, FailedCheck, Follow,
@@ -97,10 +100,12 @@ pub use member_keys::{MemberContracts, REMOVAL_DAYS, Removal};
 pub use message::{Answer, Body};
 pub use news::{News, NewsKind, NewsReader, is_comment};
 pub use node_attestation::NodePolicy;
+pub use precondition::{Precondition, with_precondition};
 pub use profile::Names;
 pub use profile::{EarlierService, Profile, Profiles};
 pub use records::{Action, Deciders, Matter, Parties, Principal, ResultTerms};
 pub use registry::{ExposedRecord, NodeRecord, TokenIssuer, TokenIssuers, TokenKey, User};
+pub use request_filter::{RequestFilter, with_request_filter};
 pub use service::{PinPolicy, Service};
 pub use signer::{ExternalKey, KeyReference, SignerError};
 pub use types::{

@@ -1,17 +1,22 @@
 //! What a person does with a request: each use of the member's identity passes here. The provider confirms the person once more,
 //! a second person may be needed, and the record has it before the key is used.
+//!
+//! The label of a form decides what the person is asked for. Each request to the service is then checked by its effect, so a
+//! form with a wrong label is refused.
 
 use std::{pin::Pin, sync::Arc, time::Instant};
 
 use agent::{Failure, SigningGuard};
-use client::TxId;
+use client::{ClientError, RequestFilter, TxId};
+use http::Method;
 use tasks::Mutex;
 use web::Act;
 
 use crate::{
+    effect::act_of,
     record::{Entry, Event},
     requests::{Field, Waiting, choice, field},
-    roles::is_signature,
+    roles::{Roles, is_signature},
     session::Session,
     site::{Absent, Desk},
 };
@@ -35,6 +40,11 @@ pub(crate) enum Progress {
     Delayed,
 }
 
+/// Path of the form that proposes exactly the actions in its field `actions`.
+pub(crate) const PROPOSE_FORM: &str = "/ui/propose";
+/// Path of the form that restores consents after a rollback. It gives consent by signing the state of the service.
+pub(crate) const ROLLBACK_FORM: &str = "/ui/rollback";
+
 /// A request of a person.
 #[derive(Debug)]
 pub(crate) struct FormAuthorization {
@@ -46,6 +56,8 @@ pub(crate) struct FormAuthorization {
     only_stops: bool,
     began: Instant,
     progress: Mutex<Progress>,
+    /// The roles that the provider confirmed when a signature was admitted and recorded. There are none before that.
+    signer: Mutex<Roles>,
 }
 
 impl FormAuthorization {
@@ -58,6 +70,7 @@ impl FormAuthorization {
             only_stops: false,
             began: Instant::now(),
             progress: Mutex::new(Progress::Begun),
+            signer: Mutex::new(Roles::default()),
         }
     }
 
@@ -149,7 +162,10 @@ impl FormAuthorization {
             self.set(Progress::Stale);
             return Err(Failure::new(403, "SignInAgain", "Sign in again before you sign."));
         }
-        if self.noted.asked_by.is_none() && !self.only_stops && self.desk.needs_two_people(act) {
+        let confirms_state = self.noted.form.as_deref() == Some(ROLLBACK_FORM);
+        let needs_two =
+            self.desk.needs_two_people(act) || (confirms_state && self.desk.needs_two_people(Act::Confirmations));
+        if self.noted.asked_by.is_none() && !self.only_stops && needs_two {
             self.set(Progress::Held);
             return Err(Failure::new(
                 409,
@@ -168,8 +184,52 @@ impl FormAuthorization {
                 Failure::new(503, "NotRecorded", format!("{why} Nothing was done."))
             })?;
         }
+        if is_signature(act) {
+            *self.signer.lock() = roles;
+        }
         self.set(Progress::Admitted);
         Ok(())
+    }
+
+    /// Returns whether a form that only stops something needs a request with this effect.
+    fn stops_with(&self, effect: Act) -> bool {
+        // Software is withdrawn by a proposal and the proposer's vote.
+        self.noted.form.as_deref() == Some(PROPOSE_FORM) && matches!(effect, Act::Proposals | Act::Votes)
+    }
+}
+
+impl RequestFilter for FormAuthorization {
+    fn check(&self, method: &Method, path: &str) -> client::Result<()> {
+        let Some(effect) = act_of(method, path) else {
+            return Ok(());
+        };
+        let has_role = self.signer.lock().acts().contains(&effect);
+        // A form that only stops something was admitted without a second person and without a recent sign-in.
+        let is_admitted = has_role && (!self.only_stops || self.stops_with(effect));
+        let is_alone = self.noted.asked_by.is_none() && !self.only_stops;
+        let (code, needs) = if !is_admitted {
+            (
+                "RoleMissing",
+                "a form for that purpose, sent by a person with the role for it",
+            )
+        } else if is_alone && self.desk.needs_two_people(effect) {
+            ("SecondPersonNeeded", "a second person")
+        } else {
+            return Ok(());
+        };
+        tracing::warn!(
+            form = self.noted.form,
+            ?effect,
+            code,
+            "a form tried to do more than it was admitted for"
+        );
+        Err(ClientError::Refused {
+            status: 403,
+            code: code.to_owned(),
+            message: format!(
+                "The desk did not send {method} {path} to the service, because that request needs {needs}."
+            ),
+        })
     }
 }
 
@@ -179,7 +239,10 @@ fn only_stops(desk: &Desk, act: Act, form: &str, fields: &[Field]) -> bool {
     match (act, choice(act, form, fields)) {
         (Act::Consent, choice) => choice == Some("off"),
         (Act::Proposals, Some("withdraw")) => true,
-        (Act::Proposals, _) => field(fields, "actions").is_some_and(|actions| desk.pages().only_stop(actions)),
+        // Other forms ignore this field, so it says nothing about what they sign.
+        (Act::Proposals, _) if form == PROPOSE_FORM => {
+            field(fields, "actions").is_some_and(|actions| desk.pages().only_stop(actions))
+        }
         _ => false,
     }
 }

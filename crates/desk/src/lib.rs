@@ -9,6 +9,7 @@ mod authorization;
 mod authors;
 mod config;
 mod discovery;
+mod effect;
 mod guard;
 mod http_client;
 mod outcomes;

@@ -17,6 +17,7 @@ use web::Act;
 
 use crate::{
     DeskError, Result,
+    authorization::ROLLBACK_FORM,
     config::read_list,
     pages::what,
     session::{Account, Who},
@@ -152,7 +153,7 @@ pub(crate) fn is_request_id(text: &str) -> bool {
 
 /// Returns the page on which a form stands.
 pub(crate) fn page_of(form: &str) -> &str {
-    if form == "/ui/restart" {
+    if form == "/ui/restart" || form == ROLLBACK_FORM {
         return form;
     }
     form.rsplit_once('/').map_or("/ui", |(page, _)| page)

@@ -2,6 +2,7 @@
 
 mod colleagues;
 mod company;
+mod effects;
 mod signing_in;
 
 use std::{fs, sync::Arc, time::Duration};
@@ -51,6 +52,7 @@ impl Stage {
             ("lou", &["legal"]),
             ("eve", &["engineering"]),
             ("sam", &["staff"]),
+            ("kim", &["data"]),
             ("tom", &[]),
         ])
         .await;
@@ -560,6 +562,7 @@ async fn a_stop_never_waits_for_a_second_person() {
         (Act::Consent, "/ui/contracts/a/consent", ("to", "on"), true),
         (Act::Proposals, "/ui/proposals/1/withdraw", ("", ""), false),
         (Act::Proposals, "/ui/contracts/a/propose", ("seen", "ab"), true),
+        (Act::Proposals, "/ui/contracts/a/propose", ("actions", software), true),
         (Act::Proposals, "/ui/propose", ("actions", software), false),
         (Act::Proposals, "/ui/propose", ("actions", both), true),
         (Act::Proposals, "/ui/propose", ("actions", "[]"), true),

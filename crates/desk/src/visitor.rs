@@ -17,7 +17,7 @@ use tower::ServiceExt as _;
 use web::{Act, Errand, Person, Reading, Stage};
 
 use crate::{
-    authorization::{FormAuthorization, Progress},
+    authorization::{FormAuthorization, PROPOSE_FORM, Progress},
     config::can_wait,
     pages::{Problem, ROWS, RecordPage, WrittenPage, mistake, show},
     record::{Entry, Event, write_csv, write_lines},
@@ -91,15 +91,16 @@ impl<'a> Visitor<'a> {
                 if path == "/ui" {
                     self.end_changed().await;
                 }
-                let person = self.person_on(&path, self.reading());
-                run(self.desk, request, person).await
+                let reading = self.reading();
+                let person = self.person_on(&path, reading.clone());
+                run(self.desk, request, person, reading).await
             }
             _ => self.form(&path, request).await,
         }
     }
 
     /// Returns the guard of a page, which signs nothing.
-    fn reading(&self) -> Arc<dyn SigningGuard> {
+    fn reading(&self) -> Arc<FormAuthorization> {
         Arc::new(FormAuthorization::reading(self.desk, &self.session))
     }
 
@@ -229,6 +230,7 @@ impl<'a> Visitor<'a> {
             self.desk,
             Request::from_parts(head, body),
             self.person(authorization.clone()),
+            authorization.clone(),
         )
         .await;
         match authorization.progress() {
@@ -265,16 +267,20 @@ impl<'a> Visitor<'a> {
 
     /// Returns the page on which a form stands, as it is now, and its status. Other pages than 200 say why it cannot be shown.
     async fn read(&self, form: &str, fields: &[Field]) -> (StatusCode, Reading) {
-        let request = if form == "/ui/propose" {
+        // What these two forms sign is in their fields, so their pages are rendered from the fields.
+        let request = if form == PROPOSE_FORM {
             post("/ui/propose/shown", &self.with_token(fields))
+        } else if let Some(page) = form.strip_suffix("/describe") {
+            post(&format!("{page}/look"), &self.with_token(fields))
         } else {
             let mut request = Request::new(Body::empty());
             *request.uri_mut() = page_of(form).parse().unwrap_or(Uri::from_static("/ui"));
             request
         };
         // Everybody sees the digests of what would be signed, whose forms are left out.
-        let person = self.person_with(Roles::all(), self.reading());
-        let response = run(self.desk, request, Arc::new(person)).await;
+        let reading = self.reading();
+        let person = self.person_with(Roles::all(), reading.clone());
+        let response = run(self.desk, request, Arc::new(person), reading).await;
         let status = response.status();
         let body = to_bytes(response.into_body(), MAX_PAGE_BYTES).await.unwrap_or_default();
         (status, Reading::of(&String::from_utf8_lossy(&body)))
@@ -362,11 +368,17 @@ fn has_changed(seen: Option<&str>, status: StatusCode, reading: &Reading) -> boo
     status == StatusCode::NOT_FOUND || status == StatusCode::OK && seen.is_some_and(is_other)
 }
 
-/// Has the pages of the member answer. A panic ends the page alone.
-async fn run(desk: &Desk, mut request: Request<Body>, person: Arc<Person>) -> Response {
+/// Has the pages of the member answer. `authorization` checks each request that they send to the service. A panic ends the
+/// page alone.
+async fn run(
+    desk: &Desk,
+    mut request: Request<Body>,
+    person: Arc<Person>,
+    authorization: Arc<FormAuthorization>,
+) -> Response {
     request.extensions_mut().insert(person);
     let pages = desk.pages().pages.clone();
-    let answering = tokio::spawn(async move { pages.oneshot(request).await });
+    let answering = tokio::spawn(client::with_request_filter(authorization, pages.oneshot(request)));
     match answering.await {
         Ok(Ok(response)) => response,
         Err(why) => {

@@ -247,7 +247,13 @@ impl Visitor<'_> {
             )),
         });
         let form = post(&one.form, &self.with_token(&one.fields));
-        let response = run(self.desk, form, self.person(authorization.clone())).await;
+        let response = run(
+            self.desk,
+            form,
+            self.person(authorization.clone()),
+            authorization.clone(),
+        )
+        .await;
         if authorization.progress() == Progress::Stale {
             return self.lead_to_sign_in(&format!("{REQUESTS}/{}", one.id), "Then confirm it on the same page.");
         }

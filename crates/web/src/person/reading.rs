@@ -2,6 +2,8 @@
 
 /// Marks a form that opens something to be read. It stays in what a second person reads.
 const OPENS: &str = " data-opens";
+/// Comments around the part of a form that shows what is signed. That part stays in what a second person reads.
+const SIGNED: (&str, &str) = ("<!--signed-->", "<!--/signed-->");
 /// Says what a button signs, after "wants to", if its own words do not.
 const WANTS: &str = "data-wants";
 
@@ -105,6 +107,12 @@ fn without_forms(html: &str, mut is_kept: impl FnMut(&str) -> bool) -> String {
         } else if form.contains(r#"role="switch""#) {
             let form = form.replace("<button ", "<button disabled ");
             shown += &format!("{before}<form {form}</form>");
+        } else if let Some((signed, _)) = form
+            .split_once(SIGNED.0)
+            .and_then(|(_, rest)| rest.split_once(SIGNED.1))
+        {
+            shown += before;
+            shown += signed;
         } else if let Some((at, after)) = opened.zip(closed) {
             shown += before.get(..at).unwrap_or_default();
             rest = after;
@@ -147,7 +155,7 @@ fn buttons(main: &str) -> Vec<Button> {
                 wants.map_or_else(|| lowercased(&button), str::to_owned)
             });
             found.push(Button {
-                form: action.clone(),
+                form: attribute(head, "formaction").unwrap_or_else(|| action.clone()),
                 field: attribute(head, "name").zip(attribute(head, "value").or_else(|| Some(String::new()))),
                 intent: Intent {
                     wants: crate::text::unescape(&wants),
@@ -267,6 +275,15 @@ mod tests {
         assert_eq!(said("/ui/a/vote", "no"), Some(("reject R&D", "It ends.")));
         assert_eq!(said("/ui/r/approve", ""), Some(("let it leave", "Birch gets it.")));
         assert_eq!((said("/ui/a/vote", ""), said("/ui/b", "yes")), (None, None));
+    }
+
+    #[test]
+    fn the_signed_part_of_a_form_is_shown_without_its_fields() {
+        let form = r#"<form action="/ui/t/describe"><input name="name"><!--signed--><p>wards</p><!--/signed-->
+            <button formaction="/ui/t/look">Show</button><button>Sign: bring it</button></form>"#;
+        let reading = Reading::of(&format!(r#"<main id="main">{form}</main>"#));
+        assert_eq!(reading.main, "<p>wards</p>");
+        assert_eq!(reading.intent("/ui/t/describe", &[]).unwrap().wants, "bring it");
     }
 
     #[test]

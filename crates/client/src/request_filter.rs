@@ -1,0 +1,30 @@
+//! A filter for the requests of one task, for programs that act for several people with one identity.
+
+use std::sync::Arc;
+
+use http::Method;
+
+use crate::Result;
+
+/// Decides whether a request may be sent.
+pub trait RequestFilter: Send + Sync {
+    /// Checks a request before it is sent. `path` starts with `/`, and may have a query.
+    ///
+    /// # Errors
+    /// The error that the caller gets in place of a response.
+    fn check(&self, method: &Method, path: &str) -> Result<()>;
+}
+
+tokio::task_local! {
+    static FILTER: Arc<dyn RequestFilter>;
+}
+
+/// Runs a future whose requests must pass a filter. Tasks that the future spawns are not filtered.
+pub async fn with_request_filter<T>(filter: Arc<dyn RequestFilter>, requests: impl Future<Output = T>) -> T {
+    FILTER.scope(filter, requests).await
+}
+
+/// Applies the filter of the current task, if there is one.
+pub(crate) fn check(method: &Method, path: &str) -> Result<()> {
+    FILTER.try_with(|filter| filter.check(method, path)).unwrap_or(Ok(()))
+}
