@@ -12,6 +12,7 @@ contracts:
     budget: ["privacy of vitals: 8.000; warning at 80%; protects ada"]
     reviewer: [ada]
     recipient: [birch]
+    # The host data in this file are a placeholder that admits no workload. Replace them with the SHA-256 of your container policy.
     policy: sepsis-2027-policy.json
     option: [logging]
 documents:

@@ -15,7 +15,7 @@ use crate::{
     context::{Context, Session},
     data,
     error::{CliError, Exit, Result, usage},
-    output::{one_line, set_in, short},
+    output::{set_in, short},
     voting::{self, Proposing},
 };
 use generate::Source;
@@ -26,24 +26,8 @@ const MAX_NAMED: usize = 5;
 
 /// Warns if a contract describes a clean room that cannot be deployed: once it is accepted, its text never changes.
 pub(crate) fn warn_of_mistake(id: &str, data: &Value, context: &Context) {
-    if let Some(why) = deployment::mistake(data) {
-        context.note(format!(
-            "warning: {} describes a clean room that cannot be deployed: {}. Once it is accepted, its text never changes",
-            one_line(id),
-            one_line(&why)
-        ));
-    }
-}
-
-/// As [`warn_of_mistake`], for the contracts in a proposal. Sealed texts are not in it.
-pub(crate) fn warn_of_mistakes(actions: &[Action], context: &Context) {
-    for action in actions.iter().filter(|action| action.name == "set_contract") {
-        let args = action.args.as_ref();
-        let id = args.and_then(|args| args.get("contractId")?.as_str());
-        let data = args.and_then(|args| args.get("contract")?.get("data"));
-        if let (Some(id), Some(data)) = (id, data) {
-            warn_of_mistake(id, data, context);
-        }
+    if let Some(finding) = member::check::undeployable(id, data) {
+        context.note(finding);
     }
 }
 

@@ -1,4 +1,5 @@
 use client::{Inbox, InboxItem, InboxKind};
+use member::check::{Severity, check_actions};
 use serde_json::{Value, json};
 
 use crate::{
@@ -6,7 +7,6 @@ use crate::{
     dates::{minute, timestamp},
     error::Result,
     output::{one_line, short},
-    policy,
 };
 
 /// Show what awaits me: proposals, results of clean rooms, invitations, restarts
@@ -45,8 +45,9 @@ async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> R
         return Ok(());
     }
     let actions = session.proposal_actions(&item.id).await?;
-    for warning in policy::openness_after(&actions, session).await? {
-        context.remark(&format!("warning: if {} is accepted, {warning}", short(&item.id)));
+    let findings = check_actions(&actions, session).await?;
+    for finding in findings.iter().filter(|finding| finding.severity != Severity::Note) {
+        context.note(format!("warning: proposal {}: {}", short(&item.id), finding.text));
     }
     Ok(())
 }
@@ -82,7 +83,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
         InboxKind::Invitation => "accept the invitation",
         InboxKind::Proposal => "vote:",
         InboxKind::UserDocument => "approve or reject",
-        InboxKind::Review => "review",
+        InboxKind::Review | InboxKind::Rollback => "review",
         InboxKind::Result => "open",
         InboxKind::Resume => "confirm the",
         InboxKind::Certificate | InboxKind::ServiceCertificate | InboxKind::CaBundle => "renew",
@@ -132,6 +133,7 @@ fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
     let other = |from: &str, to: &str| show.replacen(from, to, 1);
     let words = match item.kind {
         InboxKind::Membership | InboxKind::Recovery | InboxKind::Date => vec![show, "member activate".into()],
+        InboxKind::Rollback => vec![show, "member confirm".into()],
         InboxKind::Rules => vec![show, "constitution propose --vote".into()],
         InboxKind::Invitation => vec![other("show", "accept")],
         InboxKind::Proposal => vec![show.clone(), format!("{} --accept", other("show", "vote"))],

@@ -13,7 +13,6 @@ use governance::jwt::{is_entra, is_github};
 use serde_json::{Value, json};
 
 use crate::{
-    ca_bundle::server_warning,
     context::Context,
     data,
     error::{Result, bail},
@@ -162,25 +161,14 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
             if !entry.audiences.is_empty() || (is_known && entry.any_audience) {
                 actions.push(audiences_action(issuer, &entry.audiences));
             }
-            if let Some(bundle) = &entry.ca_bundle {
-                let Some(certificates) = known.ca_cert_bundles.get(bundle) else {
-                    bail!(
-                        "there is no CA bundle {bundle:?}. First: cgs ca-bundle set {bundle} --file PEM"
-                    );
-                };
-                if let Some(warning) = server_warning(certificates) {
-                    context.note(warning);
-                }
+            if let Some(bundle) = &entry.ca_bundle
+                && !known.ca_cert_bundles.contains_key(bundle)
+            {
+                bail!("there is no CA bundle {bundle:?}. First: cgs ca-bundle set {bundle} --file PEM");
             }
             voting::propose(session, context, &actions, *proposing).await?;
             let fetched_with = entry.ca_bundle.as_deref().filter(|_| entry.auto_refresh);
             context.remark(&requirements(issuer, fetched_with, &entry.audiences));
-            if let Some(bundle) = entry.ca_bundle.as_ref().filter(|_| !entry.auto_refresh) {
-                context.note(format!(
-                    "warning: the service does not fetch new keys with the bundle {bundle}, since --auto-refresh is missing: tokens are \
-                     refused once the issuer replaces its keys"
-                ));
-            }
             Ok(())
         })
         .await
@@ -194,8 +182,7 @@ fn ask_for_audience(issuer: &str, context: &Context) -> Result {
         bail!("for whom are the tokens of {issuer}? Please {CHOICE}");
     }
     context.note(format!(
-        "warning: nothing says for whom the tokens of {issuer} are, so a service that gets the token of a user can use it here. \
-         To decide that, {CHOICE}"
+        "note: nothing says for whom the tokens of {issuer} are. To decide that, {CHOICE}"
     ));
     Ok(())
 }
@@ -330,8 +317,7 @@ fn requirements(issuer: &str, bundle: Option<&str>, audiences: &[String]) -> Str
     }
     if audiences.is_empty() {
         lines.push(format!(
-            "warning: its tokens are accepted for any audience. To restrict the audience (aud): cgs jwt-issuer \
-             set-audiences {issuer} AUDIENCE --vote"
+            "to restrict the audience (aud) of its tokens: cgs jwt-issuer set-audiences {issuer} AUDIENCE --vote"
         ));
     }
     lines.join("\n")

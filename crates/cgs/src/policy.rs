@@ -3,14 +3,14 @@
 mod propose;
 mod show;
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::path::PathBuf;
 
-use ::attestation::{EvidenceKind, policy::Kind};
+use ::attestation::EvidenceKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use client::{Action, Judgement};
 use member::{
-    policy_change::{Operation, PolicyChange, hole},
+    policy_change::{Operation, PolicyChange},
     policy_lint,
 };
 use serde_json::{Map, Value, json};
@@ -317,16 +317,15 @@ async fn run_keep(contract: &str, session: &Session, context: &Context) -> Resul
 }
 
 async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -> Result {
-    let mut action = action(&args.contract, &args.claims, &args.kind, Operation::Replace, context)?;
+    let mut action = whole(&args.claims, &args.kind, Operation::Replace, context.output)?.action(&args.contract);
     let from = args.from.as_deref().map(terms::parse_moment).transpose()?;
     session.require_accepted(&args.contract).await?;
     let policy = session.policy_status(&args.contract).await?;
-    if let Some(next) = &policy.next {
+    if let Some(next) = policy.next.as_ref().filter(|_| from.is_some()) {
         let from = terms::moment(&next.from);
         let keep = context.command(&format!("policy keep {}", args.contract));
         context.note(format!(
-            "note: another policy was accepted from {from} on. This one takes its place if it replaces the present one at \
-             once; otherwise cancel that first: {keep}"
+            "note: another policy was accepted from {from} on. Cancel that first: {keep}"
         ));
     }
     if let (Some(from), Some(arguments)) = (from, action.args.as_mut().and_then(Value::as_object_mut)) {
@@ -342,13 +341,9 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
 }
 
 impl FirstPolicy {
-    /// Returns the actions that set the policy, none if none was given, after remarks about its gaps.
+    /// Returns the actions that set the policy, none if none was given.
     pub(crate) fn actions(&self, contract: &str, context: &Context) -> Result<Vec<Action>> {
         let parts = self.parts(context.output)?;
-        for part in &parts {
-            refuse_unproven(&part.kind, &part.claims)?;
-            remark_gaps(&part.claims, context);
-        }
         Ok(parts.into_iter().map(|part| part.action(contract)).collect())
     }
 
@@ -378,14 +373,6 @@ impl FirstPolicy {
     }
 }
 
-/// The action that sets a whole policy, after remarks about its gaps.
-fn action(contract: &str, from: &Claims, kind: &str, operation: Operation, context: &Context) -> Result<Action> {
-    let change = whole(from, kind, operation, context.output)?;
-    refuse_unproven(&change.kind, &change.claims)?;
-    remark_gaps(&change.claims, context);
-    Ok(change.action(contract))
-}
-
 /// Reads a whole policy.
 fn whole(from: &Claims, kind: &str, operation: Operation, output: Printer) -> Result<PolicyChange> {
     let wanted = Wanted::read(from, kind, operation)?;
@@ -397,47 +384,6 @@ fn whole(from: &Claims, kind: &str, operation: Operation, output: Printer) -> Re
     } else {
         wanted.change
     })
-}
-
-/// Returns the warnings for a ballot or its voter: whom the policies admit besides clean rooms, once these actions are accepted.
-pub(crate) async fn openness_after(actions: &[Action], session: &Session) -> Result<Vec<String>> {
-    let mut after: BTreeMap<&str, Map<String, Value>> = BTreeMap::new();
-    for action in actions.iter().filter(|action| action.name == "set_clean_room_policy") {
-        let Some(args) = action.args.as_ref().and_then(Value::as_object) else {
-            continue;
-        };
-        let Some(contract) = args.get("contractId").and_then(Value::as_str) else {
-            continue;
-        };
-        let mut change = args.clone();
-        change.remove("from");
-        // Another change is refused, or one of another constitution.
-        let Ok(change) = PolicyChange::read(change, Kind::Caci.name()) else {
-            continue;
-        };
-        let present = match after.remove(contract) {
-            Some(present) => present,
-            None => session.policy(contract).await?.claims,
-        };
-        after.insert(contract, change.applied(present));
-    }
-    Ok(after.values().flat_map(policy_lint::openness).collect())
-}
-
-/// Refuses new claims about registers that nothing proves. Earlier policies can have them.
-fn refuse_unproven(kind: &str, policy: &Map<String, Value>) -> Result {
-    match policy_lint::unproven_registers(policy).filter(|_| kind == Kind::Cvm.name()) {
-        Some(why) => Err(CliError::usage(why)),
-        None => Ok(()),
-    }
-}
-
-/// Warns of claims that no evidence or too much of it meets.
-fn remark_gaps(policy: &Map<String, Value>, context: &Context) {
-    if let Some(hole) = hole(policy) {
-        context.note(format!("note: {hole}"));
-    }
-    remark_claims(policy, context);
 }
 
 /// Names whom a policy trusts, and warns of its mistakes.

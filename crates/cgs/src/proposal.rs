@@ -7,7 +7,6 @@ mod target;
 use std::path::PathBuf;
 
 use client::{Action, Ballot, ChangeKind, Proposal, summarize_actions};
-use member::policy_lint;
 use serde_json::{Value, json};
 
 use crate::{
@@ -178,9 +177,7 @@ async fn create(args: &CreateArgs, session: &Session, context: &Context) -> Resu
         .get("actions")
         .and_then(|actions| serde_json::from_value(actions.clone()).ok())
         .unwrap_or_default();
-    policy_lint::check_actions(&actions)
-        .iter()
-        .for_each(|issue| context.note(format!("warning: {issue}")));
+    voting::print_findings(&actions, session, context).await?;
     personal_data::warning(&actions)?
         .iter()
         .for_each(|warning| context.remark(warning));

@@ -16,13 +16,12 @@ use crate::{
     output::{Table, one_line, short},
     people::People,
     personal_data::CheckedPersonalData,
-    policy,
     review::Text,
     service_key, terms,
 };
 pub(crate) use proposing::{
-    Outcome, Proposing, decided_removals, find_open, make, not_recorded, propose, propose_action, propose_person,
-    reason, warn_of_conflicts,
+    Outcome, Proposing, decided_removals, find_open, make, not_recorded, print_findings, propose, propose_action,
+    propose_person, reason, warn_of_conflicts,
 };
 
 /// Most lines of the actions that are repeated before a vote.
@@ -110,13 +109,7 @@ pub(crate) async fn cast(
     }
     if !matches!(ballot, Ballot::Reject) {
         personal.require()?;
-        deployment::warn_of_mistakes(actions, context);
-        if let Some(trust) = member::policy_lint::trust_in_actions(actions) {
-            context.note(format!("note: if this is accepted, {trust}"));
-        }
-        for warning in policy::openness_after(actions, session).await? {
-            context.note(format!("warning: if this is accepted, {warning}"));
-        }
+        print_findings(actions, session, context).await?;
         let deployments = deployment::of_proposal(id, actions, session, context).await?;
         deployments
             .iter()

@@ -17,7 +17,7 @@ use client::Action;
 use serde_json::Value;
 
 use crate::policy_change::PolicyChange;
-pub use plan::{Difference, DraftBelow, EntryKind, Missing, Obstacle, Plan, PlannedEntry, Step};
+pub use plan::{Difference, DraftBelow, EntryKind, Mismatch, Missing, Obstacle, Plan, PlannedEntry, Step};
 pub use present::{Decision, Present, PresentContract};
 
 /// The entries of a text, with ids in place of names, and contents in place of files.

@@ -9,6 +9,7 @@
 //! | `terms` | terms of contracts in words |
 //! | `actions`, `phrase` | what a proposal asks for, as a [`Phrase`] |
 //! | `changes`, `remarks` | the records that a proposal would change, and what follows from that |
+//! | `check` | errors and warnings for the actions of a proposal, before they are signed |
 //! | `log` | entries of the log in words, for a list and for a page |
 //! | `consortium` | a consortium as one text, compared with a living service |
 //! | `policy_change`, `policy_lint` | policies of clean rooms: what changes, and mistakes in them |
@@ -27,6 +28,7 @@
 mod actions;
 pub mod answers;
 mod changes;
+pub mod check;
 mod consequences;
 pub mod consortium;
 pub mod log;

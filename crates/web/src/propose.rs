@@ -213,11 +213,12 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
     let request = member::request(&principal(actions), &visit.names);
     let (others, words, similar, judged) = tokio::join!(
         others(visit, actions),
-        Words::of(visit, actions),
+        Words::checked(visit, actions),
         Similar::to(&request, visit),
         deployments::judged(actions, visit)
     );
-    let words = words?;
+    let (words, error) = words?;
+    let problem = problem.or(error);
     let is_of_members = actions
         .iter()
         .any(|action| action.name.contains("member") || action.name.contains("user"));
@@ -352,7 +353,11 @@ async fn shown(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
 async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     require_membership(&visit)?;
     let actions = actions_in(&form.actions, &visit.site)?;
-    check_seen("What it is about", &form.seen, &Words::of(&visit, &actions).await?)?;
+    let (words, error) = Words::checked(&visit, &actions).await?;
+    check_seen("What it is about", &form.seen, &words)?;
+    if error.is_some() {
+        return show(&visit, &actions, &form.reason, error).await;
+    }
     // A reason is one line.
     let reason = form.reason.split_whitespace().collect::<Vec<_>>().join(" ");
     let length = reason.chars().count();

@@ -22,7 +22,7 @@ const TOO_MANY: &str = "TooManyOpenProposals";
 /// Propose the difference between a service and the text of a consortium
 ///
 /// Makes a proposal for each entry of DIR/consortium.yaml that differs, as `cgs plan` shows it. With
-/// --vote it also votes for them, and for proposals of others whose actions are all those of your text.
+/// --vote it also votes for them, and for proposals of others with exactly the effect of an entry.
 /// Entries that need an earlier decision wait: run the command again after it. No run repeats another.
 ///
 ///   cgs plan consortium
@@ -58,6 +58,11 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
             check(args, &planned, me, context)?;
             let mut applied = Vec::new();
             for (entry, _) in planned.open_entries(me).filter(|(_, has_say)| *has_say) {
+                if entry.step == Step::Propose || (matches!(entry.step, Step::InVote(_)) && args.proposing.votes()) {
+                    for finding in &entry.findings {
+                        context.note(format!("{}: {finding}", one_line(&entry.name)));
+                    }
+                }
                 let results = match &entry.step {
                     Step::Propose => vec![propose(entry, &planned, args.proposing, session, context).await],
                     Step::InVote(proposals) if args.proposing.votes() => {

@@ -57,7 +57,8 @@ pub(crate) struct ExportArgs {
 pub(crate) async fn run(args: &ExportArgs, context: &Context) -> Result {
     context
         .online(async |session| {
-            let export = Export::of(&Present::read(None, session).await?)?;
+            let present = Present::read(None, session).await?;
+            let export = Export::of(&present, Present::is_threshold_voted(session).await?)?;
             let written = export.write(&args.folder, args.replace)?;
             if !export.left_out.is_empty() {
                 let left_out = export.left_out.join(", ");
@@ -90,7 +91,9 @@ struct Export {
 
 impl Export {
     /// Writes what the members have agreed on, each thing in words that mean the same once they are read.
-    fn of(present: &Present) -> Result<Self> {
+    ///
+    /// A recovery threshold that nobody voted for is left out: it rises as members join, and the text would vote it down again.
+    fn of(present: &Present, is_threshold_voted: bool) -> Result<Self> {
         let mut export = Self {
             taken: BTreeSet::from([NAME.to_owned()]),
             ..Self::default()
@@ -113,8 +116,10 @@ impl Export {
                 data::extend(&mut document, "", json!({ section: entries }));
             }
         }
-        let service = json!({ "recovery-threshold": present.recovery_threshold.to_string() });
-        data::extend(&mut document, "", json!({ "service": service }));
+        if is_threshold_voted {
+            let service = json!({ "recovery-threshold": present.recovery_threshold.to_string() });
+            data::extend(&mut document, "", json!({ "service": service }));
+        }
         export
             .files
             .push((NAME.to_owned(), format!("{HEAD}{}", yaml::write(&document))));
@@ -172,6 +177,7 @@ impl Export {
                 status,
                 policy,
                 options,
+                ..
             } = contract;
             if !contract.is_accepted() || text.seal != Seal::None {
                 let why = if contract.is_accepted() {

@@ -6,9 +6,8 @@ use client::{Action, Deciders};
 use member::{
     Phrase,
     consortium::{
-        Consortium, Decision, Difference, DraftBelow, EntryKind, Missing, Obstacle, Plan, PlannedEntry, Step,
+        Consortium, Decision, Difference, DraftBelow, EntryKind, Mismatch, Missing, Obstacle, Plan, PlannedEntry, Step,
     },
-    policy_lint,
 };
 use serde_json::{Value, json};
 
@@ -160,6 +159,8 @@ impl Planned {
                     "actions": entry.actions,
                     "deciders": remarks.ids,
                     "differences": entry.differences,
+                    "findings": entry.findings,
+                    "proposalMismatch": entry.mismatch,
                     "replacedDraft": entry.below.as_ref().map(|below| &below.text.version),
                 })
             })
@@ -237,10 +238,34 @@ impl Planned {
                     .to_string(),
             );
         }
-        if matches!(entry.step, Step::Propose | Step::Blocked(_)) {
+        for finding in &entry.findings {
+            if finding.is_error() {
+                line(&format!("error: {}", finding.text));
+            } else {
+                line(&finding.to_string());
+            }
+        }
+        if let Some(mismatch) = &entry.mismatch {
+            text += &self.mismatch(mismatch);
+        } else if matches!(entry.step, Step::Propose | Step::Blocked(_)) {
             text += &self.differences(entry);
         }
         text
+    }
+
+    /// Says how the proposal that blocks an entry differs from it, in words and line by line.
+    fn mismatch(&self, mismatch: &Mismatch) -> String {
+        let mut text = String::new();
+        for (who, actions) in [("the proposal", &mismatch.extra), ("your text", &mismatch.missing)] {
+            if !actions.is_empty() {
+                let request = member::request(actions, self.people.names()).to_string();
+                text += &format!("{:INDENT$}only in {who}: {}\n", "", one_line(&request));
+            }
+        }
+        let [proposed, wanted] = mismatch.documents();
+        text + &self
+            .people
+            .in_text(&readable::documents("the proposal", "your text", &proposed, &wanted))
     }
 
     /// Returns the changed lines of an entry.
@@ -340,12 +365,6 @@ impl Planned {
                         .into(),
                 );
             }
-            if let Some(after) = difference.after.as_object() {
-                let open = policy_lint::openness(after);
-                all.extend(open.iter().map(|warning| format!("warning: {warning}")));
-                let unproven = policy_lint::unproven_registers(after);
-                all.extend(unproven.map(|warning| format!("warning: {warning}")));
-            }
         }
         all
     }
@@ -381,6 +400,7 @@ fn blocked(entry: &PlannedEntry, obstacle: &Obstacle, command: &dyn Fn(&str) -> 
         ),
         Obstacle::Sealed => "only its parties read its text, and this one would open it. Remove the entry".into(),
         Obstacle::Certificate => format!("there is no such member. To admit it: {name}: {{cert: FILE}}"),
+        Obstacle::Invalid => "the entry has an error. Correct it in your text".into(),
         Obstacle::Proposal(id) => {
             let id = short(id);
             format!(

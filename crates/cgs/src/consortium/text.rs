@@ -25,7 +25,7 @@ use crate::{
     key_files, key_set,
     member::MemberEntry,
     option,
-    output::Printer,
+    output::{Printer, one_line, short},
     people::People,
     policy::FirstPolicy,
     terms::TermsArgs,
@@ -210,8 +210,8 @@ fn address_in(document: &Value) -> Option<&str> {
     }
 }
 
-/// Returns the people by the names that the text gives them. The text wins: what it says does not change with the name that some
-/// member chooses.
+/// Returns the people by the names that the text gives them. Reviewers rely on these names, since they cannot compare ids, so a
+/// name that the service uses for a different member is an error.
 pub(super) fn with_names(people: &People, wanted: &[WantedMember]) -> Result<People> {
     for (at, member) in wanted.iter().enumerate() {
         if let Some(other) = wanted.iter().take(at).find(|other| other.id == member.id) {
@@ -219,6 +219,15 @@ pub(super) fn with_names(people: &People, wanted: &[WantedMember]) -> Result<Peo
                 "members: {} and {} are the same member",
                 other.name,
                 member.name
+            ));
+        }
+        if let Some(other) = other_bearer(member, people) {
+            return Err(argument!(
+                "members: {} has the id {} in the text, but the service uses that name for the member {}. Correct the id, or \
+                 choose another name: see `cgs member list`",
+                one_line(&member.name),
+                short(&member.id),
+                short(&other.id)
             ));
         }
     }
@@ -244,6 +253,19 @@ pub(super) fn with_names(people: &People, wanted: &[WantedMember]) -> Result<Peo
         }
     }
     Ok(People::new(named))
+}
+
+/// Returns the member that readers would take a name in the text for, if that is not the member with the given id.
+fn other_bearer<'p>(wanted: &WantedMember, people: &'p People) -> Option<&'p Member> {
+    if people.names().get(&wanted.id) == Some(&wanted.name) {
+        return None;
+    }
+    let folded = |name: &str| name.trim().to_lowercase();
+    let name = folded(&wanted.name);
+    people.iter().filter(|member| member.id != wanted.id).find(|member| {
+        let known = [member.name(), Some(people.name(&member.id)), Some(&member.id)];
+        known.into_iter().flatten().any(|known| folded(known) == name)
+    })
 }
 
 fn read_issuer(url: &str, entry: &Value, around: &Surroundings<'_>, output: Printer) -> Result<WantedIssuer> {
@@ -306,7 +328,10 @@ mod tests {
         Curve, SigningKey,
         issue::{Validity, self_signed},
     };
-    use member::policy_change::Operation;
+    use member::{
+        consortium::{Plan, Present},
+        policy_change::Operation,
+    };
 
     use super::*;
     use crate::{output::Format, people::tests::people};
@@ -395,21 +420,29 @@ service: {recovery-threshold: 2}
     #[test]
     fn the_example_is_valid() {
         let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/consortium");
-        let read = read_in(&example, &people(), Printer::new(Format::Table)).unwrap();
+        let read = read_in(&example, &People::new(Vec::new()), Printer::new(Format::Table)).unwrap();
         let [contract] = read.contracts.as_slice() else {
             panic!("{read:#?}")
         };
         let ids: Vec<&str> = read.members.iter().map(|member| member.id.as_str()).collect();
         assert_eq!(contract.terms.as_ref().unwrap()["parties"], json!(ids));
         assert_eq!((contract.policy.len(), read.documents.len()), (1, 1));
+        let plan = Plan::new(&read, &[], &Present::default());
+        let findings: Vec<_> = plan.entries.iter().flat_map(|entry| &entry.findings).collect();
+        assert!(findings.is_empty(), "{findings:?}");
     }
 
-    /// What the text calls `ada` stays the same member, whatever others call themselves.
     #[test]
-    fn names_of_the_text_come_first() {
+    fn a_name_that_the_service_uses_for_another_member_is_refused() {
         let id = "ab".repeat(32);
-        let text = format!("cgs: 1\nmembers: {{ada: {id}}}\ncontracts: {{a: {{file: a.md, party: [ada, bbbb]}}}}\n");
-        let read = read_text(&text).unwrap();
+        let text = |name: &str, entry: &str| {
+            format!("cgs: 1\nmembers: {{{name}: {entry}}}\ncontracts: {{a: {{file: a.md, party: [{name}, bbbb]}}}}\n")
+        };
+        for (name, entry) in [("ada", id.as_str()), ("Ada", &id), ("birch", "{cert: helio_cert.pem}")] {
+            let error = read_text(&text(name, entry)).unwrap_err();
+            assert!(error.contains("the service uses that name"), "{error}");
+        }
+        let read = read_text(&text("helio", &id)).unwrap();
         assert_eq!(read.contracts[0].terms, Some(json!({"parties": [id, "bbbb"]})));
     }
 

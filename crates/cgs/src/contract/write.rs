@@ -32,7 +32,10 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
     let id = &args.id;
     let target = TextTarget::new(TextKind::Contract, id, session, context);
     let contract = target.proposable(&args.at).await?;
-    deployment::warn_of_mistake(id, &contract.data, context);
+    // The proposal contains the text itself, unless that is sealed.
+    if contract.seal != member::Seal::None {
+        deployment::warn_of_mistake(id, &contract.data, context);
+    }
     let policy = args.policy.actions(id, context)?;
     if !policy.is_empty() && contract.terms.is_none() {
         bail!("{id} has no terms, so its policy is voted after its acceptance: cgs policy propose {id}");

@@ -2,7 +2,7 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use client::{Action, Member};
-use crypto::{Certificate, PeerPublicKey};
+use crypto::Certificate;
 use serde_json::json;
 
 use super::keygen::file_name;
@@ -11,7 +11,7 @@ use crate::{
     data,
     error::{Result, bail},
     key_files,
-    output::{Printer, short},
+    output::Printer,
     people::{self, People},
     voting::{self, Proposing},
 };
@@ -70,10 +70,10 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
     let action = args
         .entry
         .admission(&args.name, share_file.as_deref(), &certificate, context.output)?;
-    let arguments = action.args.as_ref();
-    let share_key = arguments
-        .and_then(|arguments| arguments.get("encryption_pub_key")?.as_str())
-        .map(str::to_owned);
+    let share_key = action
+        .args
+        .as_ref()
+        .and_then(|arguments| arguments.get("encryption_pub_key"));
     if share_key.is_none() && !args.entry.operator && !args.entry.no_recovery_share {
         context.note(format!(
             "note: {} gets no recovery share, since there is no key for it. `cgs member keygen` makes one",
@@ -101,13 +101,6 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
                 .and_then(|(known, new)| people::removed_fields(&known.member_data, new))
             {
                 context.note(lost);
-            }
-            if let Some(other) = share_key.and_then(|key| asked.same_share_key(&key, &certificate, &people)) {
-                context.note(format!(
-                    "warning: this is also the encryption key of {other}. Its holder can decrypt the recovery shares \
-                     of both, and {} cannot decrypt its own without it",
-                    args.name
-                ));
             }
             voting::propose(session, context, &[action], args.proposing).await
         })
@@ -161,36 +154,13 @@ struct Asked<'a> {
 
 impl Asked<'_> {
     /// Returns an error if the certificate belongs to a member who would be changed by mistake, since the certificate is the
-    /// member's identity. Returns a remark about members who may be the same party.
+    /// member's identity. Returns a remark if the record of a member is replaced.
     fn check(&self, certificate: &Certificate, people: &People) -> Result<Option<String>> {
         let id = certificate.member_id();
-        if let Some(member) = people.iter().find(|member| member.id == id) {
-            return self.check_same(member, people.name(&id)).map(Some);
-        }
-        let same_key =
-            |pem: &str| Certificate::from_pem(pem).is_ok_and(|known| known.spki_der() == certificate.spki_der());
-        let same = |member: &&Member| member.name() == Some(self.name) || same_key(&member.certificate);
-        Ok(people.iter().find(same).map(|member| {
-            format!(
-                "warning: {} is already a member with another certificate. If this one replaces it, remove the old \
-                 one once {} is active, or both have a vote: cgs member remove {}",
-                people.name(&member.id),
-                self.name,
-                short(&member.id)
-            )
-        }))
-    }
-
-    /// Another member whose recovery share is encrypted to the same key, PEM.
-    fn same_share_key<'p>(&self, key: &str, certificate: &Certificate, people: &'p People) -> Option<&'p str> {
-        let spki = |pem: &str| PeerPublicKey::from_pem(pem).ok().map(|key| key.spki_der().to_vec());
-        let key = spki(key)?;
-        let id = certificate.member_id();
-        let mut others = people
-            .iter()
-            .filter(|member| member.id != id && member.name() != Some(self.name));
-        let other = others.find(|member| member.public_encryption_key.as_deref().and_then(spki).as_ref() == Some(&key));
-        other.map(|member| people.name(&member.id))
+        let known = people.iter().find(|member| member.id == id);
+        known
+            .map(|member| self.check_same(member, people.name(&id)))
+            .transpose()
     }
 
     /// Checks a certificate that `member` has already.
@@ -269,15 +239,7 @@ mod tests {
                 .unwrap()
                 .contains("is replaced")
         );
-        for name in ["uni", "university"] {
-            assert!(
-                check(name, false, &renewed, None)
-                    .unwrap()
-                    .unwrap()
-                    .contains("cgs member remove"),
-                "{name}"
-            );
-        }
+        assert_eq!(check("uni", false, &renewed, None), Ok(None));
         let other = self_signed(
             &SigningKey::generate(Curve::P256).unwrap(),
             "bank",
@@ -285,35 +247,5 @@ mod tests {
             Validity { from: 0, days: 1 },
         );
         assert_eq!(check("bank", false, &other.unwrap(), Some("key")), Ok(None));
-    }
-
-    #[test]
-    fn a_shared_encryption_key_is_noticed() {
-        let key = || crypto::wrap::generate_rsa_pair().unwrap().0;
-        let certificate = || {
-            let key = SigningKey::generate(Curve::P256).unwrap();
-            self_signed(&key, "x", &[], Validity { from: 0, days: 1 }).unwrap()
-        };
-        let uni = certificate();
-        let shared = key();
-        let member = json!({
-            "memberId": uni.id(), "certificate": uni.to_pem(), "memberData": {"identifier": "uni"},
-            "publicEncryptionKey": shared, "recoveryRole": "Participant", "status": "Active",
-        });
-        let people = People::new(vec![serde_json::from_value::<Member>(member).unwrap()]);
-        let found = |name, key: &str| {
-            let asked = Asked {
-                name,
-                file: Path::new("x.pem"),
-                with_share: true,
-            };
-            asked.same_share_key(key, &certificate(), &people).map(str::to_owned)
-        };
-        assert_eq!(found("bank", &shared).as_deref(), Some("uni"));
-        assert_eq!(
-            (found("bank", &key()), found("uni", &shared)),
-            (None, None),
-            "a renewed certificate keeps its key"
-        );
     }
 }

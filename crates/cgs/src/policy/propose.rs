@@ -5,15 +5,15 @@ use std::path::Path;
 use ::attestation::{Rejection, Trail, Verifier};
 use client::Action;
 use member::{
-    policy_change::{LAUNCH_MEASUREMENT, MAKER, Operation, PolicyChange, hole},
+    policy_change::{LAUNCH_MEASUREMENT, Operation, PolicyChange, hole},
     policy_lint::{
-        self, HOST_DATA,
+        self,
         container_policy::{self, ContainerPolicy},
     },
 };
 use serde_json::{Map, Value, json};
 
-use super::{Claims, ProposeArgs, refuse_unproven, remark_gaps};
+use super::{Claims, ProposeArgs};
 use crate::{
     attestation::{self, Beside},
     context::{Context, Session},
@@ -35,21 +35,7 @@ pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context
     } else {
         vec![wanted.change]
     };
-    if !args.remove {
-        let after = changes
-            .iter()
-            .fold(voted.clone(), |policy, change| change.applied(policy));
-        let mut kinds = changes.iter().map(|change| change.kind.as_str());
-        kinds.try_for_each(|kind| refuse_unproven(kind, &after))?;
-        if after.contains_key(MAKER) && after.contains_key(HOST_DATA) {
-            let replace = context.command(&format!("policy replace {}", args.contract));
-            bail!(
-                "the policy would name both the digest of the software and its maker, and clean rooms would have to meet both. \
-                 Replace it as a whole: {replace} --statement FILE"
-            );
-        }
-    }
-    let actions = actions(&args.contract, voted, changes, context);
+    let actions = actions(&args.contract, &voted, changes, context);
     voting::propose(session, context, &actions, args.proposing).await
 }
 
@@ -62,19 +48,17 @@ pub(crate) async fn admit(
 ) -> Result<Vec<Action>> {
     let voted = session.policy(contract).await?.claims;
     let changes = PolicyChange::of_host_data(host_data).adapted(&voted);
-    Ok(actions(contract, voted, changes, context))
+    Ok(actions(contract, &voted, changes, context))
 }
 
-/// Turns changes of the present policy into actions, with remarks about its gaps after them.
-fn actions(contract: &str, voted: Map<String, Value>, changes: Vec<PolicyChange>, context: &Context) -> Vec<Action> {
+/// Turns changes of the present policy into actions.
+fn actions(contract: &str, voted: &Map<String, Value>, changes: Vec<PolicyChange>, context: &Context) -> Vec<Action> {
     if !voted.is_empty() && changes.iter().all(|change| change.operation == Operation::Add) {
         let replace = context.command(&format!("policy replace {contract}"));
         context.note(format!(
             "note: clean rooms that meet the present policy stay good. To retire them: {replace}"
         ));
     }
-    let after = changes.iter().fold(voted, |policy, change| change.applied(policy));
-    remark_gaps(&after, context);
     changes.into_iter().map(|change| change.action(contract)).collect()
 }
 
@@ -216,6 +200,8 @@ fn of_file(file: &Path, kind: &str, operation: Operation) -> Result<PolicyChange
 mod tests {
     use ::attestation::{Document, policy::Policy};
     use base64::{Engine as _, engine::general_purpose::STANDARD};
+
+    use member::policy_lint::HOST_DATA;
 
     use super::*;
     use crate::error::CliError;

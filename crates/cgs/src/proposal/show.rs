@@ -16,7 +16,6 @@ use crate::{
     output::{Table, one_line, set_in, short},
     people::People,
     personal_data::CheckedPersonalData,
-    policy,
     review::Text,
     voting::{self, WrittenTerms, reason},
 };
@@ -133,10 +132,7 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
     }
     context.show(&shown, || shown.text(&people, session.me(), context))?;
     if proposal.is_open() {
-        deployment::warn_of_mistakes(&shown.actions, context);
-        for warning in policy::openness_after(&shown.actions, session).await? {
-            context.remark(&format!("warning: if this is accepted, {warning}"));
-        }
+        voting::print_findings(&shown.actions, session, context).await?;
     }
     Text::whole(&proposal.id, &json!(shown.actions)).record_read(session, context)?;
     shown

@@ -1,4 +1,5 @@
 use client::{Action, Ballot, PrivateActions, Proposal, Service};
+use member::check::check_actions;
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -42,13 +43,31 @@ pub(crate) async fn propose_action(context: &Context, action: Action, proposing:
 
 /// Makes a proposal, votes for it if `proposing` says so, and prints the outcome. Personal data is signed as digests.
 pub(crate) async fn propose(session: &Session, context: &Context, actions: &[Action], proposing: Proposing) -> Result {
+    check_before_proposing(actions, session, context).await?;
     warn_of_conflicts(actions, session, context).await?;
     let private = PrivateActions::new(actions)?;
     let made = session.propose_privately(&private).await?;
     finish(made, private.actions(), proposing, session, context).await
 }
 
-/// Makes one of several proposals, and returns its outcome.
+/// Refuses actions with an error, and otherwise prints their warnings and notes.
+async fn check_before_proposing(actions: &[Action], session: &Session, context: &Context) -> Result {
+    let findings = check_actions(actions, session).await?;
+    if let Some(error) = findings.iter().find(|finding| finding.is_error()) {
+        return Err(CliError::usage(error.text.clone()));
+    }
+    findings.iter().for_each(|finding| context.note(finding));
+    Ok(())
+}
+
+/// Prints the findings for actions that were composed elsewhere: those of an open proposal, or of a file that is signed verbatim.
+pub(crate) async fn print_findings(actions: &[Action], session: &Session, context: &Context) -> Result {
+    let findings = check_actions(actions, session).await?;
+    findings.iter().for_each(|finding| context.note(finding));
+    Ok(())
+}
+
+/// Makes one of the proposals of a plan, which has checked the actions, and returns its outcome.
 pub(crate) async fn make(
     session: &Session,
     context: &Context,
@@ -75,6 +94,7 @@ pub(crate) async fn propose_person(
     if !publishing.public {
         return propose(session, context, &actions, proposing).await;
     }
+    check_before_proposing(&actions, session, context).await?;
     let made = session.propose(&actions).await?;
     finish(made, &actions, proposing, session, context).await
 }

@@ -17,6 +17,9 @@ use crate::{
 
 const TERMS: &str = "party: [member0, ada], until: 2099-06-30, limit: [\"tokens: 5 an hour\"]";
 
+/// Host data of a container policy that allows every program.
+const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
+
 /// The members, and the text that both apply.
 struct Text {
     founder: Person,
@@ -88,6 +91,10 @@ fn members_agree_on_one_text() {
     what_somebody_has_ended_stays_ended(&text, &all);
     a_draft_of_another_party_is_not_overwritten(&text, &all);
     the_same_text_votes_and_another_does_not(&text, &all);
+
+    every_way_to_sign_warns_of_an_open_policy(&text);
+    a_scheduled_replacement_outdates_the_plan(&text, &digests[1]);
+    only_a_voted_threshold_is_exported(&text);
 
     // Accepted texts stay, terms grow, and a policy is replaced.
     text.founder.write("policy.json", &digests[1]);
@@ -236,4 +243,57 @@ fn the_same_text_votes_and_another_does_not(text: &Text, all: &str) {
     text.agree();
     assert_eq!(text.founder.ask("contract show next")["state"], "Accepted");
     text.write(all);
+}
+
+fn every_way_to_sign_warns_of_an_open_policy(text: &Text) {
+    let warns = |person: &Person, command: &str| {
+        let said = person.say(command).ended_with(0);
+        assert_eq!(said.matches("any program").count(), 1, "{command}: {said}");
+    };
+    text.founder
+        .write("policy.json", &json!({ "x-ms-sevsnpvm-hostdata": [ALLOW_ALL] }));
+    warns(&text.founder, "plan . -o plan.md");
+    let report = fs::read_to_string(text.founder.directory.join("plan.md")).unwrap();
+    assert!(report.contains("any program"), "{report}");
+    warns(&text.founder, "plan . --output json");
+    warns(&text.founder, "apply .");
+    warns(&text.ada, "plan .");
+    warns(&text.ada, "apply . --vote");
+    let (_, proposals) = text.step("trial");
+    let id = proposals[0].as_str().unwrap();
+    warns(&text.founder, &format!("proposal vote {id} --accept --unread"));
+}
+
+fn a_scheduled_replacement_outdates_the_plan(text: &Text, policy: &Value) {
+    text.founder.write("policy.json", policy);
+    let reviewed = text.founder.ask("plan .")["number"].as_str().unwrap().to_owned();
+    let replace = format!(
+        "policy replace trial --host-data {} --from 2099-01-01 --vote",
+        "cc".repeat(32)
+    );
+    let made = text.ada.ask(&replace);
+    let id = made["proposal"]["proposalId"].as_str().unwrap();
+    text.founder
+        .say(&format!("proposal vote {id} --accept --unread"))
+        .ended_with(0);
+    text.founder
+        .say(&format!("apply . --expect {reviewed} --vote"))
+        .ended_with(5);
+    let said = text.founder.say("plan .").ended_with(0);
+    assert!(said.contains("cancels the policy replacement"), "{said}");
+}
+
+fn only_a_voted_threshold_is_exported(text: &Text) {
+    let is_exported = || {
+        text.founder.say("export exported --replace").ended_with(0);
+        let exported = fs::read_to_string(text.founder.directory.join("exported/consortium.yaml"));
+        exported.unwrap().contains("recovery-threshold")
+    };
+    assert!(!is_exported());
+    let made = text.ada.ask("service set recovery-threshold 1 --vote");
+    let id = made["proposal"]["proposalId"].as_str().unwrap();
+    text.founder
+        .say(&format!("proposal vote {id} --accept --unread"))
+        .ended_with(0);
+    assert!(is_exported());
 }

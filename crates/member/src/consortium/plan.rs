@@ -15,7 +15,7 @@ use super::{
     present::{KnownProposal, OPTIONS},
     same,
 };
-use crate::CurrentText;
+use crate::{CurrentText, check::Finding};
 
 /// Digits of [`Plan::number`]. Two texts with the same number cannot be made.
 const NUMBER_DIGITS: usize = 32;
@@ -66,6 +66,12 @@ pub struct PlannedEntry {
     pub last_change: Option<Decision>,
     /// An accepted contract with the same text: this would be a second one.
     pub same_text: Option<String>,
+    /// Errors, warnings and notes for its actions.
+    pub findings: Vec<Finding>,
+    /// How the open proposal that blocks it differs from it.
+    pub mismatch: Option<Mismatch>,
+    /// The values at the service that the actions replace, in a form that is the same for every reader.
+    replaced: Vec<Value>,
     /// The action that would undo it.
     undone_by: Option<Action>,
     /// Further actions that agree with the text, and have no effect now.
@@ -80,7 +86,7 @@ pub enum Step {
     Nothing,
     /// It can be proposed.
     Propose,
-    /// These proposals ask for it, and for nothing that differs from the text.
+    /// These open proposals have exactly the effect of the entry.
     InVote(Vec<String>),
     /// It has to wait for other decisions.
     Later(Vec<Missing>),
@@ -112,8 +118,34 @@ pub enum Obstacle {
     Sealed,
     /// The text has only the id of the new member.
     Certificate,
-    /// An open proposal sets the same thing to something else.
+    /// An open proposal is about the same thing, but has a different effect.
     Proposal(String),
+    /// The check of its actions found an error.
+    Invalid,
+}
+
+/// How an open proposal differs from an entry. Policy actions are merged into one for each contract.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Mismatch {
+    /// Actions of the entry that the proposal lacks.
+    pub missing: Vec<Action>,
+    /// Actions of the proposal that the entry lacks.
+    pub extra: Vec<Action>,
+}
+
+impl Mismatch {
+    /// Returns the extra actions and the missing actions in a form whose difference shows only what matters.
+    #[must_use]
+    pub fn documents(&self) -> [Value; 2] {
+        [&self.extra, &self.missing].map(|actions| {
+            let named = actions
+                .iter()
+                .map(|action| json!({ &action.name: same::arguments(action) }));
+            let mut document: Value = named.collect();
+            document.sort_all_objects();
+            document
+        })
+    }
 }
 
 /// A draft that differs from the text.
@@ -179,10 +211,20 @@ impl Plan {
                 .iter()
                 .map(|document| contracts::of_document(document, present)),
         );
-        let agreed = entries.iter().flat_map(|entry| entry.actions.iter().chain(&entry.also));
-        let agreed: BTreeSet<String> = agreed.map(same::key).collect();
+        // Entries can share an action, such as the CA bundle of two issuers. The proposal of one does not block the other.
+        let is_planned = |known: &&KnownProposal| {
+            let mut changing = entries.iter().filter(|entry| !entry.actions.is_empty());
+            changing.any(|entry| entry.is_about(&known.actions) && entry.compare(&known.actions).is_none())
+        };
+        let planned: BTreeSet<&str> = present
+            .open()
+            .filter(is_planned)
+            .map(|known| known.proposal.id.as_str())
+            .collect();
+        let state = present.for_check();
         for entry in &mut entries {
-            entry.decide(&agreed, again.contains(&entry.name), present);
+            entry.findings = state.check(&entry.actions);
+            entry.decide(&planned, again.contains(&entry.name), present);
         }
         Self {
             entries,
@@ -202,8 +244,8 @@ impl Plan {
         self.entries.iter().any(|entry| matches!(entry.step, Step::Blocked(_)))
     }
 
-    /// Returns a digest of all actions to sign, as proposals or votes, and of the versions of the drafts below them. It is the same
-    /// for every reader, and stays the same while others propose or vote for these actions.
+    /// Returns a digest of all actions to sign, as proposals or votes, and of the values and draft versions that they replace. It is
+    /// the same for every reader, and stays the same while others propose or vote for these actions.
     #[must_use]
     pub fn number(&self) -> String {
         let signed = self
@@ -213,7 +255,7 @@ impl Plan {
         let signed: BTreeSet<String> = signed
             .map(|entry| {
                 let below = entry.below.as_ref().map(|below| &below.text.version);
-                json!([same::keys(&entry.actions), below]).to_string()
+                same::text(&json!([same::keys(&entry.actions), below, entry.replaced]))
             })
             .collect();
         let mut number = hex::encode(crypto::sha256(json!(signed).to_string().as_bytes()));
@@ -233,6 +275,9 @@ impl PlannedEntry {
             differences: Vec::new(),
             last_change: None,
             same_text: None,
+            findings: Vec::new(),
+            mismatch: None,
+            replaced: Vec::new(),
             undone_by: None,
             also: Vec::new(),
         }
@@ -256,8 +301,23 @@ impl PlannedEntry {
         self.actions.iter().any(|own| same::key(own) == same::key(action))
     }
 
-    /// Decides on the step, unless the text itself has to change. `agreed` are the keys of all actions that agree with the text.
-    fn decide(&mut self, agreed: &BTreeSet<String>, again: bool, present: &Present) {
+    /// Returns how a proposal differs from this entry; `None` if it has exactly the same effect. A part of the entry is not
+    /// enough, because it can grant more than the whole: an issuer without its audiences, for example.
+    fn compare(&self, proposal: &[Action]) -> Option<Mismatch> {
+        let mut extra = same::effect(proposal);
+        let mut missing = same::effect(&self.actions);
+        missing.retain(|key, _| extra.remove(key).is_none());
+        for without_effect in &self.also {
+            extra.remove(&same::key(without_effect));
+        }
+        (!missing.is_empty() || !extra.is_empty()).then(|| Mismatch {
+            missing: missing.into_values().collect(),
+            extra: extra.into_values().collect(),
+        })
+    }
+
+    /// Decides on the step, unless the text itself has to change. `planned` are the ids of the open proposals that match any entry.
+    fn decide(&mut self, planned: &BTreeSet<&str>, again: bool, present: &Present) {
         let is_settled = match &self.step {
             Step::Nothing => self.actions.is_empty(),
             Step::Blocked(obstacle) => *obstacle != Obstacle::Certificate,
@@ -270,14 +330,23 @@ impl PlannedEntry {
             let mut actions = known.actions.iter();
             actions.any(|action| self.actions.iter().any(|own| same::is_about_same(own, action)))
         };
-        let open: Vec<&KnownProposal> = present.open().filter(|known| sets_same(known)).collect();
-        let other = open.iter().find(|known| !same::keys(&known.actions).is_subset(agreed));
-        let step = if let Some(other) = other {
-            Some(Step::Blocked(Obstacle::Proposal(other.proposal.id.clone())))
-        } else if !open.is_empty() {
-            Some(Step::InVote(
-                open.iter().map(|known| known.proposal.id.clone()).collect(),
-            ))
+        let mut matching = Vec::new();
+        let mut other = None;
+        for known in present.open().filter(|known| sets_same(known)) {
+            let id = &known.proposal.id;
+            match self.compare(&known.actions) {
+                None => matching.push(id.clone()),
+                Some(mismatch) if other.is_none() && !planned.contains(id.as_str()) => other = Some((id, mismatch)),
+                Some(_) => {}
+            }
+        }
+        let step = if self.findings.iter().any(Finding::is_error) {
+            Some(Step::Blocked(Obstacle::Invalid))
+        } else if let Some((id, mismatch)) = other {
+            self.mismatch = Some(mismatch);
+            Some(Step::Blocked(Obstacle::Proposal(id.clone())))
+        } else if !matching.is_empty() {
+            Some(Step::InVote(matching))
         } else if !again && let Some(ended) = self.ended(present) {
             Some(Step::Ended(ended))
         } else {
@@ -320,6 +389,7 @@ fn of_threshold(number: u64, present: &Present) -> PlannedEntry {
     let mut entry = PlannedEntry::new(EntryKind::Service, "recovery-threshold");
     if number != present.recovery_threshold {
         entry.differ("recovery threshold", present.recovery_threshold.into(), number.into());
+        entry.replaced.push(present.recovery_threshold.into());
         let threshold = json!({ "recovery_threshold": number });
         entry.actions.push(Action::new("set_recovery_threshold", threshold));
     }
@@ -352,6 +422,9 @@ fn of_issuer(wanted: &WantedIssuer, present: &Present) -> PlannedEntry {
         if bundles.get(name).is_some_and(is_same) {
             entry.also.push(action);
         } else {
+            entry
+                .replaced
+                .push(json!(bundles.get(name).map(|known| certificates(known))));
             entry.actions.push(action);
         }
     }
@@ -367,6 +440,11 @@ fn of_issuer(wanted: &WantedIssuer, present: &Present) -> PlannedEntry {
     if is_same && has_keys {
         entry.also.push(action);
     } else {
+        // Keys that the service fetches change without a vote.
+        let voted_keys = known
+            .filter(|known| !known.auto_refresh)
+            .map(|_| known_keys(url, present));
+        entry.replaced.push(json!([known, voted_keys]));
         entry.actions.push(action);
     }
 
@@ -387,6 +465,7 @@ fn of_issuer(wanted: &WantedIssuer, present: &Present) -> PlannedEntry {
                 json!(voted),
                 json!(audiences.iter().collect::<BTreeSet<_>>()),
             );
+            entry.replaced.push(json!(voted));
             entry.actions.push(action);
         }
     }

@@ -2,13 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Action, ContractState, LogEntry, Member, Proposal, Service, Switch, TermsStatus, TokenIssuers};
+use client::{
+    Action, ContractState, LogEntry, Member, NextPolicy, Proposal, Service, Switch, TermsStatus, TokenIssuers,
+};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::{Consortium, plan::Plan, same};
-use crate::{CurrentText, TextKind};
+use crate::{
+    CurrentText, TextKind,
+    check::{ServiceState, proposed_threshold},
+};
 
 /// Most requests that are sent at the same time.
 const MAX_CONCURRENT: usize = 8;
@@ -43,6 +48,8 @@ pub struct PresentContract {
     pub status: Option<TermsStatus>,
     /// The policy in force.
     pub policy: Map<String, Value>,
+    /// The scheduled replacement of the policy.
+    pub next_policy: Option<NextPolicy>,
     /// Enabled options.
     pub options: BTreeSet<String>,
 }
@@ -148,6 +155,39 @@ impl Present {
         Ok(())
     }
 
+    /// Returns whether an accepted proposal has set the recovery threshold. Until then, the threshold is either the founders'
+    /// setting or follows the majority of the share holders.
+    ///
+    /// # Errors
+    /// Those of the service.
+    pub async fn is_threshold_voted(service: &Service) -> client::Result<bool> {
+        let proposals = service.proposals().await?;
+        let accepted = proposals.iter().filter(|proposal| proposal.state == "Accepted");
+        let actions = all(accepted.map(|proposal| service.proposal_actions(&proposal.id))).await?;
+        Ok(actions
+            .iter()
+            .flatten()
+            .any(|action| proposed_threshold(action).is_some()))
+    }
+
+    /// Returns the state that actions are checked against.
+    pub(super) fn for_check(&self) -> ServiceState {
+        let contracts = self.contracts.iter();
+        ServiceState {
+            members: self.members.clone(),
+            recovery_threshold: self.recovery_threshold,
+            issuers: Some(self.issuers.clone()),
+            audiences: self.audiences.clone(),
+            policies: contracts
+                .clone()
+                .map(|(id, contract)| (id.clone(), contract.policy.clone()))
+                .collect(),
+            next_policies: contracts
+                .filter_map(|(id, contract)| Some((id.clone(), contract.next_policy.clone()?)))
+                .collect(),
+        }
+    }
+
     /// Returns a member by its id.
     #[must_use]
     pub fn member(&self, id: &str) -> Option<&Member> {
@@ -217,13 +257,16 @@ async fn read_contract(id: &str, with_details: bool, service: &Service) -> clien
         text,
         status: None,
         policy: Map::new(),
+        next_policy: None,
         options: BTreeSet::new(),
     };
     if !with_details || !contract.is_accepted() {
         return Ok(contract);
     }
     contract.status = Some(service.contract_terms(id).await?);
-    contract.policy = service.policy(id).await?.claims;
+    let policy = service.policy_status(id).await?;
+    contract.policy = policy.present.claims;
+    contract.next_policy = policy.next;
     for option in OPTIONS {
         if service.contract_option(id, option).await?.status == Switch::Enabled {
             contract.options.insert(option.to_owned());

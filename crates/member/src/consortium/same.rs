@@ -1,11 +1,12 @@
 //! Whether two actions ask for the same. Another member makes them from its own copy of the text, with other tools.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{Action, Terms};
 use crypto::{Certificate, KeyParts, certificates_from_pem};
-use serde_json::{Value, json};
+use records::JsonFields as _;
+use serde_json::{Map, Value, json};
 
 /// Fields that the service adds to the text of a draft.
 const OF_DRAFT: [&str; 5] = ["id", "state", "version", "proposalId", "finalVotes"];
@@ -13,6 +14,10 @@ const OF_DRAFT: [&str; 5] = ["id", "state", "version", "proposalId", "finalVotes
 const SUBJECTS: [&str; 6] = ["contractId", "documentId", "issuer", "name", "cert", "member_id"];
 /// Members of a JSON Web Key that services keep, beside the key itself.
 const OF_KEY: [&str; 2] = ["kid", "issuer"];
+/// Name of the action that changes a policy.
+const SET_POLICY: &str = "set_clean_room_policy";
+/// Arguments of a policy change that takes effect immediately.
+const OF_POLICY: [&str; 4] = ["contractId", "type", "policyType", "claims"];
 
 /// Returns a text that is the same for actions that ask for the same, and for no others.
 pub(super) fn key(action: &Action) -> String {
@@ -20,12 +25,12 @@ pub(super) fn key(action: &Action) -> String {
 }
 
 /// Returns the arguments of an action in one form.
-fn arguments(action: &Action) -> Value {
+pub(super) fn arguments(action: &Action) -> Value {
     let mut args = action.args.clone().unwrap_or_default();
     match action.name.as_str() {
         "set_contract" => change(&mut args, "contract", draft),
         "set_member_document" => change(&mut args, "document", draft),
-        "set_clean_room_policy" => {
+        SET_POLICY => {
             change(&mut args, "claims", |values| *values = claims(values));
             if let Some(args) = args.as_object_mut() {
                 let unnamed = attestation::EvidenceKind::of_unnamed().name;
@@ -43,10 +48,54 @@ fn arguments(action: &Action) -> Value {
     args
 }
 
-/// Returns the [`key`]s of the actions that are decisions.
+/// Returns the decisions of a proposal, by their [`key`]s. Two proposals have the same effect if these keys are the same.
+///
+/// The order of policy actions matters, because a replacement discards the actions before it. So all policy actions of a
+/// contract are merged into one. If any of them removes claims or has a date, they are left as they are.
+pub(super) fn effect(actions: &[Action]) -> BTreeMap<String, Action> {
+    let mut policies: BTreeMap<&str, Vec<&Action>> = BTreeMap::new();
+    let mut decisions = Vec::new();
+    for action in actions.iter().filter(|action| action.name != "assert_service_identity") {
+        let contract = action.args.as_ref().and_then(|args| args.text("contractId"));
+        match contract.filter(|_| action.name == SET_POLICY) {
+            Some(contract) => policies.entry(contract).or_default().push(action),
+            None => decisions.push(action.clone()),
+        }
+    }
+    for (contract, parts) in policies {
+        match merged_policy(contract, &parts) {
+            Some(merged) => decisions.push(merged),
+            None => decisions.extend(parts.into_iter().cloned()),
+        }
+    }
+    decisions.into_iter().map(|action| (key(&action), action)).collect()
+}
+
+/// Returns the keys of [`effect`].
 pub(super) fn keys(actions: &[Action]) -> BTreeSet<String> {
-    let decisions = actions.iter().filter(|action| action.name != "assert_service_identity");
-    decisions.map(key).collect()
+    effect(actions).into_keys().collect()
+}
+
+/// Merges additions and immediate replacements of one policy. The result is for comparison only: it has no evidence kind,
+/// because each claim belongs to exactly one kind.
+fn merged_policy(contract: &str, parts: &[&Action]) -> Option<Action> {
+    let mut claims = Map::new();
+    let mut merged_operation = "add";
+    for part in parts {
+        let args = part.args.as_ref()?;
+        let operation = args
+            .text("type")
+            .filter(|operation| ["add", "replace"].contains(operation))?;
+        if !args.as_object()?.keys().all(|name| OF_POLICY.contains(&name.as_str())) {
+            return None;
+        }
+        if operation == "replace" {
+            merged_operation = operation;
+        }
+        deployment::change_policy(&mut claims, operation, args.get("claims")?.as_object()?);
+    }
+    let args = json!({ "contractId": contract, "type": merged_operation, "claims": claims });
+    Some(Action::new(SET_POLICY, args))
 }
 
 /// Returns whether two actions set the same thing, perhaps to different values.

@@ -8,6 +8,7 @@ mod text;
 use ::records::tables::CONTRACT_TERMS;
 use askama::{Template, filters::Safe};
 use client::{ClientError, Names, Service, Write};
+use member::check::{Finding, Severity, check_actions};
 use serde_json::Value;
 
 use super::details::ProposalDetails;
@@ -21,7 +22,7 @@ use crate::{
     terms::{Fact, facts, risks},
     text::{escape, phrase, segment},
 };
-pub(crate) use policies::policy_part;
+pub(crate) use policies::{policy_part, proposed_policy_part};
 use text::Text;
 
 /// Most characters of a change that is answered in the inbox: as much as fits on a screen.
@@ -56,13 +57,14 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
     let service = visit.service();
     let names = &visit.names;
     let limit = TimeLimit::new();
-    let (earlier, texts, policies, deployments, meaning, risks) = tokio::join!(
+    let (earlier, texts, policies, deployments, meaning, risks, warnings) = tokio::join!(
         earlier::parts(details, visit, limit),
         text::load(details, &visit.site, service),
         policies::load(details, service),
         deployments(details, service),
         meaning(details, visit),
-        risks(&visit.site, service)
+        risks(&visit.site, service),
+        warnings(details, service)
     );
     let texts = texts?;
     let risks = risks?;
@@ -88,7 +90,7 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
     }
     parts.extend(renewed);
     parts.extend(extensions(details, &texts, names)?);
-    parts.extend(policies.iter().filter_map(|policy| policy.part()));
+    parts.extend(policies.iter().filter_map(|policy| policy.part(&[])));
     parts.extend(policies::without_effect(details, &policies)?);
     parts.extend(earlier?);
     parts.extend(deployments);
@@ -100,7 +102,29 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
         (parts.is_empty(), is_explained),
         limit,
     )?);
+    parts.extend(warnings?);
     Ok(parts)
+}
+
+/// Returns the part with the findings for the actions of an open proposal, if there are any.
+async fn warnings(details: &ProposalDetails, service: &Service) -> Result<Option<Part>> {
+    if !details.proposal.is_open() {
+        return Ok(None);
+    }
+    let findings = check_actions(&details.actions, service).await?;
+    let paragraph = |finding: &Finding| format!("<p class=\"no\">{}</p>", escape(&finding_sentence(finding)));
+    let body: String = findings.iter().map(paragraph).collect();
+    Ok((!body.is_empty()).then(|| Part::new("Before you sign", "", Safe(body))))
+}
+
+/// Returns a finding as a sentence. It is not capitalised, because it can begin with the name of a member, contract or claim.
+pub(crate) fn finding_sentence(finding: &Finding) -> String {
+    let label = if finding.severity == Severity::Note {
+        "Note"
+    } else {
+        "Warning"
+    };
+    format!("{label}: {}.", finding.text)
 }
 
 /// Notes that a page shows the texts of a proposal as a whole, in these parts.

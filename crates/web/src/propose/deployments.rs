@@ -17,7 +17,9 @@ use records::JsonFields as _;
 use serde_json::{Map, Value, json};
 
 use super::{Problem, fields::Fields};
-use crate::{context::PageContext, findings, policy, proposals::change::policy_part, refusal::Result, text::escape};
+use crate::{
+    context::PageContext, findings, policy, proposals::change::proposed_policy_part, refusal::Result, text::escape,
+};
 
 /// First byte of a signed statement: the tag 18 of CBOR.
 const SIGNED: u8 = 0xd2;
@@ -242,7 +244,7 @@ pub(super) async fn judged(actions: &[Action], visit: &PageContext) -> Result<Op
         release: None,
     });
     // The voters read the same about the policy.
-    let policy = match policy_part(contract, voted, policy.clone()) {
+    let policy = match proposed_policy_part(contract, voted, policy.clone()) {
         Some(part) => format!("<p>{}</p>{}", escape(&part.note), part.body.0),
         None => format!("<p>The policy stays as it is.</p>{}", policy::html(&policy)?.0),
     };

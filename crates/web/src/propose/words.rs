@@ -4,10 +4,11 @@ mod members;
 mod service;
 
 use client::{Action, Member, Names, NodeRecord, UserIdentity};
+use member::check::{Finding, check_actions};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::{context::PageContext, refusal::Result};
+use crate::{context::PageContext, proposals::change::finding_sentence, refusal::Result};
 
 /// The meaning of a proposal.
 #[derive(Debug, Default, PartialEq, Serialize)]
@@ -84,6 +85,15 @@ impl Words {
             words.describe(action, &records);
         }
         Ok(words)
+    }
+
+    /// Describes and checks actions that the reader is about to propose. Also returns the error that prevents this, if any.
+    pub(super) async fn checked(visit: &PageContext, actions: &[Action]) -> Result<(Self, Option<String>)> {
+        let mut words = Self::of(visit, actions).await?;
+        let findings = check_actions(actions, visit.service()).await?;
+        let (errors, others): (Vec<_>, Vec<_>) = findings.into_iter().partition(Finding::is_error);
+        words.warnings.extend(others.iter().map(finding_sentence));
+        Ok((words, errors.first().map(finding_sentence)))
     }
 
     /// Describes an action, with each argument that its words leave out.
@@ -187,7 +197,7 @@ mod tests {
             format!("{:?} {:?} {:?}", words.follows, words.warnings, words.facts)
         };
         let audiences = |list: &[&str]| all("set_jwt_issuer_audiences", json!({"issuer": "i", "audiences": list}));
-        assert!(audiences(&[]).contains("are accepted here") && audiences(&["a"]).contains("are refused"));
+        assert!(!audiences(&[]).contains("are refused") && audiences(&["a"]).contains("are refused"));
         assert!(!all("set_jwt_issuer", json!({"issuer": "i", "jwks": {"keys": []}})).contains("fetches"));
         let invitation = |kind: &str, claims: Value| {
             all(

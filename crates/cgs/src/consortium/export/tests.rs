@@ -21,6 +21,7 @@ fn contract(data: Value, terms: &Value, policy: Value) -> PresentContract {
         text: record(json!({ "id": "x", "state": "Accepted", "data": data, "terms": terms })),
         status: Some(record(json!({ "time": "", "live": true, "terms": terms }))),
         policy: record(policy),
+        next_policy: None,
         options: ["logging".to_owned()].into(),
     }
 }
@@ -88,7 +89,7 @@ fn present() -> Present {
 fn an_exported_text_has_no_difference() {
     let mut present = present();
     let folder = tempfile::tempdir().unwrap();
-    let export = Export::of(&present).unwrap();
+    let export = Export::of(&present, true).unwrap();
     assert_eq!(export.left_out, ["the issuer nothing, which has no keys"]);
     let written = export.write(folder.path(), false).unwrap();
     let text = fs::read_to_string(folder.path().join(NAME)).unwrap();
@@ -110,11 +111,20 @@ fn an_exported_text_has_no_difference() {
 }
 
 #[test]
+fn only_a_voted_recovery_threshold_is_exported() {
+    let present = present();
+    for is_voted in [true, false] {
+        let (_, text) = Export::of(&present, is_voted).unwrap().files.pop().unwrap();
+        assert_eq!(text.contains("recovery-threshold"), is_voted, "{text}");
+    }
+}
+
+#[test]
 fn files_that_differ_are_replaced_only_if_told_to() {
     let present = present();
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().join("new");
-    let export = Export::of(&present).unwrap();
+    let export = Export::of(&present, true).unwrap();
     export.write(&folder, false).unwrap();
     let mine = folder.join("trial.json");
     fs::write(&mine, "mine").unwrap();

@@ -153,6 +153,7 @@ fn of_accepted(entry: &mut PlannedEntry, wanted: &WantedContract, known: &Presen
     let terms = wanted.terms.clone().unwrap_or_else(|| json!({}));
     let [before, after] = [&json!(in_force), &terms].map(same::terms);
     if before != after {
+        entry.replaced.push(before.clone());
         entry.differ("terms", before, after);
         let wanted_terms = serde_json::from_value::<Terms>(terms).unwrap_or_default();
         match extension(&wanted.id, &in_force, &wanted_terms) {
@@ -169,6 +170,8 @@ fn of_accepted(entry: &mut PlannedEntry, wanted: &WantedContract, known: &Presen
         let is_first = known.policy.is_empty();
         let operation = if is_first { Operation::Add } else { Operation::Replace };
         entry.actions.extend(policy_actions(wanted, operation));
+        let scheduled = known.next_policy.as_ref().map(|next| (&next.from, &next.proposal_id));
+        entry.replaced.push(json!([before, scheduled]));
         entry.differ("policy", if is_first { Value::Null } else { before }, after);
     }
 }

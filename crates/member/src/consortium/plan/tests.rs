@@ -107,6 +107,7 @@ impl Present {
                     text: contract,
                     status: Some(record::<TermsStatus>(status)),
                     policy: Map::new(),
+                    next_policy: None,
                     options: BTreeSet::new(),
                 };
                 self.contracts.insert(text("contractId"), contract);
@@ -307,7 +308,7 @@ fn what_members_have_ended_does_not_come_back_by_itself() {
 }
 
 #[test]
-fn only_proposals_whose_actions_are_all_in_the_text_count_as_its_own() {
+fn only_proposals_with_the_effect_of_the_entry_count_as_its_own() {
     let mut present = empty();
     let mut wanted = sample();
     present.apply(&wanted);
@@ -349,6 +350,161 @@ fn only_proposals_whose_actions_are_all_in_the_text_count_as_its_own() {
         let blocked = Step::Blocked(Obstacle::Proposal("9".into()));
         assert_eq!(*step(&open(&actions), "pilot"), blocked);
     }
+}
+
+fn entry<'a>(plan: &'a Plan, name: &str) -> &'a PlannedEntry {
+    plan.entries.iter().find(|entry| entry.name == name).unwrap()
+}
+
+/// Returns an entry as it is planned while a proposal is open.
+fn with_open(wanted: &Consortium, present: &Present, name: &str, actions: &[Action]) -> PlannedEntry {
+    let mut present = present.clone();
+    present.decided("Open", actions, 9);
+    entry(&Plan::new(wanted, &[], &present), name).clone()
+}
+
+#[test]
+fn a_proposal_without_the_audiences_blocks_the_issuer() {
+    let (wanted, present, name) = (sample(), empty(), "https://login.example");
+    let own = entry(&Plan::new(&wanted, &[], &present), name).actions.clone();
+    assert_eq!(
+        with_open(&wanted, &present, name, &own).step,
+        Step::InVote(vec!["9".into()])
+    );
+    let partial = with_open(&wanted, &present, name, &own[..2]);
+    assert_eq!(partial.step, Step::Blocked(Obstacle::Proposal("9".into())));
+    let mismatch = partial.mismatch.unwrap();
+    assert_eq!((mismatch.missing.as_slice(), mismatch.extra.len()), (&own[2..], 0));
+
+    // An action of another entry is not part of this one.
+    let more = [own, vec![member("ada").admission.unwrap()]].concat();
+    assert_eq!(
+        with_open(&wanted, &present, name, &more).mismatch.unwrap().extra,
+        more[3..]
+    );
+}
+
+#[test]
+fn issuers_with_one_bundle_do_not_block_each_other() {
+    let (mut wanted, mut present) = (sample(), empty());
+    wanted.issuers.push(WantedIssuer {
+        url: "https://other.example".into(),
+        ..wanted.issuers[0].clone()
+    });
+    let before = Plan::new(&wanted, &[], &present);
+    for (issuer, id) in wanted.issuers.iter().zip(8..) {
+        present.decided("Open", &entry(&before, &issuer.url).actions, id);
+    }
+    let plan = Plan::new(&wanted, &[], &present);
+    assert_eq!(*step(&plan, "https://login.example"), Step::InVote(vec!["8".into()]));
+    assert_eq!(*step(&plan, "https://other.example"), Step::InVote(vec!["9".into()]));
+    assert_eq!(plan.number(), before.number());
+}
+
+#[test]
+fn a_policy_in_several_actions_is_compared_by_its_effect() {
+    let (mut wanted, mut present) = (sample(), empty());
+    present.apply(&wanted);
+    let claims = record(json!({HOST_DATA: ["bb"], "oid": ["user"]}));
+    wanted.contracts[0].policy = PolicyChange::read(claims, "snp-caci").unwrap().by_kind();
+    let own = entry(&Plan::new(&wanted, &[], &present), "trial").actions.clone();
+    let [replace, add] = own.as_slice() else {
+        panic!("{own:?}")
+    };
+    let changed = |action: &Action, name: &str, value: &str| {
+        let mut action = action.clone();
+        action.args.as_mut().unwrap()[name] = value.into();
+        action
+    };
+    for (actions, is_same) in [
+        (own.clone(), true),
+        (
+            vec![changed(add, "type", "replace"), changed(replace, "type", "add")],
+            true,
+        ),
+        (vec![replace.clone()], false),
+        // This would keep the current policy.
+        (vec![add.clone()], false),
+        (vec![add.clone(), replace.clone()], false),
+        (vec![replace.clone(), add.clone(), replace.clone()], false),
+        (
+            vec![changed(replace, "from", "2099-01-01T00:00:00Z"), add.clone()],
+            false,
+        ),
+    ] {
+        let expected = if is_same {
+            Step::InVote(vec!["9".into()])
+        } else {
+            Step::Blocked(Obstacle::Proposal("9".into()))
+        };
+        assert_eq!(
+            with_open(&wanted, &present, "trial", &actions).step,
+            expected,
+            "{actions:?}"
+        );
+    }
+}
+
+#[test]
+fn the_number_covers_every_replaced_value() {
+    let (mut wanted, mut present) = (sample(), empty());
+    present.apply(&wanted);
+    wanted.recovery_threshold = Some(1);
+    wanted.contracts[0].policy = policy(&["aa", "bb"]);
+    wanted.contracts[0].terms.as_mut().unwrap()["limits"][0]["most"] = 9.into();
+    let issuer = &mut wanted.issuers[0];
+    issuer.audiences = Some(vec!["new".into()]);
+    issuer.bundle = Some(("roots".into(), "NEW".into()));
+    issuer.auto_refresh = false;
+    let reviewed = Plan::new(&wanted, &[], &present);
+
+    let url = "https://login.example";
+    let limits = json!([{"kind": "token", "most": 6}]);
+    for action in [
+        policy(&["cc"]).remove(0).action("trial"),
+        Action::new("extend_contract", json!({"contractId": "trial", "limits": limits})),
+        Action::new("set_recovery_threshold", json!({"recovery_threshold": 3})),
+        Action::new(
+            "set_jwt_issuer_audiences",
+            json!({"issuer": url, "audiences": ["other"]}),
+        ),
+        Action::new("set_ca_cert_bundle", json!({"name": "roots", "cert_bundle": "OTHER"})),
+    ] {
+        let mut changed = present.clone();
+        changed.accept(&action);
+        assert_ne!(
+            Plan::new(&wanted, &[], &changed).number(),
+            reviewed.number(),
+            "{action:?}"
+        );
+    }
+    let mut scheduled = present.clone();
+    scheduled.contracts.get_mut("trial").unwrap().next_policy = Some(record(json!({"from": "2099-01-01T00:00:00Z"})));
+    let plan = Plan::new(&wanted, &[], &scheduled);
+    assert_ne!(plan.number(), reviewed.number());
+    let findings = &entry(&plan, "trial").findings;
+    assert!(findings.iter().any(|one| one.text.contains("cancels")), "{findings:?}");
+
+    // The second member gets the same number after the first has proposed.
+    for (entry, id) in reviewed
+        .entries
+        .iter()
+        .zip(1..)
+        .filter(|(entry, _)| entry.step == Step::Propose)
+    {
+        present.decided("Open", &entry.actions, id);
+    }
+    assert_eq!(Plan::new(&wanted, &[], &present).number(), reviewed.number());
+}
+
+#[test]
+fn an_error_in_the_actions_blocks_the_entry() {
+    let mut wanted = sample();
+    wanted.contracts[0].policy = vec![PolicyChange::read(record(json!({"pcr4": ["a"]})), "snp-cvm").unwrap()];
+    assert_eq!(
+        *step(&Plan::new(&wanted, &[], &empty()), "trial"),
+        Step::Blocked(Obstacle::Invalid)
+    );
 }
 
 /// Texts that name all members, and differ in the rest.

@@ -65,12 +65,7 @@ pub(super) async fn load(details: &ProposalDetails, service: &Service) -> Result
                 Err(ClientError::Refused { .. }) => Map::new(),
                 policy => policy?.claims,
             };
-            policies.push(ChangedPolicy {
-                contract: contract.to_owned(),
-                after: before.clone(),
-                before,
-                from: None,
-            });
+            policies.push(ChangedPolicy::new(contract, before.clone(), before));
         }
         if let Some(policy) = policies.iter_mut().find(|policy| policy.contract == contract) {
             policy.apply(write);
@@ -111,18 +106,32 @@ pub(super) fn without_effect(details: &ProposalDetails, changed: &[ChangedPolicy
     Ok(parts)
 }
 
-/// Returns the part about the difference of two policies of a contract, in words; `None` if they are the same.
+/// Returns the part about the difference of two policies of a contract, in words and with the mistakes of the second one; `None` if
+/// they are the same.
 pub(crate) fn policy_part(contract: &str, before: Map<String, Value>, after: Map<String, Value>) -> Option<Part> {
-    let policy = ChangedPolicy {
-        contract: contract.to_owned(),
-        before,
-        after,
-        from: None,
-    };
-    policy.part()
+    let mistakes = member::policy_lint::check_policy(&after);
+    ChangedPolicy::new(contract, before, after).part(&mistakes)
+}
+
+/// As [`policy_part`], without the mistakes, for a page that shows the findings for the whole proposal.
+pub(crate) fn proposed_policy_part(
+    contract: &str,
+    before: Map<String, Value>,
+    after: Map<String, Value>,
+) -> Option<Part> {
+    ChangedPolicy::new(contract, before, after).part(&[])
 }
 
 impl ChangedPolicy {
+    fn new(contract: &str, before: Map<String, Value>, after: Map<String, Value>) -> Self {
+        Self {
+            contract: contract.to_owned(),
+            before,
+            after,
+            from: None,
+        }
+    }
+
     fn apply(&mut self, write: &Write) {
         match (&write.after, key(write)) {
             (Some(next), _) if write.table == NEXT_POLICIES => {
@@ -140,7 +149,7 @@ impl ChangedPolicy {
     }
 
     /// Returns the part with the claims in words; `None` if nothing changes.
-    pub(super) fn part(&self) -> Option<Part> {
+    pub(super) fn part(&self, mistakes: &[String]) -> Option<Part> {
         if self.before == self.after {
             return None;
         }
@@ -171,7 +180,6 @@ impl ChangedPolicy {
             1 => format!("A clean room of {contract} gets keys only if it proves them all."),
             _ => format!("One of these {kept} lists is enough for a clean room of {contract}, if it proves all of it."),
         };
-        let mistakes = member::policy_lint::check_policy(&self.after);
         let mistakes = mistakes.iter().map(|mistake| warning(mistake)).collect();
         // The template has no part that can fail.
         let body = Groups { groups, mistakes }.render().unwrap_or_default();

@@ -334,12 +334,10 @@ impl Text {
         }
     }
 
-    /// Returns a part about a contract that could not be deployed after its acceptance.
+    /// Returns a part about a sealed contract that could not be deployed after its acceptance. The check of the actions covers other
+    /// contracts, but it sees only the digest of a sealed text.
     pub(super) fn mistake(&self, is_open: bool) -> Option<Part> {
-        let after = self
-            .after
-            .as_ref()
-            .filter(|_| is_open && self.record.0 == "accepted_contracts")?;
+        let after = self.after.as_ref().filter(|_| is_open && self.sealed.is_some())?;
         let why = deployment::mistake(after)?;
         let body = format!("<p class=\"no\">{}.</p>", escape(&why));
         Some(Part::new(

@@ -1,7 +1,7 @@
 //! Proposals about members, users and invitations in words.
 
 use client::{Member, assessment::expiry};
-use crypto::{Certificate, PeerPublicKey};
+use crypto::Certificate;
 use serde_json::{Map, Value, json};
 
 use super::{Records, SignedValue, Words, text};
@@ -95,28 +95,6 @@ impl Words {
         };
         if records.members.iter().any(is_known) {
             self.warn("It is a member already. Its record is replaced, and it has to join again.");
-            return;
-        }
-        let same_key = |known: &&Member| {
-            Certificate::from_pem(&known.certificate).is_ok_and(|one| one.spki_der() == certificate.spki_der())
-        };
-        if records
-            .members
-            .iter()
-            .any(|known| known.name() == Some(name) || same_key(&known))
-        {
-            self.warn("There is a member with this name or key already. If this is a new certificate of the same party, propose \
-                       to remove the old one afterwards, or both have a vote.");
-        }
-        let spki = |pem: &str| PeerPublicKey::from_pem(pem).ok().map(|key| key.spki_der().to_vec());
-        let share = spki(share_key);
-        let others = records.members.iter().filter(|known| known.name() != Some(name));
-        let mut others = others.filter_map(|known| Some((known, spki(known.public_encryption_key.as_deref()?)?)));
-        if let Some((other, _)) = others.find(|(_, key)| share.as_ref() == Some(key)) {
-            let other = records.names.of(&other.id);
-            self.warn(format!(
-                "This is also the recovery key of {other}. Who has it can use the shares of both."
-            ));
         }
     }
 
@@ -236,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_certificate_of_a_member_gets_a_warning() {
+    fn only_the_certificate_of_a_member_replaces_its_record() {
         let key = SigningKey::generate(Curve::P256).unwrap();
         let now = client::now();
         let certificate = |from| self_signed(&key, "uni", &[], Validity { from, days: 365 }).unwrap();
@@ -251,7 +229,7 @@ mod tests {
             )
         };
         assert!(set(&known, "uni").warnings[0].contains("has to join again"));
-        assert!(set(&renewed, "university").warnings[0].contains("this name or key"));
+        assert_eq!(set(&renewed, "university").warnings, [""; 0]);
         let new = words(
             "set_member",
             &json!({"cert": renewed.to_pem(), "member_data": {"identifier": "x"}}),

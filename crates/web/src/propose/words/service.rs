@@ -30,10 +30,6 @@ impl Words {
                 for certificate in certificates_from_pem(text(arguments, "cert_bundle")).unwrap_or_default() {
                     self.text("Authority", certificate.subject());
                     self.digest("Its digest", certificate.id());
-                    if certificate.is_server_and_authority() {
-                        self.warn("This is the certificate of a server and of an authority at once. The service refuses such a \
-                                   server. Choose the certificate of the authority alone.");
-                    }
                 }
             }
             "set_jwt_issuer" => self.follows(if arguments.get("auto_refresh") == Some(&Value::Bool(true)) {
@@ -74,7 +70,7 @@ impl Words {
         let audiences = arguments.get("audiences").and_then(Value::as_array);
         let audiences: Vec<&str> = audiences.into_iter().flatten().filter_map(Value::as_str).collect();
         if audiences.is_empty() {
-            self.warn("Tokens that this issuer has made for other services are accepted here, too.");
+            self.text("Tokens for", "any audience");
             return;
         }
         self.text("Tokens for", audiences.join(" or "));
