@@ -9,7 +9,7 @@ mod shares;
 mod verifiers;
 
 pub use expiry::expiry;
-pub use findings::{Finding, Level};
+pub use findings::{Finding, LAUNCH_MEASUREMENT, Level};
 pub use judged::{Judged, JudgedMember};
 pub use powers::{ALL_BUT_ONE, ANY_PARTY, EACH_MEMBER, HOST_OPERATOR, Power, powers};
 pub use verifiers::{TrustedVerifiers, trusted_verifiers};
@@ -32,7 +32,8 @@ pub struct Expectations<'a> {
 /// Result of an assessment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// All findings are as expected, and attestation evidence proves the software.
+    /// All findings are as expected, and the attestation evidence has the expected values. These prove the software unless
+    /// [`Assessment::has_bare_measurement`] is true.
     Verified,
     /// No finding contradicts the expectations, but no evidence proves the software.
     NotVerifiable,
@@ -56,6 +57,13 @@ pub struct Assessment {
 }
 
 impl Assessment {
+    /// Returns whether the evidence rests on a launch measurement alone, which covers cgs only if it was computed from an image that
+    /// contains cgs.
+    #[must_use]
+    pub fn has_bare_measurement(&self) -> bool {
+        self.findings.iter().any(|finding| finding.what == LAUNCH_MEASUREMENT)
+    }
+
     /// Returns the result.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
@@ -160,11 +168,17 @@ pub async fn assess_state(service: &Service, expectations: Expectations<'_>) -> 
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let threshold = facts.info.configuration.recovery_threshold;
     let powers = powers(&members, threshold, shipped, facts.quote.format == findings::VIRTUAL);
-    Ok(Assessment {
+    let mut assessment = Assessment {
         judged,
         constitution,
         members,
         findings,
         powers,
-    })
+    };
+    if assessment.has_bare_measurement()
+        && let Some(host) = assessment.powers.iter_mut().find(|power| power.who == HOST_OPERATOR)
+    {
+        host.what += "; read all secrets and change everything, if the launch measurement does not cover cgs";
+    }
+    Ok(assessment)
 }

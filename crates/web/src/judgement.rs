@@ -2,7 +2,10 @@
 
 use client::{
     Member,
-    assessment::{ALL_BUT_ONE, ANY_PARTY, Assessment, EACH_MEMBER, Finding, HOST_OPERATOR, Level, Power, Verdict},
+    assessment::{
+        ALL_BUT_ONE, ANY_PARTY, Assessment, EACH_MEMBER, Finding, HOST_OPERATOR, LAUNCH_MEASUREMENT, Level, Power,
+        Verdict,
+    },
 };
 
 /// The result of an assessment as a sentence, whose second half is marked.
@@ -42,6 +45,11 @@ pub(crate) struct Alone {
 pub(crate) const IN_THE_CLEAR: &str = "The service runs on an ordinary machine. Its operator can read and change everything in it, \
                             keys included. Good for a trial, not for real data.";
 
+/// What evidence without a UVM endorsement does not prove.
+const BARE_MEASUREMENT: &str = "The processor proves how the virtual machine was started (its launch measurement). That proves the \
+                                program only if the measurement was computed from an image that contains cgs. Otherwise, whoever \
+                                administers the machine can run another program and read all keys. Ask how the value was computed.";
+
 /// Returns the result for a party that is invited, and has not joined.
 pub(crate) fn of_invitation(assessment: &Assessment) -> Judgement {
     let proven = "The service runs the program that you were promised, and its operator cannot look inside.";
@@ -56,7 +64,7 @@ pub(crate) fn of_service(assessment: &Assessment) -> Judgement {
     let refused = "Sign nothing. The service is not as agreed.";
     let whom = "Call the other members, and do not use an address or a number from this page.";
     let begin = match assessment.verdict() {
-        Verdict::Verified => "The service runs as agreed,",
+        Verdict::Verified if !assessment.has_bare_measurement() => "The service runs as agreed,",
         _ => "The service answers as agreed,",
     };
     Judgement::new(assessment, [begin, proven, refused, whom])
@@ -66,6 +74,10 @@ impl Judgement {
     /// `refused` is the sentence about a service that must not be used, and `whom` says whom to ask then.
     fn new(assessment: &Assessment, [begin, proven, refused, whom]: [&'static str; 4]) -> Self {
         let (begin, class, end, lead) = match assessment.verdict() {
+            Verdict::Verified if assessment.has_bare_measurement() => {
+                let end = "but the evidence may not cover the program.";
+                (begin, "unsure", end, BARE_MEASUREMENT)
+            }
             Verdict::Verified => (begin, "good", "and the processor proves it.", proven),
             Verdict::NotVerifiable => {
                 let end = "but nothing proves which program runs.";
@@ -86,6 +98,9 @@ fn why_not_verifiable(assessment: &Assessment) -> &'static str {
     if assessment.judged.platform == VIRTUAL {
         return IN_THE_CLEAR;
     }
+    if assessment.has_bare_measurement() {
+        return BARE_MEASUREMENT;
+    }
     "Its processor proves a program, and the members have admitted that one. Ask another member for the digest to expect, to \
      be sure that it is the right one."
 }
@@ -96,7 +111,7 @@ pub(crate) const VIRTUAL: &str = "Insecure_Virtual";
 /// Returns everything that was checked, in a fixed order. Checks against an invitation are part of those of the same property.
 pub(crate) fn checks(assessment: &Assessment) -> Vec<Check> {
     const ORDER: [(&str, &[&str]); 12] = [
-        ("Program", &["evidence", "invitation: build"]),
+        ("Program", &["evidence", "invitation: build", LAUNCH_MEASUREMENT]),
         ("Service", &["service", "invitation: service"]),
         ("Rules", &["constitution", "invitation: constitution"]),
         ("Version", &["application", "invitation: version"]),
@@ -197,6 +212,14 @@ fn check(label: &'static str, findings: &[&Finding], assessment: &Assessment) ->
 fn program(level: Level, assessment: &Assessment) -> String {
     if assessment.judged.platform == VIRTUAL {
         return "Not proven. Only a machine with a confidential processor can prove it.".into();
+    }
+    if assessment.has_bare_measurement() {
+        let expected = if level == Level::NotVerifiable {
+            "Nobody has given you the launch measurement to expect."
+        } else {
+            "The launch measurement is as promised."
+        };
+        return format!("{expected} It proves the program only if it was computed from an image that contains cgs.");
     }
     if level == Level::Good {
         return "Proven by the processor, as promised.".into();
@@ -360,6 +383,21 @@ mod tests {
             (1, "Program", "unsure")
         );
         assert!(of_service(&plain).lead.contains("ordinary machine"));
+    }
+
+    #[test]
+    fn a_bare_launch_measurement_is_not_called_a_proof_of_the_program() {
+        let findings = [
+            ("evidence", Level::Good, "x"),
+            (LAUNCH_MEASUREMENT, Level::Warning, "y"),
+        ];
+        let bare = assessment("AMD_SEV_SNP_v1", &findings);
+        assert_eq!(bare.verdict(), Verdict::Verified);
+        for judgement in [of_invitation(&bare), of_service(&bare)] {
+            assert_eq!((judgement.class, judgement.lead), ("unsure", BARE_MEASUREMENT));
+        }
+        let shown: Vec<_> = checks(&bare).iter().map(|check| (check.label, check.class)).collect();
+        assert_eq!(shown, [("Program", "unsure")]);
     }
 
     #[test]

@@ -25,6 +25,9 @@ const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 /// can do alone. With --invitation, compares the service with what was promised. The assessed state
 /// is stored, and `cgs member activate` acknowledges exactly that state.
 ///
+/// Without a UVM endorsement, a launch measurement proves that cgs runs only if it was computed from
+/// a measured image that contains cgs. The command then warns, and the exit code is not affected.
+///
 /// Exit codes: 0 verified; 12 no evidence proves which program runs, as always on the virtual
 /// platform (accept that for a trial with --accept virtual-platform); 13 the service is not as
 /// promised.
@@ -157,6 +160,9 @@ fn text(assessment: &Assessment, is_accepted: bool, difference: &str) -> String 
         Verdict::NotVerifiable if is_accepted => "accepted for a trial: nothing proves which program runs",
         Verdict::NotVerifiable if assessment.judged.platform == VIRTUAL_PLATFORM => {
             "application NOT verifiable, as always on the platform virtual. For a trial, add --accept virtual-platform"
+        }
+        Verdict::Verified if assessment.has_bare_measurement() => {
+            "verified, but this proves which program runs only if the expected launch measurement covers cgs (see the warning)"
         }
         other => verdict(other),
     };

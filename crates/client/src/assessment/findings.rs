@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use attestation::uvm;
 use base64::prelude::*;
 use crypto::Certificate;
 use http::Method;
@@ -13,6 +14,9 @@ use crate::{API_VERSION, Body, ClientError, Connection, ExposedRecord, Invitatio
 
 /// Evidence format of the platform `virtual`, which proves nothing.
 pub(super) const VIRTUAL: &str = "Insecure_Virtual";
+
+/// Name of the finding that the launch measurement of a node may not cover cgs.
+pub const LAUNCH_MEASUREMENT: &str = "launch measurement";
 
 // Ends of the subjects of texts, for `Finding::subject`.
 const RENEWABLE: &str = "; a vote can renew it";
@@ -90,6 +94,11 @@ pub(super) fn all(
         shares::recovery(judged),
     ];
     findings.extend(node_key(facts)?);
+    if let Some(tls) = &facts.tls
+        && let Ok(proven) = node_attestation::verify(&facts.quote, &tls.public_key()?)
+    {
+        findings.extend(bare_measurement(proven.uvm.as_ref()));
+    }
     findings.extend(facts.join_program.as_deref().map(join_program));
     findings.extend(certificate("service certificate", connection.service(), now));
     findings.extend(
@@ -167,6 +176,20 @@ fn evidence(connection: &Connection, facts: &Facts, invitation: Option<&Invitati
                     the expected one, and pass it to `cgs login` (--expect-host-data, --expect-measurement)";
         Finding::new(Level::NotVerifiable, what, format!("{found}: {text}"))
     })
+}
+
+/// Warns that verified evidence may say nothing about the program. Anybody can sign an endorsement, so only Microsoft's endorsement of
+/// its utility VM shows that the guest enforces the container policy in the host data.
+fn bare_measurement(endorsement: Option<&uvm::Endorsement>) -> Option<Finding> {
+    if endorsement
+        .is_some_and(|endorsement| endorsement.did == uvm::AZURE_ISSUER && endorsement.feed == uvm::AZURE_FEED)
+    {
+        return None;
+    }
+    let text = "the node has no UVM endorsement from Microsoft. Its launch measurement proves that cgs runs only if you computed the \
+                expected value from a measured image that contains cgs. On AWS, on Google Cloud and with QEMU's default firmware it \
+                covers the firmware only: any program can then present it, and whoever administers the VM can read all secrets";
+    Some(Finding::new(Level::Warning, LAUNCH_MEASUREMENT, text))
 }
 
 /// Checks that the evidence, the node id and the TLS connection are about the same key.
@@ -413,6 +436,26 @@ mod tests {
         assert_eq!(build(&judged(), Some("b")).level, Level::Good);
         assert_eq!(build(&judged(), Some("other")).level, Level::Failure);
         assert_eq!(build(&judged(), None).level, Level::Note);
+    }
+
+    #[test]
+    fn a_launch_measurement_gets_a_warning_unless_microsoft_endorses_it() {
+        let level = |did: Option<&str>| {
+            let endorsement = did.map(|did| uvm::Endorsement {
+                did: did.into(),
+                feed: uvm::AZURE_FEED.into(),
+                svn: "101".into(),
+                measurement: [0; 48],
+                statement: [0; 32],
+            });
+            bare_measurement(endorsement.as_ref()).map(|finding| finding.level)
+        };
+        assert_eq!(level(None), Some(Level::Warning));
+        assert_eq!(
+            level(Some("did:x509:0:sha256:other::subject:CN:host")),
+            Some(Level::Warning)
+        );
+        assert_eq!(level(Some(uvm::AZURE_ISSUER)), None);
     }
 
     #[test]
