@@ -69,10 +69,11 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
             session.set_consent(&one.contract, to).await.map_err(refused)?;
         }
     }
+    show(one, session, context).await?;
     if to == Switch::Disabled {
         context.note(WITHDRAWAL_LIMITS);
     }
-    show(one, session, context).await
+    Ok(())
 }
 
 async fn show(one: &ContractArgs, session: &Session, context: &Context) -> Result {
