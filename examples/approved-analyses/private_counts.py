@@ -34,6 +34,9 @@ EXPRESSIONS |= {"CONSTANT", "FUNCTION", "OPERATOR", "PARAMETER", "TYPE"}
 OPERATORS = {"+", "-", "*", "/", "//", "%", "||", "~~", "!~~"}
 FUNCTIONS = {"concat", "if", "left", "lower", "month", "upper", "year"}
 
+GROUPS_CHANGED = 2
+"""Groups that can differ if anything about one person changes: the person leaves one group and enters another."""
+
 dp.enable_features("contrib")
 
 
@@ -136,14 +139,14 @@ class Noise:
         That may fail with the probability `delta`, since a group that appears shows that somebody is in it.
         """
         # A bit more noise, since its scale is rounded.
-        self.scale = 1.000001 / epsilon
-        self.threshold = smallest + math.ceil(self.scale * math.log(0.5 / delta))
+        self.scale = 1.000001 * GROUPS_CHANGED / epsilon
+        self.threshold = max(smallest, GROUPS_CHANGED) + math.ceil(self.scale * math.log(GROUPS_CHANGED / delta))
         """Groups with a smaller count are left out."""
         people = dp.vector_domain(dp.atom_domain(T=str)), dp.symmetric_distance()
         noise = dp.m.then_laplace_threshold(scale=self.scale, threshold=self.threshold)
         self._counted = people >> dp.t.then_count_by(TV="i64") >> noise
-        # OpenDP proves it for one person more or less.
-        if not self._counted.check(1, (epsilon, delta)):
+        # OpenDP proves it for inputs in which one entry is removed and another is added.
+        if not self._counted.check(GROUPS_CHANGED, (epsilon, delta)):
             raise ValueError(f"there is no noise for epsilon {epsilon} and delta {delta}")
 
     def count(self, groups: list[str]) -> dict[str, int]:

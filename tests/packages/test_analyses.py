@@ -264,7 +264,7 @@ ask '{"analysis": "free", "parameters": {}}' || true
 # The analysis of the reference page.
 SHOWN = """
 approve shown
-answer=$(ask '{"analysis": "shown", "parameters": {"ward": "heart", "since": "2025-07-01", "youngest": 50}}')
+answer=$(ask '{"analysis": "shown", "parameters": {"ward": "heart", "since": "2025-07-01", "youngest": 40}}')
 cgs --profile ada result review trial "$answer" "$answer.enc" --to reviewed-months.json
 cat reviewed-months.json && echo
 cgs --profile ada contract spending trial
@@ -304,7 +304,7 @@ def test_the_example_answers_by_approved_analyses_only(installed: tools.Installe
     assert len(answers) == 2, said
     counts = answers[0]["counts"]
     assert counts["few refills"] > 2 * counts["most refills"], said
-    assert (round(answers[0]["noiseScale"], 3), answers[0]["threshold"]) == (2.0, 37)
+    assert (round(answers[0]["noiseScale"], 3), answers[0]["threshold"]) == (4.0, 69)
     assert sorted(answers[1]["counts"], key=int) == ["7", "8", "9", "10", "11", "12"]
     assert "ParameterNotApproved" in said
     assert "needs the approval of all who decide on the contract" in said
