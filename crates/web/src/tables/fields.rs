@@ -189,8 +189,8 @@ impl TableFields {
         }
         if let Some(person) = person.filter(|person| person.has_names()) {
             doubts.push(format!(
-                "{} has names. The other tables have the same people only if they are written exactly the same there: an email address or a \
-                 number is safer.",
+                "{} has names. The other tables have the same people only if they are written exactly the same there: an email \
+                 address or a number is safer.",
                 person.header
             ));
         }
@@ -213,8 +213,10 @@ impl TableFields {
             ));
         }
         let person = self.person.and_then(|number| self.columns.get(number));
-        let person =
-            person.ok_or("Choose the column that tells people apart, such as an email address or a patient number. The id of a visit or an order would count one person as several.")?;
+        let person = person.ok_or(
+            "Choose the column that tells people apart, such as an email address or a patient number. \
+                 The id of a visit or an order would count one person as several.",
+        )?;
         let mut columns = IndexMap::new();
         for (number, column) in self.columns.iter().enumerate() {
             if self.is_person(number) || column.kind == Kind::LeftOut {
