@@ -292,6 +292,4 @@ fn missing_value(value: &Value, stored: &[Value]) -> String {
 }
 
 #[cfg(test)]
-mod inheritance_tests;
-#[cfg(test)]
 mod tests;

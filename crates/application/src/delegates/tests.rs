@@ -1,3 +1,5 @@
+mod inheritance;
+
 use serde_json::json;
 
 use super::*;
@@ -6,7 +8,7 @@ use crate::{
     testing::{CleanRoom, container, input, machine, member, refused, run_attested, text, with_policy},
 };
 
-pub(super) fn request(of: &str, id: &str, body: &str) -> Input {
+fn request(of: &str, id: &str, body: &str) -> Input {
     let params = vec![
         ("contractId", "c".into()),
         ("delegateType", of.into()),
@@ -18,7 +20,7 @@ pub(super) fn request(of: &str, id: &str, body: &str) -> Input {
     }
 }
 
-pub(super) fn put(tx: &mut Tx, of: &str, id: &str, data: &Value) -> Result<Output> {
+fn put(tx: &mut Tx, of: &str, id: &str, data: &Value) -> Result<Output> {
     put_by(&container(), tx, of, id, data)
 }
 
@@ -30,7 +32,7 @@ fn put_by(clean_room: &CleanRoom, tx: &mut Tx, of: &str, id: &str, data: &Value)
     .map(|outcome| outcome.into_parts().0)
 }
 
-pub(super) fn get(tx: &mut Tx, of: &str, id: &str) -> Value {
+fn get(tx: &mut Tx, of: &str, id: &str) -> Value {
     let output = get_delegate(tx, &member("accepted"), &request(of, id, "")).unwrap();
     serde_json::from_str::<Value>(text(&output)).unwrap()["claims"].take()
 }
@@ -62,11 +64,11 @@ fn a_clean_room_adds_and_removes_a_delegation() {
     assert_eq!(get(&mut tx, "secrets", "unknown"), json!({}));
 }
 
-pub(super) const POLICY: &str = "public:ccf.gov.policies.cleanroom-c";
+const POLICY: &str = "public:ccf.gov.policies.cleanroom-c";
 
-pub(super) const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
+const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
 
-pub(super) fn adds(value: &str) -> Value {
+fn adds(value: &str) -> Value {
     json!({"type": "add", "claims": {HOST_DATA: value}})
 }
 

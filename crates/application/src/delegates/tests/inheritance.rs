@@ -1,17 +1,12 @@
 //! Delegates under the voted policy (D54, D55), and the audit of their releases.
 
 use attestation::{Claims, Trail, Verifier};
-use serde_json::json;
 
-use super::{
-    tests::{HOST_DATA, POLICY, adds, get, put, request},
-    *,
-};
+use super::*;
 use crate::{
     attested::release::{earlier_rules_gap, inconsistency, unmet_claim},
     records::RELEASES,
-    secrets,
-    testing::{CleanRoom, body, container, input, machine, member, run_attested, with_policy},
+    testing::body,
 };
 
 const REFUSED: &str = "VerifySnpAttestationFailed";
