@@ -142,7 +142,7 @@ fn explain(policies: &[Named], kind: &EvidenceKind, claims: &::attestation::Clai
             .iter()
             .filter(|(claim, _)| !others(claim))
             .map(|(claim, values)| (claim.clone(), values.clone()));
-        Policy::from_json(&own.collect()).map_err(|why| usage!("{name}: {why}"))
+        Policy::from_json(&policy::with_defaults(own.collect())).map_err(|why| usage!("{name}: {why}"))
     };
     let wanted = policies.iter().map(wanted).collect::<Result<Vec<_>, _>>()?;
     let named: Vec<(&str, &Policy)> = policies.iter().map(|(name, _)| name.as_str()).zip(&wanted).collect();

@@ -228,7 +228,7 @@ fn accepts(policy: &Map<String, Value>, claim: &str, values: &Value) -> bool {
     list(values).iter().all(|value| accepted.contains(value))
 }
 
-/// Explains which unintended containers would meet a policy, if any.
+/// Explains which unintended containers would meet a policy, or that the policy relies on the default endorser (D54).
 #[must_use]
 pub fn hole(policy: &Map<String, Value>) -> Option<&'static str> {
     let claims = Kind::Caci.part(policy);
@@ -242,9 +242,9 @@ pub fn hole(policy: &Map<String, Value>) -> Option<&'static str> {
         return None;
     }
     Some(
-        "the owner of a machine can start any software on it with any host data, and the policy would not identify the \
-         utility VM below the containers. Require its endorsement (uvm_endorsements-did and -feed) or its launch measurement \
-         (x-ms-sevsnpvm-launchmeasurement); this ends what clean rooms have delegated",
+        "the owner of a machine can start any software on it with any host data, so the service also requires Microsoft's \
+         endorsement of the utility VM below the containers. To admit other machines, list their endorser (uvm_endorsements-did) \
+         or their launch measurement (x-ms-sevsnpvm-launchmeasurement)",
     )
 }
 
@@ -334,7 +334,7 @@ mod tests {
         // A policy with neither gets all claims, and one that never had endorsements gets a note.
         assert_eq!(addition_of("aa", &only(NO_HOST_DATA)), whole);
         assert_eq!(addition_of("bb", &only("aa")), [only("bb")]);
-        assert!(hole(&only("aa")).unwrap().contains("utility VM"));
+        assert!(hole(&only("aa")).unwrap().contains("requires Microsoft's"));
         let all = PolicyChange {
             claims: old.clone(),
             ..removal_of("aa")

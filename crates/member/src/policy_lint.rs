@@ -84,6 +84,7 @@ fn mistakes_in(claims: &Map<String, Value>) -> Vec<String> {
         .into_iter()
         .chain(missing)
         .chain(unproven)
+        .chain(unproven_token_claims(claims).map(str::to_owned))
         .chain(unmeasured_gpus(claims))
         .collect()
 }
@@ -147,18 +148,36 @@ fn unmeasured_gpus(policy: &Map<String, Value>) -> Option<String> {
 #[must_use]
 pub fn unproven_registers(policy: &Map<String, Value>) -> Option<&'static str> {
     let part = Kind::Cvm.part(policy);
-    let has_registers = part.keys().any(|claim| claim.starts_with("pcr"));
+    // A signed release stands for registers.
+    let is_register = |claim: &String| claim.starts_with("pcr") || claim == "machine-software-issuer";
+    let has_registers = part.keys().any(is_register);
     let text = "the owner of any SEV-SNP machine can have it report these registers (pcr…), whatever it runs. Name the paravisor, too, \
                 which reports them on Azure: paravisor-launchmeasurement or paravisor-idkeydigest";
     (has_registers && !PARAVISOR.iter().any(|claim| part.contains_key(*claim))).then_some(text)
 }
 
-/// Explains why host data alone name no program, if a policy names neither the utility VM below the containers nor its maker.
+/// Explains why the workload claims in a verifier's token prove nothing, if a policy names them without the system that reports them.
+fn unproven_token_claims(policy: &Map<String, Value>) -> Option<&'static str> {
+    let names = |prefix: &str| policy.keys().any(|claim| claim.starts_with(prefix));
+    if (names("tdx_rtmr") || names("tdx_mrconfigid")) && !names("tdx_mrtd") {
+        return Some(
+            "the owner of any TDX machine can start a guest that reports these values (tdx_rtmr…, tdx_mrconfigid), whatever it runs. \
+             Add tdx_mrtd, which identifies the guest's firmware",
+        );
+    }
+    (names("submods.container.image_") && !names("swname")).then_some(
+        "the policy accepts the container image claims of any operating system that the verifier attests. Add swname with the value \
+         CONFIDENTIAL_SPACE",
+    )
+}
+
+/// Explains why host data did not identify a workload, if the claims that a service enforced included neither a launch measurement nor
+/// an endorser. This concerns audits of earlier releases only: policies now imply an endorser (D54).
 #[must_use]
 pub fn unendorsed_machine(policy: &Map<String, Value>) -> Option<&'static str> {
     let part = Kind::Caci.part(policy);
-    let text = "the policy says nothing of the utility VM below the containers, and the owner of any SEV-SNP machine can start another one \
-                with the same host data. Name its maker, uvm_endorsements-did, or x-ms-sevsnpvm-launchmeasurement";
+    let text = "the service did not yet require an endorsement of the utility VM, so the owner of any SEV-SNP machine could start \
+                other software with the same host data";
     (part.contains_key(HOST_DATA) && !UTILITY_VM.iter().any(|claim| part.contains_key(*claim))).then_some(text)
 }
 
@@ -192,16 +211,6 @@ fn trusted_maker(kind: &EvidenceKind, claims: &Map<String, Value>) -> Option<Str
         values("svn").unwrap_or_default(),
         values("issuer")?
     ))
-}
-
-/// Returns [`trust`] for the policies that the actions of a proposal set.
-#[must_use]
-pub fn trust_in_actions(actions: &[Action]) -> Option<String> {
-    let changes = actions.iter().filter(|action| action.name == "set_clean_room_policy");
-    let added = changes
-        .filter_map(|action| action.args.as_ref())
-        .filter(|args| args.get("type").is_none_or(|change| change != "remove"));
-    added.filter_map(|args| args.get("claims")?.as_object()).find_map(trust)
 }
 
 pub(crate) fn check_claims(claims: &Map<String, Value>) -> Vec<String> {
@@ -473,6 +482,26 @@ mod tests {
     }
 
     #[test]
+    fn d54_workload_claims_without_the_firmware_that_reports_them_are_a_mistake() {
+        let digest = "ab".repeat(48);
+        let token = json!({"verifier": ["v"], "dbgstat": ["disabled"]});
+        let release = json!({
+            "machine-software-feed": ["f"], "machine-software-svn": [1], "machine-software-ledgers": ["l"],
+        });
+        for (mut policy, workload, firmware) in [
+            (token.clone(), "tdx_rtmr2", "tdx_mrtd"),
+            (token.clone(), "tdx_mrconfigid", "tdx_mrtd"),
+            (token, "submods.container.image_digest", "swname"),
+            (release, "machine-software-issuer", "paravisor-idkeydigest"),
+        ] {
+            policy[workload] = json!([digest]);
+            assert!(mistakes(policy.clone()).contains(firmware), "{workload}");
+            policy[firmware] = json!([digest]);
+            assert_eq!(mistakes(policy), "", "{workload}");
+        }
+    }
+
+    #[test]
     fn host_data_need_the_machine_below_them() {
         let of = |policy: Value| unendorsed_machine(policy.as_object().unwrap()).is_some();
         assert!(of(json!({HOST_DATA: ["ab"], "uvm_endorsements-feed": ["f"]})));
@@ -482,20 +511,16 @@ mod tests {
 
     #[test]
     fn votes_say_which_verifier_is_trusted() {
-        let action = |change: &str, verifier: &str| {
+        let of = |verifier: &str| {
             let claims = json!({"verifier": [verifier, "key:ab"], "dbgstat": ["disabled"]});
-            Action::new(
-                "set_clean_room_policy",
-                json!({"contractId": "c", "type": change, "claims": claims}),
-            )
+            trust(claims.as_object().unwrap()).unwrap()
         };
-        let text = trust_in_actions(&[action("add", "google-confidential-space")]).unwrap();
+        let text = of("google-confidential-space");
         assert!(
             text.contains("whatever Google (Confidential Space) or key:ab says"),
             "{text}"
         );
-        assert_eq!(trust_in_actions(&[action("remove", "x")]), None);
-        assert!(!trust_in_actions(&[action("replace", "x\ny")]).unwrap().contains('\n'));
+        assert!(!of("x\ny").contains('\n'));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ::attestation::{EvidenceKind, ParsedEvidence, Rejection, tdx::Collateral};
+use ::attestation::{EvidenceKind, ParsedEvidence, Rejection, policy::delegated, tdx::Collateral};
 use evidence::{IntelService, extended_report};
 use serde_json::{Map, Value};
 
@@ -104,26 +104,33 @@ fn document(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
 /// A policy with its name.
 pub(super) type Named = (String, Map<String, Value>);
 
-/// Reads the policy of a file, and those of its delegates.
+/// Reads the policy of a file, and those of its delegates with the claims that they inherit.
 pub(super) fn policies(file: &Path) -> Result<Vec<Named>> {
     let mut object = data::object(file)?;
     let delegates = object.remove("delegates").unwrap_or_default();
+    let inactive = object.remove("inactiveDelegates").unwrap_or_default();
     let inner = ["policy", "claims"]
         .into_iter()
         .find(|name| object.get(*name).is_some_and(Value::is_object));
     if let Some(Value::Object(inner)) = inner.and_then(|name| object.remove(name)) {
         object = inner;
     }
-    let mut policies = vec![(file.display().to_string(), object)];
-    for delegate in delegates.as_array().into_iter().flatten() {
+    let name_of = |delegate: &Value| {
         let part = |name: &str| delegate.get(name).and_then(Value::as_str).unwrap_or_default();
-        let name = format!("{}/{}", part("delegateType"), part("delegateId"));
-        let claims = delegate
-            .get("claims")
-            .and_then(Value::as_object)
-            .cloned()
-            .unwrap_or_default();
-        policies.push((name, claims));
+        format!("{}/{}", part("delegateType"), part("delegateId"))
+    };
+    // Inheritance already excludes the delegates that are inactive for one kind of evidence only.
+    let inactive = inactive.as_array().into_iter().flatten();
+    let inactive: Vec<String> = inactive
+        .filter(|one| one.get("policyType").is_none())
+        .map(name_of)
+        .collect();
+    let mut policies = vec![(file.display().to_string(), object.clone())];
+    for delegate in delegates.as_array().into_iter().flatten() {
+        let name = name_of(delegate);
+        if let Some(Value::Object(claims)) = delegate.get("claims").filter(|_| !inactive.contains(&name)) {
+            policies.push((name, delegated(&object, claims)));
+        }
     }
     Ok(policies)
 }

@@ -112,8 +112,8 @@ pub(super) fn run(args: &DeploymentMeasureArgs, context: &Context) -> Result {
                 put("uvm_endorsements-feed", json!([AZURE_FEED]));
             }
             (_, None) => context.note(
-                "warning: the owner of a machine can start any software with the host data of this pod. Add the launch \
-                 measurement: --firmware, --kernel, --initrd, --append, --cpus, --cpu-model",
+                "warning: the service refuses this pod under a policy with only its host data, because the owner of a machine can start \
+                 any software with that host data. Add the launch measurement: --firmware, --kernel, --initrd, --append, --cpus, --cpu-model",
             ),
             (_, Some(_)) => {
                 processors = processors_of(&specs, args, context)?;

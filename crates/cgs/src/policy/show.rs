@@ -1,7 +1,12 @@
 //! `cgs policy show`: the policies of a contract and its delegates, as text or JSON.
 
-use attestation::EvidenceKind;
+use attestation::{
+    EvidenceKind,
+    policy::{delegated, with_defaults},
+};
 use client::{Delegate, NextPolicy, Policy};
+use member::policy_lint;
+use readable::one_line;
 use serde_json::{Map, Value, json};
 
 use super::remark_claims;
@@ -34,16 +39,50 @@ pub(super) async fn run(contract: &str, session: &Session, context: &Context) ->
     if let Some(next) = &next {
         extend(&mut value, "", json!({ "next": next }));
     }
-    let later = next.as_ref().map(|next| later(contract, next)).unwrap_or_default();
+    let mut later = next.as_ref().map(|next| later(contract, next)).unwrap_or_default();
+    let inactive = session.inactive_delegates(contract).await?;
+    if !inactive.is_empty() {
+        extend(&mut value, "", json!({ "inactiveDelegates": inactive }));
+        later += "\nstored delegates that no longer work:\n";
+    }
+    for one in &inactive {
+        let Delegate { kind, id } = &one.delegate;
+        let evidence = one.policy_type.as_ref().map(|name| format!(", as {name}"));
+        let line = format!("{kind}/{id}{}: {}", evidence.unwrap_or_default(), one.reason);
+        later += &format!("  {}\n", one_line(&line));
+        if one.policy_type.is_none() {
+            delegates.retain(|(delegate, _)| *delegate != one.delegate);
+        }
+    }
+    for (_, claims) in &mut delegates {
+        *claims = delegated(&policy.claims, claims);
+    }
+    delegates.retain(|(_, claims)| !claims.is_empty());
     context.show(&value, || {
         context.complete(&(text(contract, &policy, &delegates) + &later))
     })?;
     let next = next.iter().map(|next| &next.claims);
-    let policies = std::iter::once(&policy.claims)
-        .chain(next)
-        .chain(delegates.iter().map(|(_, claims)| claims));
-    policies.for_each(|policy| remark_claims(policy, context));
+    let voted = std::iter::once(&policy.claims).chain(next);
+    voted.for_each(|policy| remark_claims(policy, context));
+    remark_delegates(&policy.claims, &delegates, context);
     Ok(())
+}
+
+/// Prints the notes and warnings about delegates, except those that they share with the voted policy.
+fn remark_delegates(voted: &Map<String, Value>, delegates: &[(Delegate, Map<String, Value>)], context: &Context) {
+    let remarks = |claims: &Map<String, Value>| {
+        let trust = policy_lint::trust(claims).map(|text| ("note", text));
+        let warnings = policy_lint::check_policy(claims)
+            .into_iter()
+            .map(|text| ("warning", text));
+        trust.into_iter().chain(warnings).collect::<Vec<_>>()
+    };
+    let shared = remarks(voted);
+    for (Delegate { kind, id }, claims) in delegates {
+        for (level, text) in remarks(claims).iter().filter(|remark| !shared.contains(remark)) {
+            context.note(one_line(&format!("{level}: delegate {kind}/{id}: {text}")).into_owned());
+        }
+    }
 }
 
 fn text(contract: &str, policy: &Policy, delegates: &[(Delegate, Map<String, Value>)]) -> String {
@@ -78,9 +117,9 @@ fn later(contract: &str, next: &NextPolicy) -> String {
     )
 }
 
-/// Formats the claims for each kind of evidence, which are alternatives (D10).
+/// Formats the claims for each kind of evidence, which are alternatives (D10), including the default endorser (D54).
 fn claims(claims: &Map<String, Value>) -> String {
-    let parts = EvidenceKind::of_policies().map(|kind| (kind.name, kind.part(claims)));
+    let parts = EvidenceKind::of_policies().map(|kind| (kind.name, with_defaults(kind.part(claims))));
     parts
         .filter(|(_, part)| !part.is_empty())
         .map(|(kind, part)| format!(", as {kind}\n{}", table(&part)))

@@ -169,13 +169,6 @@ fn judge_machine(claims: &Map<String, Value>, findings: &mut Findings) {
     {
         findings.wrong(PLACE, "it admits machines that their host may debug, and so read");
     }
-    if !claims.contains_key("uvm_endorsements-did") && !claims.contains_key("x-ms-sevsnpvm-launchmeasurement") {
-        findings.open(
-            PLACE,
-            "it does not ask who endorsed the machine below the containers: an owner of such a processor can start \
-                    any software with these host data",
-        );
-    }
 }
 
 /// The accepted values of a claim, which may stand alone.

@@ -257,6 +257,16 @@ async fn members_see_what_a_clean_room_has_delegated() -> Result<()> {
         let said = cgs(&profiles, &[&command[..], &["--evidence", &evidence]].concat())?.succeeded("cgs policy")?;
         assert!(said.contains("secrets/s1"), "{command:?}: {said}");
     }
+
+    let (_, of_delegate) = shown.split_once("for secrets/s1").ok_or("no delegate")?;
+    assert!(of_delegate.contains("ContainerPlat-AMD-UVM"), "{shown}");
+    let replaced = json!({"contractId": "c", "type": "replace", "claims": claims});
+    world.pass(&[action("set_clean_room_policy", &replaced)]).await?;
+    let shown = cgs(&profiles, &["policy", "show", "c"])?.succeeded("cgs policy show")?;
+    assert!(
+        shown.contains("no longer work:\n  secrets/s1: a clean room that set it") && !shown.contains("it is enough"),
+        "{shown}"
+    );
     Ok(())
 }
 

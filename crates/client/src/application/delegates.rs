@@ -1,0 +1,41 @@
+//! Stored delegates that no longer grant access.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Delegate, path};
+use crate::{Result, Service};
+
+/// A stored delegate that grants no access under the policy in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct InactiveDelegate {
+    /// The delegate.
+    #[serde(flatten)]
+    pub delegate: Delegate,
+    /// The affected kind of evidence, such as `snp-cvm`; `None` if all kinds are affected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub policy_type: Option<String>,
+    /// The reason, for people.
+    pub reason: String,
+}
+
+/// Services of earlier versions omit the list.
+#[derive(Deserialize)]
+struct DelegateList {
+    #[serde(default)]
+    inactive: Vec<InactiveDelegate>,
+}
+
+impl Service {
+    /// Returns the stored delegates of a contract that grant no access, sorted by type and id.
+    ///
+    /// # Errors
+    /// As [`Self::application`].
+    pub async fn inactive_delegates(&self, contract: &str) -> Result<Vec<InactiveDelegate>> {
+        let path = path::contract(contract)? + "/cleanroompolicy/delegates?inactive=true";
+        let mut list: DelegateList = self.connection().get(&path).await?.json("the list of delegates")?;
+        list.inactive.sort_by(|one, other| one.delegate.cmp(&other.delegate));
+        Ok(list.inactive)
+    }
+}
