@@ -81,7 +81,13 @@ impl Protection {
         let node = format!("node {}", short_id(id));
         let (answer, text) = match self.processor(id, record) {
             None => (Answer::NotShown, format!("{node} runs on an ordinary machine")),
-            Some(Ok(())) => (Answer::Shown, format!("{node} has proven that it runs on SEV-SNP")),
+            Some(Ok(())) => (
+                Answer::Shown,
+                format!(
+                    "{node} has attested that it runs on SEV-SNP. This does not show which program it runs: a launch measurement covers \
+                 cgs only in a measured image or an endorsed utility VM"
+                ),
+            ),
             Some(Err(why)) => (
                 Answer::NotShown,
                 format!("{node} claims to run on SEV-SNP, and its evidence does not prove it: {why}"),
