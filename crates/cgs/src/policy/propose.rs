@@ -5,13 +5,13 @@ use std::path::Path;
 use ::attestation::{Rejection, Trail, Verifier};
 use client::Action;
 use member::{
-    policy_change::{LAUNCH_MEASUREMENT, Operation, PolicyChange, hole},
+    policy_change::{Operation, PolicyChange},
     policy_lint::{
         self,
         container_policy::{self, ContainerPolicy},
     },
 };
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::{Claims, ProposeArgs};
 use crate::{
@@ -149,12 +149,7 @@ fn of_evidence(file: &Path, beside: &Beside, operation: Operation) -> Result<Wan
         .verify(&mut Verifier::new(0), &mut Trail::new())
         .map_err(failed)?;
     let kind = proven.platform.kind();
-    let mut claims = kind.admitting(&proven.claims);
-    // Only Azure's containers have an endorsement of what is below them.
-    let measurement = proven.claims.get(LAUNCH_MEASUREMENT);
-    if let Some(measurement) = measurement.filter(|_| hole(&claims).is_some()) {
-        claims.insert(LAUNCH_MEASUREMENT.to_owned(), json!([measurement]));
-    }
+    let claims = kind.admitting(&proven.claims);
     if claims.is_empty() {
         bail!("{shown} is evidence of {}, which no policy admits", kind.holders);
     }
@@ -200,8 +195,11 @@ fn of_file(file: &Path, kind: &str, operation: Operation) -> Result<PolicyChange
 mod tests {
     use ::attestation::{Document, policy::Policy};
     use base64::{Engine as _, engine::general_purpose::STANDARD};
-
-    use member::policy_lint::HOST_DATA;
+    use member::{
+        policy_change::{LAUNCH_MEASUREMENT, hole},
+        policy_lint::HOST_DATA,
+    };
+    use serde_json::json;
 
     use super::*;
     use crate::error::CliError;
