@@ -108,16 +108,25 @@ impl EvidenceKind {
         let settings = settings.iter().copied().chain(image.filter(|_| !voted_software));
         let mut replaced: Vec<String> = stages.chain(settings.filter(is_named)).map(str::to_owned).collect();
 
+        // A release can also vouch for the firmware, such as MRTD. The delegate then keeps the voted publisher, unless the voted policy
+        // lists the firmware itself.
+        let pins_firmware = |claims: &[&str]| {
+            let mut firmware = claims.iter().filter(|claim| !self.workload.stages.contains(claim));
+            firmware.all(|claim| voted.contains_key(*claim))
+        };
         let mut digests = self.software.iter().flat_map(|software| software.of);
         if is_by_release {
-            replaced.extend(["issuer", "feed"].map(release));
+            replaced.push(release("feed"));
+            if digests.all(|claims| pins_firmware(claims)) {
+                replaced.push(release("issuer"));
+            }
             // A minimum version belongs to its product line. The voted transparency ledgers apply to every product line.
             let feed = release("feed");
             let feeds = voted.get(&feed).zip(delegate.get(&feed));
             if feeds.is_some_and(|(voted, named)| self.combine(&feed, voted, named).is_empty()) {
                 replaced.push(release("svn"));
             }
-        } else if digests.any(|claims| claims.iter().all(is_named)) {
+        } else if digests.any(|claims| claims.iter().all(is_named) && pins_firmware(claims)) {
             replaced.extend(["issuer", "feed", "svn", "ledgers"].map(release));
         }
         replaced

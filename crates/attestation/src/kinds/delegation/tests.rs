@@ -114,6 +114,26 @@ fn d55_digests_and_signed_releases_replace_each_other() {
 }
 
 #[test]
+fn d55_a_delegate_cannot_drop_the_publisher_that_vouches_for_the_firmware() {
+    const ISSUER: &str = "tdx-software-issuer";
+    let voted = json!({ISSUER: ["voted"]});
+    let digests = json!({"tdx-mrtd": ["m"], "tdx-rtmr1": ["b"], "tdx-rtmr2": ["c"]});
+    let own_release = json!({ISSUER: ["own"]});
+    assert_eq!(delegated("tdx", &voted, &digests).unwrap()[ISSUER], json!(["voted"]));
+    assert!(matches!(
+        delegated("tdx", &voted, &own_release),
+        Err(DelegationError::Conflict { .. })
+    ));
+
+    let pinned = json!({ISSUER: ["voted"], "tdx-mrtd": ["m"]});
+    assert_eq!(delegated("tdx", &pinned, &digests), Ok(digests.clone()));
+    assert_eq!(
+        delegated("tdx", &pinned, &own_release),
+        Ok(json!({ISSUER: ["own"], "tdx-mrtd": ["m"]}))
+    );
+}
+
+#[test]
 fn d55_a_delegate_needs_a_voted_policy_for_its_kind_of_evidence() {
     let (voted, delegate) = (json!({HOST_DATA: ["a"]}), json!({"pcr4": ["b"]}));
     assert_eq!(
