@@ -230,18 +230,20 @@ impl Plan {
     }
 }
 
-/// Changes the accepted values of a policy, as the constitution does: `add`, `remove` or `replace`. A truth value is replaced,
-/// since a claim with both would mean nothing.
+/// Changes the accepted values of a policy, as the constitution does: `add`, `remove` or `replace`. A list that begins with a boolean
+/// replaces or removes the whole claim (`withValues` and `withoutValues` in `constitution/claims.js`).
 pub fn change_policy(policy: &mut Map<String, Value>, change: &str, claims: &Map<String, Value>) {
     if change == "replace" {
         policy.clear();
     }
     let list = |value: &Value| value.as_array().cloned().unwrap_or_else(|| vec![value.clone()]);
     for (name, given) in claims {
-        let mut values = policy.get(name).map(list).unwrap_or_default();
-        values.retain(|value| !value.is_boolean() && !list(given).contains(value));
+        let given = list(given);
+        let is_boolean = given.first().is_some_and(Value::is_boolean);
+        let mut values = policy.get(name).filter(|_| !is_boolean).map(list).unwrap_or_default();
+        values.retain(|value| !given.contains(value));
         if change != "remove" {
-            values.extend(list(given));
+            values.extend(given);
         }
         if values.is_empty() {
             policy.shift_remove(name);
@@ -354,5 +356,11 @@ mod tests {
         let removed = change("remove", json!({"a": ["x"], "b": "z"}));
         assert_eq!(removed, json!({"debug": [false], "a": ["y"]}));
         assert_eq!(change("replace", json!({"a": "z"})), json!({"a": ["z"]}));
+        assert_eq!(change("add", json!({"a": [true]})), json!({"a": [true]}));
+        assert_eq!(
+            change("add", json!({"a": ["x", false]})),
+            json!({"a": [true, "x", false]})
+        );
+        assert_eq!(change("remove", json!({"a": false})), json!({}));
     }
 }

@@ -272,6 +272,9 @@ pub fn check_claim(claim: &str, values: &Value) -> Vec<String> {
             _ if claim == HOST_DATA && allows_everything(value) => {
                 "belongs to a container policy that allows everything: any program can run with it".to_owned()
             }
+            _ if claim.ends_with("debuggable") && *value == true => {
+                "admits machines in debug mode, whose memory the host can read".to_owned()
+            }
             (Some(indexes), _)
                 if claim.ends_with("-gpu-differences") && indexes.split(' ').any(|index| index == "9") =>
             {
@@ -429,6 +432,7 @@ mod tests {
                 "96 hexadecimal digits",
             ),
             (json!({"x-ms-sevsnpvm-is-debuggable": ["false"]}), "true or false"),
+            (json!({"x-ms-sevsnpvm-is-debuggable": [false, true]}), "debug mode"),
             (json!({"x-ms-sevsnpvm-vmpl": "0"}), "a number"),
             (json!({"uvm_endorsements-svn": ["latest"]}), "a version"),
         ] {
