@@ -335,7 +335,8 @@ impl Runs {
         run.is_over |= entry.kind == "consent";
         run.is_proven |= item.is_some() || entry.kind == "charge";
         run.items.extend(item);
-        run.result = result.or(run.result);
+        // Members can review or open the result of an earlier run during this one.
+        run.result = result.filter(|_| !is_of_member).or(run.result);
         run.lines.push(line);
     }
 
@@ -386,6 +387,19 @@ mod tests {
         assert_eq!(lengths(&twice), [4, 4]);
         assert!(twice.iter().all(|run| run.is_proven));
         assert_eq!(twice.first().and_then(Run::first), Some(4));
+    }
+
+    #[test]
+    fn opening_an_earlier_result_does_not_change_the_state_of_the_current_run() {
+        let entry: LogEntry = serde_json::from_value(json!({ "transactionId": "2.1", "kind": "result" })).unwrap();
+        let mut runs = Runs::default();
+        runs.add(&entry, Phrase::Fact("announced".into()), Some(ResultState::Pending));
+        runs.add(
+            &entry,
+            Phrase::Act("Birch".into(), "opened".into()),
+            Some(ResultState::Approved),
+        );
+        assert_eq!(runs.finish()[0].result, Some(ResultState::Pending));
     }
 
     #[test]

@@ -32,7 +32,10 @@ pub fn rows(is_members_only: bool) -> Result<Vec<Row>> {
     let usual: BTreeMap<String, String> = usual.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     lines()
         .filter(|line| !line.starts_with("let "))
-        .map(|line| row(line, &usual, is_members_only).ok_or_else(|| format!("the table has a line that is no row: {line}").into()))
+        .map(|line| {
+            row(line, &usual, is_members_only)
+                .ok_or_else(|| format!("the table has a line that is no row: {line}").into())
+        })
         .collect()
 }
 
