@@ -1,6 +1,7 @@
 //! The conversion of files to the text that clean rooms read: UTF-8 with a tab between fields and `\n` after each row, without quotes.
 //! The first line has the names of the described columns, and an empty field no value.
 
+mod adjustments;
 mod report;
 
 use std::{
@@ -12,7 +13,10 @@ use std::{
 use indexmap::IndexSet;
 use time::Date;
 
-use self::report::{Outcome, Report};
+use self::{
+    adjustments::Adjustment,
+    report::{Outcome, Report},
+};
 use crate::{
     Column, DateForm, FileError, NumberForm, PersonKind, Reason, Rows, Table, Warning,
     description::day,
@@ -48,6 +52,9 @@ pub struct Misfits {
     pub first: Vec<Misfit>,
     /// Number of all.
     pub total: u64,
+    /// A warning for each column in which more values would be clamped, emptied or folded than outliers and rare words explain.
+    /// These values do not count towards `total`.
+    pub excessive: Vec<Warning>,
 }
 
 /// A value that does not fit the description. The value is not told, since it is somebody's.
@@ -71,13 +78,22 @@ impl fmt::Display for Misfit {
 
 impl fmt::Display for Misfits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let values = if self.total == 1 { "value does" } else { "values do" };
-        write!(f, "{} {values} not fit the description", self.total)?;
+        if self.total > 0 {
+            let values = if self.total == 1 { "value does" } else { "values do" };
+            write!(f, "{} {values} not fit the description", self.total)?;
+        }
         if self.total > SHOWN as u64 {
             write!(f, ", the first {SHOWN} are")?;
         }
         for misfit in &self.first {
             write!(f, "\n  {misfit}")?;
+        }
+        if !self.excessive.is_empty() {
+            f.write_str(if self.total > 0 { "\nIn addition, too" } else { "too" })?;
+            f.write_str(" many values are outside the description to be outliers or rare words. If you encrypt the file anyway:")?;
+        }
+        for warning in &self.excessive {
+            write!(f, "\n  {warning}")?;
         }
         Ok(())
     }
@@ -89,13 +105,14 @@ impl fmt::Display for Misfits {
 /// [`FileError`]. What was written until then is no whole table. After a misfit, the rest of the file is checked, too.
 pub fn convert(table: &Table, source: impl Read, target: impl Write) -> Result<Converted, FileError> {
     let (converted, misfits) = write_table(table, source, target, false)?;
-    if misfits.total > 0 {
+    if misfits.total > 0 || !misfits.excessive.is_empty() {
         return Err(FileError::Misfits(misfits));
     }
     Ok(converted)
 }
 
-/// As [`convert`], with an empty field in place of each value that does not fit, so that it counts nowhere.
+/// As [`convert`], with an empty field in place of each value that does not fit, so that it counts nowhere. It also accepts any
+/// number of values that the description clamps, empties or folds.
 ///
 /// # Errors
 /// [`FileError`], but for misfits.
@@ -145,7 +162,7 @@ fn write_table(
             continue;
         }
         let person = person_of(&line);
-        if people.as_mut().is_some_and(|people| people.add(&compared(&person))) {
+        if people.as_mut().is_some_and(|people| people.add(compared(&person))) {
             misfits.add(row, table.person.header(), Reason::SecondRow);
             continue;
         }
@@ -161,6 +178,7 @@ fn write_table(
     }
     target.flush().map_err(FileError::Write)?;
     converted.warnings = report.warnings(converted.without_person);
+    misfits.excessive = report.excessive_adjustments();
     Ok((converted, misfits))
 }
 
@@ -186,7 +204,7 @@ fn write_row(
         let written = match row.field(*at) {
             Some(value) => field.write(value, line),
             // One line says it for the whole row.
-            None if is_short => Ok(Outcome::Unchanged),
+            None if is_short => Ok(Outcome::Missing),
             None => {
                 is_short = true;
                 Err(Reason::ShortRow)
@@ -194,7 +212,7 @@ fn write_row(
         };
         outcomes.push(written.unwrap_or_else(|reason| {
             misfits.add(row, field.header, reason);
-            Outcome::Unchanged
+            Outcome::Missing
         }));
         if matches!(field.values, Values::Person(_)) {
             has_person = line.len() > start;
@@ -308,13 +326,13 @@ impl<'a> Field<'a> {
             line.extend_from_slice(text.as_bytes());
             return Ok(Outcome::Choice(at));
         }
-        let mut outcome = Outcome::Unchanged;
         if is_missing(text) {
-            return Ok(outcome);
+            return Ok(Outcome::Missing);
         }
+        let mut outcome = Outcome::Unchanged;
         match &self.values {
             Values::Text { other: Some(other), .. } => {
-                outcome = Outcome::Adjusted;
+                outcome = Outcome::Adjusted(Adjustment::of_unlisted(text));
                 line.extend_from_slice(other.as_bytes());
             }
             Values::Text { .. } if is_changed(value, text) => return Err(Reason::Encoding),
@@ -341,8 +359,7 @@ impl<'a> Field<'a> {
                 })?;
                 let day = match day.within(*least, *most) {
                     Err(Reason::DayOutside) if *clamp => {
-                        outcome = Outcome::Adjusted;
-                        day.nearest_bound(*least, *most)?
+                        return Ok(Outcome::Adjusted(Adjustment::of_outside(day.usual()? < *least)));
                     }
                     day => day?,
                 };
@@ -361,12 +378,14 @@ impl<'a> Field<'a> {
                 if let (Some(form), None) = (number.decimals, written) {
                     return Err(Reason::Decimals(form));
                 }
-                if !(*least..=*most).contains(&number.whole) {
-                    if !clamp {
-                        return Err(Reason::NumberOutside);
-                    }
-                    outcome = Outcome::Adjusted;
+                let is_outside = !(*least..=*most).contains(&number.whole);
+                if is_outside && !clamp {
+                    return Err(Reason::NumberOutside);
                 }
+                outcome = Outcome::Number {
+                    clamped: is_outside.then(|| Adjustment::of_outside(number.whole < *least)),
+                    is_rounded: number.decimals.is_some(),
+                };
                 write!(line, "{}", number.whole.clamp(*least, *most)).map_err(|_| Reason::NoNumber)?;
             }
         }

@@ -24,7 +24,7 @@ const MAX_COLUMNS: usize = 256;
 /// Most choices of a text. Answers have no more groups.
 pub(crate) const MAX_CHOICES: usize = 1000;
 /// Longest choice, in characters.
-pub(crate) const MAX_CHOICE_CHARS: usize = 200;
+const MAX_CHOICE_CHARS: usize = 200;
 /// Longest name of a column, in bytes.
 pub(crate) const MAX_NAME_BYTES: usize = 64;
 /// Longest name of a column in a file, in characters.
@@ -100,7 +100,7 @@ pub enum Column {
         least: String,
         /// Last day.
         most: String,
-        /// Whether a value outside the range becomes the nearest bound. Otherwise it is an error.
+        /// Whether a day outside the range becomes a missing value. Otherwise it is an error. The nearest bound would be a false date.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         clamp: bool,
         /// Name of the column in files, if that is another one.
@@ -298,15 +298,20 @@ impl Column {
         self.from().unwrap_or(name)
     }
 
-    /// Returns the warning for a number of values that this column folds or clamps, unless there are none.
+    /// Returns the warning for a number of values that this column folds, clamps or empties, unless there are none.
     pub(crate) fn adjustment(&self, header: &str, values: u64) -> Option<Warning> {
         let column = (values > 0).then(|| header.to_owned())?;
-        let range = match self {
-            Self::Text { other, .. } => return other.clone().map(|other| Warning::Folded { column, values, other }),
-            Self::Date { least, most, .. } => format!("{least} to {most}"),
-            Self::Integer { least, most, .. } => format!("{least} to {most}"),
-        };
-        Some(Warning::Clamped { column, values, range })
+        match self {
+            Self::Text { other, .. } => other.clone().map(|other| Warning::Folded { column, values, other }),
+            Self::Date { least, most, .. } => {
+                let range = format!("{least} to {most}");
+                Some(Warning::DatesDropped { column, values, range })
+            }
+            Self::Integer { least, most, .. } => {
+                let range = format!("{least} to {most}");
+                Some(Warning::Clamped { column, values, range })
+            }
+        }
     }
 
     fn check(&self) -> Result<(), String> {
@@ -347,8 +352,7 @@ fn check_choices(choices: &[String]) -> Result<(), String> {
     }
     let mut seen = BTreeSet::new();
     for choice in choices {
-        let is_clean = choice.trim() == choice && !choice.is_empty() && !choice.contains(char::is_control);
-        if !is_clean || choice.chars().count() > MAX_CHOICE_CHARS {
+        if !can_be_choice(choice) {
             return Err(format!(
                 "choices: {choice:?} must have 1 to {MAX_CHOICE_CHARS} characters, and no blanks around it, tabs or line ends"
             ));
@@ -358,6 +362,12 @@ fn check_choices(choices: &[String]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Returns whether a description can list a text as a choice.
+pub(crate) fn can_be_choice(text: &str) -> bool {
+    let is_clean = text.trim() == text && !text.is_empty() && !text.contains(char::is_control);
+    is_clean && text.chars().count() <= MAX_CHOICE_CHARS
 }
 
 fn check_name(field: &str, name: &str) -> Result<(), InvalidTable> {

@@ -7,12 +7,16 @@ mod columns;
 mod header;
 mod people;
 mod ranges;
+mod vocabulary;
 
 use std::{collections::HashSet, hash::RandomState, io::Read};
 
 use indexmap::IndexMap;
 
-use self::{columns::ColumnStatistics, people::NamedColumn};
+use self::{
+    columns::ColumnStatistics,
+    people::{NamedColumn, PersonProposal},
+};
 use crate::{
     Column, FileError, Person, PersonKind, Rows, Table, Warning,
     description::{MAX_NAME_BYTES, is_name},
@@ -33,6 +37,8 @@ pub struct Guess {
     pub columns: Vec<FoundColumn>,
     /// Position of the column by which people were counted. `None` if the owner has to choose it; then no values are proposed.
     pub person: Option<usize>,
+    /// Whether the person column was proposed only because no other column is plausible.
+    pub is_person_guessed: bool,
     /// Positions of the columns that look like ids of people.
     pub candidates: Vec<usize>,
     /// Rows that were read.
@@ -57,8 +63,10 @@ pub struct FoundColumn {
     pub repeats: bool,
     /// Warnings about values that may be misread.
     pub doubts: Vec<Warning>,
-    /// Number of values that the proposal folds or clamps.
+    /// Number of values that the proposal folds, clamps or empties.
     pub adjusted: u64,
+    /// Number of values that the proposal rounds.
+    pub rounded: u64,
 }
 
 /// Reason to leave a column out.
@@ -73,6 +81,8 @@ pub enum LeftOut {
     TooManyTexts,
     /// Its texts identify somebody, and everybody reads a description.
     Ids,
+    /// Its name says that it contains names of people or their contact details.
+    PersonalDetails,
     /// Most of its values are words that too few people share.
     RareWords,
     /// Too few people have a value to propose a range.
@@ -115,12 +125,13 @@ impl Guess {
     /// Returns what the owner should know about the proposed description.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(self.person_warning());
         for column in self.others() {
             match &column.values {
                 Ok(values) => {
                     warnings.extend(column.doubts.iter().cloned());
                     warnings.extend(values.adjustment(&column.header, column.adjusted));
+                    warnings.extend(Warning::rounded(&column.header, column.rounded));
                 }
                 Err(LeftOut::Empty) => {}
                 Err(why) => warnings.push(Warning::LeftOut {
@@ -130,6 +141,23 @@ impl Guess {
             }
         }
         warnings
+    }
+
+    /// Returns a warning if the person column is only a guess, or if the owner's choice seems to identify rows.
+    #[must_use]
+    pub fn person_warning(&self) -> Option<Warning> {
+        let person = self.columns.get(self.person?)?;
+        let column = person.header.clone();
+        if self.is_person_guessed {
+            let is_unique = !person.repeats;
+            return Some(Warning::GuessedPerson { column, is_unique });
+        }
+        if person.repeats || people::is_unmistakable(&person.name, person.person) {
+            return None;
+        }
+        let mut candidates = self.candidates.iter().filter_map(|at| self.columns.get(*at));
+        let other = candidates.find(|other| other.repeats)?.header.clone();
+        Some(Warning::UniquePerson { column, other })
     }
 
     /// Returns all columns except the person column.
@@ -158,10 +186,11 @@ pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<
     }
     header::check(&headers, &names, &sample)?;
     let is_named = usable_headers(&headers);
-    let (obvious, candidates) = find_person(&names, &is_named, &sample);
+    let proposed = find_person(&names, &is_named, &sample);
+    let is_person_guessed = person.is_none() && proposed.is_guess;
     let person = match person {
         Some(chosen) => Some(position(chosen, &names, &headers)?),
-        None => obvious,
+        None => proposed.column,
     };
 
     let mut statistics = Statistics::new(headers.len(), person);
@@ -180,13 +209,12 @@ pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<
     let columns = headers.into_iter().zip(names).zip(is_named).zip(&statistics.columns);
     let columns = columns.map(|(((header, name), is_named), values)| {
         let from = (header != name).then(|| header.clone());
-        let has_ids = people::names_ids(&name) || values.person_kind() != PersonKind::Id;
         let proposal = match values.propose(from, file.separator) {
             Err(LeftOut::Empty) => Err(LeftOut::Empty),
             _ if !is_named => Err(LeftOut::NoName),
             _ if person.is_none() => Err(LeftOut::NoPerson),
-            Ok((Column::Text { .. }, _)) | Err(LeftOut::RareWords | LeftOut::TooManyTexts) if has_ids => {
-                Err(LeftOut::Ids)
+            words @ (Ok((Column::Text { .. }, _)) | Err(LeftOut::RareWords | LeftOut::TooManyTexts)) => {
+                identifying_content(&name, values).map_or(words, Err)
             }
             proposal => proposal,
         };
@@ -195,6 +223,7 @@ pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<
             repeats: values.repeats(),
             doubts: values.doubts(&header),
             adjusted: proposal.as_ref().map_or(0, |(_, adjusted)| *adjusted),
+            rounded: proposal.as_ref().map_or(0, |(column, _)| values.rounded(column)),
             values: proposal.map(|(column, _)| column),
             header,
             name,
@@ -203,10 +232,20 @@ pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<
     Ok(Guess {
         columns: columns.collect(),
         person,
-        candidates,
+        is_person_guessed,
+        candidates: proposed.candidates,
         rows: statistics.rows,
         is_complete,
     })
+}
+
+/// Returns why the words of a column identify people. This does not depend on counts, so it also holds with a wrong person column.
+fn identifying_content(name: &str, values: &ColumnStatistics) -> Option<LeftOut> {
+    let names_people = vocabulary::names_person_id(name) && !values.is_flag();
+    if names_people || vocabulary::names_ids(name) || values.person_kind() != PersonKind::Id {
+        return Some(LeftOut::Ids);
+    }
+    vocabulary::names_personal_details(name).then_some(LeftOut::PersonalDetails)
 }
 
 /// Statistics of all columns, counted by the people in one of them.
@@ -239,8 +278,8 @@ impl Statistics {
     }
 }
 
-/// Returns the obvious person column of a sample, and all candidates.
-fn find_person(names: &[String], is_named: &[bool], sample: &[Vec<String>]) -> (Option<usize>, Vec<usize>) {
+/// Searches a sample for the person column.
+fn find_person(names: &[String], is_named: &[bool], sample: &[Vec<String>]) -> PersonProposal {
     let mut statistics = Statistics::new(names.len(), None);
     for row in sample {
         statistics.add(row);

@@ -2,11 +2,11 @@
 
 use std::{
     collections::HashSet,
-    hash::{BuildHasher, RandomState},
+    hash::{BuildHasher, Hash, RandomState},
 };
 
 /// Values that were there before. Of more different ones than fit, it remembers half, a quarter and so on, from the whole file.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Repeats {
     /// Hashes of the values, all with as many zeros at their end.
     hashes: HashSet<u64>,
@@ -27,7 +27,7 @@ impl Repeats {
     }
 
     /// Adds a value, and returns whether it is known to be there.
-    pub(crate) fn add(&mut self, value: &str) -> bool {
+    pub(crate) fn add(&mut self, value: impl Hash) -> bool {
         let hash = self.hasher.hash_one(value);
         if hash.trailing_zeros() < self.zeros {
             return false;
@@ -38,6 +38,11 @@ impl Repeats {
             self.hashes.retain(|hash| hash.trailing_zeros() >= self.zeros);
         }
         is_there
+    }
+
+    /// Returns the number of different values, which is an estimate if there are more than fit.
+    pub(crate) fn different(&self) -> u64 {
+        (self.hashes.len() as u64).saturating_mul(2_u64.saturating_pow(self.zeros))
     }
 }
 

@@ -44,6 +44,11 @@ impl Tally {
         self.people.len()
     }
 
+    /// Returns the people who were counted.
+    pub(crate) fn remembered(&self) -> &[PersonHash] {
+        &self.people
+    }
+
     fn remember(&mut self, person: PersonHash) {
         if self.people.len() <= MIN_PEOPLE && !self.people.contains(&person) {
             self.people.push(person);

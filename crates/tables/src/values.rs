@@ -199,16 +199,6 @@ impl WrittenDay {
             [None, None] => Err(Reason::DayOutside),
         }
     }
-
-    /// Returns the bound that is nearest to a day outside a range. A two-digit year is read in the century that is nearer to the range.
-    pub(crate) fn nearest_bound(self, least: Date, most: Date) -> Result<Date, Reason> {
-        let centuries: &[i32] = if self.has_century { &[0] } else { &[1900, 2000] };
-        let days = centuries
-            .iter()
-            .filter_map(|century| self.in_year(century + self.year).ok());
-        let nearest = days.min_by_key(|day| (*day - (*day).clamp(least, most)).abs());
-        nearest.map(|day| day.clamp(least, most)).ok_or(Reason::NoDay)
-    }
 }
 
 /// Splits a day such as `20250131`.

@@ -8,6 +8,14 @@ use crate::{LeftOut, MIN_PEOPLE, Reason};
 pub const PUBLICATION_NOTICE: &str = "Everybody who has the ledger can read the description, permanently: its column names, its words and \
                                       its ranges. It cannot be changed or removed after you sign.";
 
+/// The consequence of a wrong person column.
+const WRONG_PERSON: &str = "If the person column identifies a row, a visit or an order, one person counts as several. The \
+                            description can then publish that person's values, and the privacy budget does not protect them.";
+
+/// The remedy for values outside a range.
+const WIDEN_RANGE: &str = "To keep these values, widen the column's range in the description (\"least\" and \"most\") before you \
+                           sign. If the table is already signed, describe it again under a new name.";
+
 /// Most rare choices that a warning quotes.
 const MAX_QUOTED: usize = 5;
 
@@ -16,6 +24,10 @@ const MAX_QUOTED: usize = 5;
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the comment of each variant explains its fields")]
 pub enum Warning {
+    /// The person column is only the most plausible one. With `is_unique`, no value occurs twice, so it may identify rows.
+    GuessedPerson { column: String, is_unique: bool },
+    /// The chosen person column has a different value in every row, while the possible id `other` repeats.
+    UniquePerson { column: String, other: String },
     /// The proposed description omits a column.
     LeftOut { column: String, why: LeftOut },
     /// Some values are not of the column's type.
@@ -26,8 +38,12 @@ pub enum Warning {
     MaybeMissing { column: String, word: &'static str },
     /// Words that the description does not list become the choice `other`.
     Folded { column: String, values: u64, other: String },
-    /// Values outside the range become its nearest bound.
+    /// Numbers outside the range become its nearest bound.
     Clamped { column: String, values: u64, range: String },
+    /// Numbers with decimals become whole numbers.
+    Rounded { column: String, values: u64 },
+    /// Dates outside the range become missing values.
+    DatesDropped { column: String, values: u64, range: String },
     /// The description lists words that fewer than [`MIN_PEOPLE`] people have.
     RareChoices { column: String, choices: Vec<String> },
     /// People have more than `most` rows. In a very large file, `people` is only a lower bound.
@@ -36,9 +52,33 @@ pub enum Warning {
     WithoutPerson { rows: u64 },
 }
 
+impl Warning {
+    /// Returns the warning for a number of rounded values, unless there are none.
+    pub(crate) fn rounded(header: &str, values: u64) -> Option<Self> {
+        let column = (values > 0).then(|| header.to_owned())?;
+        Some(Self::Rounded { column, values })
+    }
+}
+
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::GuessedPerson { column, is_unique } => {
+                let unique = if *is_unique {
+                    ", and every row has a different value in it"
+                } else {
+                    ""
+                };
+                write!(
+                    f,
+                    "Check the person column before you sign: {column:?} is only a guess{unique}. {WRONG_PERSON}"
+                )
+            }
+            Self::UniquePerson { column, other } => write!(
+                f,
+                "Check the person column before you sign: every row has a different value in {column:?}, while the values of \
+                 {other:?} repeat. {WRONG_PERSON}"
+            ),
             Self::LeftOut { column, why } => write!(f, "Column {column:?} is left out. {why}"),
             Self::OddValues { column, values } => {
                 let values = counted(*values, "value does", "values do");
@@ -76,7 +116,25 @@ impl fmt::Display for Warning {
                 let values = counted(*values, "value is", "values are");
                 write!(
                     f,
-                    "Column {column:?}: {values} outside the range {range} and will be clamped to the nearest end of it."
+                    "Column {column:?}: {values} outside the range {range} and will be clamped to the nearest end of it. Sums \
+                     will be too low for values above the range, and too high for values below it, and margins of error do not \
+                     include this. {WIDEN_RANGE}"
+                )
+            }
+            Self::Rounded { column, values } => {
+                let values = counted(*values, "value has", "values have");
+                write!(
+                    f,
+                    "Column {column:?}: {values} decimals and will be rounded to whole numbers. To keep the decimals, export the \
+                     column in a smaller unit, such as cents."
+                )
+            }
+            Self::DatesDropped { column, values, range } => {
+                let values = counted(*values, "date is", "dates are");
+                write!(
+                    f,
+                    "Column {column:?}: {values} outside the range {range} and will count as missing, so questions that use \
+                     this column will miss these rows. {WIDEN_RANGE}"
                 )
             }
             Self::RareChoices { column, choices } => {
@@ -115,6 +173,9 @@ impl fmt::Display for LeftOut {
             Self::NoName => f.write_str("It has no name in the first line, or the same name as another column."),
             Self::TooManyTexts => f.write_str("It has too many different texts, such as names or remarks."),
             Self::Ids => f.write_str("It contains ids, and the description is public."),
+            Self::PersonalDetails => {
+                f.write_str("Its name suggests names of people or contact details, and the description is public.")
+            }
             Self::RareWords => write!(
                 f,
                 "Most of its values are words that fewer than {MIN_PEOPLE} people have, and the description is public."

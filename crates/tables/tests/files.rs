@@ -7,6 +7,8 @@
     reason = "a panic is the failure report of a test"
 )]
 
+#[path = "files/adjustments.rs"]
+mod adjustments;
 #[path = "files/disclosure.rs"]
 mod disclosure;
 

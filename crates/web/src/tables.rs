@@ -189,6 +189,8 @@ struct TablePage<'a> {
     /// Address of the document that was signed.
     document: String,
     file: Option<PresentFile>,
+    /// Whether a new file reaches the clean rooms without the owner's help.
+    is_delivered: bool,
     problem: Option<Problem>,
     /// Warnings about the file that has just replaced the previous one.
     warnings: &'a [Warning],
@@ -254,6 +256,7 @@ impl Found {
             made_up: words::made_up(&self.0.table),
             document: member::TextKind::UserDocument.address(&self.0.document),
             file: self.file(visit, contract),
+            is_delivered: visit.site.agent().data_store().is_some(),
             problem,
             warnings,
             read_at: self.1,

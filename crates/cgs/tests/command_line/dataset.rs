@@ -243,4 +243,17 @@ fn describe_asks_for_the_person_column_and_publishes_no_rare_value() {
             );
         }
     }
+
+    // A later file in which every patient has a new drug needs a confirmation.
+    let rows = rows.replace("aspirin", "insulin");
+    fs::write(file("later.csv"), format!("visit_id,mrn,drug,amount\n{rows}")).unwrap();
+    let encrypt = "data encrypt later.csv --table visits.json --to later.age";
+    let said = person.say(encrypt).ended_with(1);
+    assert!(
+        said.contains("1800 values are not among") && said.contains("--leave-out"),
+        "{said}"
+    );
+    assert!(!file("later.age").exists());
+    person.say(&format!("{encrypt} --leave-out")).ended_with(0);
+    assert!(file("later.age").exists());
 }

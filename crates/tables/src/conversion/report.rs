@@ -2,7 +2,10 @@
 
 use std::hash::RandomState;
 
-use super::MOST_REMEMBERED;
+use super::{
+    MOST_REMEMBERED,
+    adjustments::{Adjustment, Adjustments},
+};
 use crate::{
     Column, MIN_PEOPLE, Rows, Table, Warning,
     tally::{PersonHash, RowCounts, Tally},
@@ -11,12 +14,19 @@ use crate::{
 /// What happened to a value.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Outcome {
-    /// It was neither folded nor clamped, and is not a choice.
+    /// The field has no value, or one that does not fit.
+    Missing,
+    /// It is a person or a date, and was written as it is.
     Unchanged,
     /// It is the choice at this position.
     Choice(usize),
-    /// It was folded or clamped.
-    Adjusted,
+    /// It is a number.
+    Number {
+        clamped: Option<Adjustment>,
+        is_rounded: bool,
+    },
+    /// It was folded or emptied.
+    Adjusted(Adjustment),
 }
 
 pub(super) struct Report<'a> {
@@ -28,14 +38,18 @@ pub(super) struct Report<'a> {
 }
 
 struct ColumnCounts {
-    adjusted: u64,
+    filled: u64,
+    rounded: u64,
+    adjusted: Adjustments,
     choices: Vec<Tally>,
 }
 
 impl<'a> Report<'a> {
     pub(super) fn new(table: &'a Table) -> Self {
         let counts = |column: &Column| ColumnCounts {
-            adjusted: 0,
+            filled: 0,
+            rounded: 0,
+            adjusted: Adjustments::new(table.columns.len()),
             choices: match column {
                 Column::Text { choices, .. } => vec![Tally::default(); choices.len()],
                 Column::Date { .. } | Column::Integer { .. } => Vec::new(),
@@ -56,10 +70,18 @@ impl<'a> Report<'a> {
             self.rows.add(person);
         }
         for (counts, outcome) in self.columns.iter_mut().zip(outcomes.iter().skip(1)) {
+            counts.filled += u64::from(!matches!(outcome, Outcome::Missing));
             match outcome {
-                Outcome::Unchanged => {}
-                Outcome::Adjusted => counts.adjusted += 1,
+                Outcome::Missing | Outcome::Unchanged => {}
+                Outcome::Adjusted(adjustment) => counts.adjusted.add(*adjustment, person),
+                Outcome::Number { clamped, is_rounded } => {
+                    counts.rounded += u64::from(*is_rounded);
+                    if let Some(adjustment) = clamped {
+                        counts.adjusted.add(*adjustment, person);
+                    }
+                }
                 Outcome::Choice(at) => {
+                    counts.adjusted.add_listed(person);
                     if let Some(tally) = counts.choices.get_mut(*at) {
                         tally.add(person);
                     }
@@ -68,11 +90,21 @@ impl<'a> Report<'a> {
         }
     }
 
+    /// Returns the warnings of the columns whose changes suggest that the file does not fit the description.
+    pub(super) fn excessive_adjustments(&self) -> Vec<Warning> {
+        let columns = self.table.columns.iter().zip(&self.columns);
+        columns
+            .filter(|(_, counts)| counts.adjusted.are_excessive(counts.filled))
+            .filter_map(|((name, column), counts)| column.adjustment(column.header(name), counts.adjusted.values))
+            .collect()
+    }
+
     pub(super) fn warnings(&self, without_person: u64) -> Vec<Warning> {
         let mut warnings = Vec::new();
         for ((name, column), counts) in self.table.columns.iter().zip(&self.columns) {
             let header = column.header(name);
-            warnings.extend(column.adjustment(header, counts.adjusted));
+            warnings.extend(column.adjustment(header, counts.adjusted.values));
+            warnings.extend(Warning::rounded(header, counts.rounded));
             let Column::Text { choices, other, .. } = column else {
                 continue;
             };

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Column, DateForm, MIN_PEOPLE, NumberForm, PersonKind, Warning,
-    description::{MAX_CHOICE_CHARS, MAX_CHOICES, MAX_INTEGER, OTHER, other_among},
+    description::{MAX_CHOICES, MAX_INTEGER, OTHER, can_be_choice, other_among},
     repeats::Repeats,
     tally::{PersonHash, Tally},
     values::{Reason, WrittenDay, WrittenNumber, check_person, compared, is_missing},
@@ -37,10 +37,15 @@ pub(super) struct ColumnStatistics {
     /// The different texts that could be choices; `None` if there are more than `most_words`.
     words: Option<HashMap<String, Tally>>,
     most_words: usize,
+    /// The people with a value, and those with a text that cannot be a choice. They are counted as long as `words` are.
+    people: Repeats,
+    unlistable_people: Repeats,
     /// Readings of all values as days: as they are, with the day first, and with the month first.
     days: [Reading; 3],
     /// Readings of all values as numbers: as they are, with a decimal comma, and with a decimal point.
     numbers: [Reading; 3],
+    /// For each reading of numbers, the values with decimals in rows that have a person.
+    with_decimals: [u64; 3],
     /// Whether a number has zeros before it, which ids have.
     has_leading_zeros: bool,
     /// Readings of all values as people, in the order of [`ADDRESSES`].
@@ -101,18 +106,22 @@ impl Reading {
 impl ColumnStatistics {
     /// Creates empty statistics for one of `columns` columns, which share the memory.
     pub(super) fn new(columns: usize) -> Self {
+        let repeats = Repeats::new(MOST_REMEMBERED / columns.max(100));
         Self {
             filled: 0,
             counted: 0,
             shortest: usize::MAX,
             words: Some(HashMap::new()),
             most_words: MOST_WORDS.min(MOST_WORDS_IN_ALL / columns.max(1)),
+            people: repeats.clone(),
+            unlistable_people: repeats.clone(),
             days: Default::default(),
             numbers: Default::default(),
+            with_decimals: [0; 3],
             has_leading_zeros: false,
             addresses: Default::default(),
             maybe_missing: [false; 2],
-            repeats: Repeats::new(MOST_REMEMBERED / columns.max(100)),
+            repeats,
             has_repeats: false,
         }
     }
@@ -135,23 +144,35 @@ impl ColumnStatistics {
             });
         }
         let forms = [None, Some(NumberForm::DecimalComma), Some(NumberForm::DecimalPoint)];
-        for (reading, form) in self.numbers.iter_mut().zip(forms) {
-            reading.add(self.filled, person, || whole_number(text, form).map(step));
+        for ((reading, with_decimals), form) in self.numbers.iter_mut().zip(&mut self.with_decimals).zip(forms) {
+            reading.add(self.filled, person, || {
+                let number = read_number(text, form)?;
+                *with_decimals += u64::from(number.decimals.is_some() && person.is_some());
+                Ok(step(number.whole))
+            });
         }
         self.has_leading_zeros |=
             text.len() > 1 && text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());
         for (reading, kind) in self.addresses.iter_mut().zip(ADDRESSES) {
             reading.add(self.filled, None, || check_person(text, kind).map(|()| 0));
         }
-        self.has_repeats = self.has_repeats || self.repeats.add(&compared(text));
+        self.has_repeats = self.has_repeats || self.repeats.add(compared(text));
         self.count(text, person);
     }
 
     fn count(&mut self, text: &str, person: Option<PersonHash>) {
         let Some(words) = &mut self.words else { return };
+        if let Some(person) = person {
+            self.people.add(person);
+        }
         let tally = match words.get_mut(text) {
             Some(tally) => tally,
-            None if text.chars().count() > MAX_CHOICE_CHARS || text.contains(char::is_control) => return,
+            None if !can_be_choice(text) => {
+                if let Some(person) = person {
+                    self.unlistable_people.add(person);
+                }
+                return;
+            }
             None => words.entry(text.to_owned()).or_default(),
         };
         if let Some(person) = person {
@@ -191,6 +212,11 @@ impl ColumnStatistics {
         is_id && self.is_varied() && self.dates().is_none()
     }
 
+    /// Returns whether the values are many different whole numbers of any length, and not dates.
+    pub(super) fn has_varied_whole_numbers(&self) -> bool {
+        matches!(self.numbers(), Some((_, Written::Plain))) && self.is_varied() && self.dates().is_none()
+    }
+
     /// Returns the kind of id that this column would be as the person column.
     pub(super) fn person_kind(&self) -> PersonKind {
         let mut kinds = self.addresses.iter().zip(ADDRESSES);
@@ -198,7 +224,7 @@ impl ColumnStatistics {
         found.map_or(PersonKind::Id, |(_, kind)| kind)
     }
 
-    /// Returns the proposed description, and the number of values that it folds or clamps.
+    /// Returns the proposed description, and the number of values that it folds, clamps or empties.
     pub(super) fn propose(&self, from: Option<String>, separator: u8) -> Result<(Column, u64), LeftOut> {
         if self.is_empty() {
             return Err(LeftOut::Empty);
@@ -237,8 +263,10 @@ impl ColumnStatistics {
         let common = words.iter().filter(|(_, tally)| tally.people() >= MIN_PEOPLE);
         let kept: u64 = common.clone().map(|(_, tally)| tally.values).sum();
         let mut choices: Vec<String> = common.map(|(word, _)| word.clone()).collect();
-        // In a column of names, a few common names would otherwise be proposed.
-        if choices.is_empty() || kept * 2 < self.counted {
+        // In a column of names, a few common names would otherwise be proposed. Rows alone do not show that, because a few people can
+        // have most of them.
+        let is_mostly_rare = kept * 2 < self.counted && self.people_with_rare_words() * 2 > self.people.different();
+        if choices.is_empty() || is_mostly_rare {
             return Err(LeftOut::RareWords);
         }
         choices.sort_unstable();
@@ -254,6 +282,31 @@ impl ColumnStatistics {
         let folded = self.counted - kept - rare_others.map_or(0, |tally| tally.values);
         let other = Some(other);
         Ok((Column::Text { choices, other, from }, folded))
+    }
+
+    fn people_with_rare_words(&self) -> u64 {
+        let mut people = self.unlistable_people.clone();
+        let tallies = self.words.iter().flat_map(HashMap::values);
+        for person in tallies
+            .filter(|tally| tally.people() < MIN_PEOPLE)
+            .flat_map(Tally::remembered)
+        {
+            people.add(person);
+        }
+        people.different()
+    }
+
+    /// Returns the number of values that a proposed description rounds.
+    pub(super) fn rounded(&self, column: &Column) -> u64 {
+        let Column::Integer { written, .. } = column else {
+            return 0;
+        };
+        let [_, with_comma, with_point] = self.with_decimals;
+        match written {
+            Some(NumberForm::DecimalComma) => with_comma,
+            Some(NumberForm::DecimalPoint) => with_point,
+            None => 0,
+        }
     }
 
     /// Returns warnings about values that may be misread. `header` is the name of the column in the file.
@@ -312,12 +365,12 @@ fn most_odd(filled: u64) -> u64 {
 }
 
 /// Reads a number as a description can have it.
-fn whole_number(text: &str, form: Option<NumberForm>) -> Result<i64, Reason> {
+fn read_number(text: &str, form: Option<NumberForm>) -> Result<WrittenNumber, Reason> {
     let number = WrittenNumber::read(text, form)?;
     match number.decimals {
         Some(decimals) if form.is_none() => Err(Reason::Decimals(decimals)),
         _ if number.whole.abs() > MAX_INTEGER => Err(Reason::NumberOutside),
-        _ => Ok(number.whole),
+        _ => Ok(number),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::people::names_ids;
+use super::vocabulary::names_ids;
 use crate::{
     FileError, NumberForm,
     file::Layout,

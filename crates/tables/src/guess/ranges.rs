@@ -23,7 +23,8 @@ impl Histogram {
 
     /// Returns a range of numbers, or `None` if there are too few people. It always contains 0 and 1, so that a rare flag stays intact.
     pub(super) fn numbers(&self) -> Option<(i64, i64)> {
-        let (least, most) = self.bounds()?;
+        // With few people the bounds cross. If they cross at zero, the range could contain none of the values.
+        let (least, most) = self.bounds().filter(|(least, most)| *least <= 0 || *most >= 0)?;
         Some((least.min(0), most.max(1)))
     }
 

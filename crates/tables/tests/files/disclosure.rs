@@ -5,7 +5,7 @@ use tables::{FileError, Guess, LeftOut, Table, Warning, convert, guess};
 
 use super::{converted, described};
 
-fn file(header: &str, rows: usize, row: impl Fn(usize) -> String) -> String {
+pub(super) fn file(header: &str, rows: usize, row: impl Fn(usize) -> String) -> String {
     let lines = (0..rows).map(|number| row(number) + "\n");
     format!("{header}\n{}", lines.collect::<String>())
 }
@@ -14,7 +14,7 @@ fn guessed(file: &str) -> Guess {
     guess(file.as_bytes(), u64::MAX, None).unwrap()
 }
 
-fn proposed(file: &str) -> Table {
+pub(super) fn proposed(file: &str) -> Table {
     guessed(file).table("ada/visits", "privacy").unwrap()
 }
 
@@ -43,7 +43,7 @@ fn word_is_proposed_only_if_twenty_people_have_it() {
     assert_eq!(table.to_document()["table"]["columns"], expected);
     let names = Warning::LeftOut {
         column: "name".into(),
-        why: LeftOut::RareWords,
+        why: LeftOut::PersonalDetails,
     };
     let folded = Warning::Folded {
         column: "drug".into(),
@@ -86,19 +86,27 @@ fn twenty_extreme_people_do_not_change_the_description() {
         column(&table, "amount"),
         json!({ "type": "integer", "least": 0, "most": 1000, "clamp": true })
     );
-    let clamped = |column: &str, range: &str| Warning::Clamped {
-        column: column.into(),
-        values: 200,
-        range: range.into(),
-    };
     let warnings = [
-        clamped("amount", "0 to 1000"),
-        clamped("day", "2025-01-01 to 2025-12-31"),
+        Warning::Clamped {
+            column: "amount".into(),
+            values: 200,
+            range: "0 to 1000".into(),
+        },
+        Warning::DatesDropped {
+            column: "day".into(),
+            values: 200,
+            range: "2025-01-01 to 2025-12-31".into(),
+        },
     ];
+    let said = warnings[0].to_string();
+    assert!(
+        said.contains("Sums will be too low") && said.contains("widen the column's range"),
+        "{said}"
+    );
     assert_eq!(guessed(&file).warnings(), warnings);
     assert_eq!(conversion_warnings(&table, &file), warnings);
     let text = converted(&table, file.as_bytes()).unwrap();
-    assert!(text.contains("\n0\t1000\t2025-01-01\theart\n") && text.contains("\n0\t0\t2025-12-31\theart\n"));
+    assert!(text.contains("\n0\t1000\t\theart\n") && text.contains("\n0\t0\t\theart\n"));
 
     let wider = proposed(&with_outliers(21));
     let expected = json!({ "type": "integer", "least": -100_000, "most": 5_000_000, "clamp": true });
@@ -118,12 +126,15 @@ fn no_range_is_proposed_for_twenty_people() {
 
 #[test]
 fn person_column_has_a_default_only_if_it_is_obvious() {
-    // The columns: a unique number, a number for each of 60 people, an age, a name, and two kinds of addresses.
+    // The columns: a unique number, a number for each of 60 people, an age, a name, a short number for each person, and two kinds of
+    // addresses.
     let value = |kind: char, row: usize| match kind {
         'u' => format!("{}", 70_000 + row),
         'p' => format!("{}", 5000 + row % 60),
         'a' => format!("{}", 18 + row % 70),
         'n' => format!("Name {}", row % 60),
+        'k' => format!("{}", 1 + row % 60),
+        'f' => format!("Name {}", row % 15),
         'e' => format!("p{}@ada.example", row % 60),
         _ => format!("staff{}@ada.example", row % 6),
     };
@@ -140,6 +151,16 @@ fn person_column_has_a_default_only_if_it_is_obvious() {
         ("rep_email,customer_email", "se", None),
         ("id,full_name", "un", None),
         ("visit_id,age", "ua", None),
+        ("patient_episode_id,name", "un", None),
+        ("patient_spell_id,name", "un", None),
+        ("member_rx_number,member_name", "un", None),
+        ("prescription_id,surname", "uf", None),
+        ("script_id,surname", "uf", None),
+        ("id,pat", "uk", None),
+        ("id,who", "uk", None),
+        ("patient_zip", "p", None),
+        ("Kundennummer,Nachname", "pn", Some(0)),
+        ("pat_no,name", "kn", Some(0)),
         ("patient_age", "a", None),
     ] {
         let file = file(header, 360, |row| {
@@ -149,6 +170,57 @@ fn person_column_has_a_default_only_if_it_is_obvious() {
         assert_eq!(found.person, expected, "{header}");
         let has_values = found.columns.iter().any(|column| column.values.is_ok());
         assert!(expected.is_some() || !has_values, "{header}");
+    }
+}
+
+#[test]
+fn guessed_person_column_is_the_first_warning() {
+    for (header, people, is_unique) in [
+        ("id", 300, Some(true)),
+        ("patient_spell_id", 300, Some(true)),
+        ("account_id", 100, Some(false)),
+        ("patient_id", 300, None),
+        ("CustomerID", 100, None),
+        ("nhs_number", 300, None),
+    ] {
+        let file = file(&format!("{header},ward"), 300, |row| format!("{},heart", row % people));
+        let expected = is_unique.map(|is_unique| Warning::GuessedPerson {
+            column: header.into(),
+            is_unique,
+        });
+        assert_eq!(guessed(&file).warnings(), Vec::from_iter(expected), "{header}");
+        assert_eq!(guess(file.as_bytes(), u64::MAX, Some(header)).unwrap().warnings(), []);
+    }
+}
+
+#[test]
+fn names_and_contact_details_are_not_proposed_even_with_a_wrong_person_column() {
+    let values = |header: &str| {
+        let file = file(&format!("visit_id,{header}"), 600, |row| {
+            format!("{row},Word {}", row % 15)
+        });
+        let mut found = guess(file.as_bytes(), u64::MAX, Some("visit_id")).unwrap();
+        found.columns.remove(1).values
+    };
+    for header in [
+        "name",
+        "surname",
+        "member_name",
+        "FirstName",
+        "name_last",
+        "LAST",
+        "Nachname",
+        "doctor_name",
+        "Address Line 1",
+        "street_name",
+        "Straße",
+        "home_phone",
+    ] {
+        assert_eq!(values(header), Err(LeftOut::PersonalDetails), "{header}");
+    }
+    assert_eq!(values("patient"), Err(LeftOut::Ids));
+    for header in ["drug_name", "address_city", "last_ward"] {
+        assert!(values(header).is_ok(), "{header}");
     }
 }
 
@@ -165,6 +237,12 @@ fn owner_chooses_the_person_column_by_name() {
             .unwrap();
         assert_eq!(column(&table, "drug")["choices"], json!(["common", "other"]));
     }
+    let warning = |name| guess(file.as_bytes(), u64::MAX, Some(name)).unwrap().person_warning();
+    let unique = Warning::UniquePerson {
+        column: "visit_id".into(),
+        other: "MRN (local)".into(),
+    };
+    assert_eq!((warning("visit_id"), warning("mrn_local")), (Some(unique), None));
     let unknown = guess(file.as_bytes(), u64::MAX, Some("patient"));
     assert!(matches!(unknown, Err(FileError::UnknownPerson { .. })), "{unknown:?}");
 }

@@ -32,6 +32,8 @@ pub(super) struct TableFields {
     pub(super) most_rows: String,
     /// Number of the column that tells people apart. The proposed values were counted by it.
     pub(super) person: Option<usize>,
+    /// The warning that the person column is only a guess.
+    pub(super) person_warning: Option<Warning>,
     pub(super) columns: Vec<ColumnFields>,
 }
 
@@ -98,6 +100,7 @@ impl TableFields {
             rows,
             most_rows: DEFAULT_MOST_ROWS.to_string(),
             person: guess.person,
+            person_warning: guess.person_warning(),
             columns,
         }
     }
@@ -179,7 +182,7 @@ impl TableFields {
 
     /// Returns what the reader should think about before signing, in sentences. `converted` are the warnings of a trial conversion.
     pub(super) fn doubts(&self, converted: &[Warning]) -> Vec<String> {
-        let mut doubts = Vec::new();
+        let mut doubts: Vec<String> = self.person_warning.iter().map(ToString::to_string).collect();
         let person = self.person.and_then(|number| self.columns.get(number));
         if let Some(person) = person.filter(|person| person.found.repeats && self.rows == "one") {
             doubts.push(format!(
@@ -582,6 +585,17 @@ mod tests {
         let mut text = Vec::new();
         tables::convert(&fields.table("ada").unwrap(), file.as_bytes(), &mut text).unwrap();
         assert!(String::from_utf8(text).unwrap().contains("1001\t2025-03-04"));
+    }
+
+    #[test]
+    fn guessed_person_column_is_the_first_doubt() {
+        let rows: String = (1001..1050).map(|id| format!("{id},heart\n")).collect();
+        let found = guess(format!("id,ward\n{rows}").as_bytes(), u64::MAX, None).unwrap();
+        let doubts = TableFields::new(&found, "a.csv", &[]).doubts(&[]);
+        assert!(
+            doubts[0].contains("\"id\" is only a guess, and every row has a different value"),
+            "{doubts:?}"
+        );
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use tables::{FileError, Misfit, Misfits, Reason};
+use tables::{FileError, Misfit, Misfits, Reason, Warning};
 
 use super::waiting::of_disk;
 use crate::{
@@ -16,6 +16,8 @@ pub(super) struct Problem {
     pub(super) text: String,
     /// The first values that do not fit.
     pub(super) misfits: Vec<Misfit>,
+    /// The changes to columns in which too many values are outside the description.
+    pub(super) excessive: Vec<Warning>,
 }
 
 /// Values of a column that do not fit for the same reason.
@@ -30,6 +32,17 @@ impl Problem {
         Self {
             text: text.into(),
             misfits: Vec::new(),
+            excessive: Vec::new(),
+        }
+    }
+
+    /// Returns the label of the checkbox with which the owner can accept the file anyway, if that is possible.
+    pub(super) fn confirmation(&self) -> Option<&'static str> {
+        match (self.misfits.is_empty(), self.excessive.is_empty()) {
+            (true, true) => None,
+            (false, true) => Some("Leave out the values that do not fit. They count nowhere."),
+            (true, false) => Some("Use the file anyway, with the changes listed above."),
+            (false, false) => Some("Leave out the values that do not fit, and accept the other changes listed above."),
         }
     }
 
@@ -39,12 +52,26 @@ impl Problem {
     /// Those of the disk, which the reader of the form cannot mend there.
     pub(super) fn of_file(why: FileError, file: &str) -> Result<Self, Refusal> {
         match why {
-            FileError::Misfits(Misfits { first, total, .. }) => {
+            FileError::Misfits(Misfits {
+                total: 0, excessive, ..
+            }) => Ok(Self {
+                excessive,
+                ..Self::new(format!(
+                    "Too many values of {file} are outside the description to be outliers or rare words."
+                ))
+            }),
+            FileError::Misfits(Misfits {
+                first,
+                total,
+                excessive,
+                ..
+            }) => {
                 let total = count(usize::try_from(total).unwrap_or(usize::MAX));
                 let values = if total == "1" { "value" } else { "values" };
                 Ok(Self {
                     text: format!("{total} {values} of {file} cannot be taken as described."),
                     misfits: first,
+                    excessive,
                 })
             }
             FileError::MissingColumn { missing, .. } => Ok(Self::new(format!(

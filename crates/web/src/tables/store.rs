@@ -1,7 +1,8 @@
 //! Encrypted tables: files that clean rooms open with a key which only they get.
 //!
 //! Each version has a key and a file of its own. The secret at the service changes from one key to the next at once, and a sidecar takes
-//! the file that its key opens: so the earlier version is read until the later one is, and no key stays on this machine.
+//! the file that its key opens: no key stays on this machine. Unless clean rooms read this folder, they can open no version
+//! from that moment until the owner delivers the new file.
 
 use std::{
     fs,

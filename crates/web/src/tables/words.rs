@@ -55,7 +55,7 @@ fn values(column: &Column) -> String {
             most,
             clamp: true,
             ..
-        } => format!("{} to {} (clamped)", escape(least), escape(most)),
+        } => format!("{} to {} (other days count as missing)", escape(least), escape(most)),
         Column::Integer {
             least,
             most,
