@@ -59,7 +59,8 @@ pub(crate) enum DataCommand {
     ///
     /// With --table it encrypts a table for questions: each row is checked against the description, and
     /// written as clean rooms read it. Values that do not fit are named by line and column. Warnings report
-    /// values that were clamped or replaced by `other`, and people above the row limit.
+    /// clamped numbers, dropped dates, words replaced by `other`, and people above the row limit. If such
+    /// changes affect far more than a few outliers, the file is refused unless you add --leave-out.
     ///
     ///   cgs data encrypt claims.csv --table claims.json --key data.key
     ///   cgs data encrypt claims.csv --table claims.json --key data.key --contract study
@@ -91,6 +92,7 @@ pub(crate) enum DataCommand {
     /// Clean rooms refuse files that were exchanged: they open the version that you have encrypted last
     /// under this name, and later ones. Grant again after each new version, so that no earlier one can
     /// come back. For a signed table, they open later files only if those were encrypted with --contract.
+    /// If several contracts have the table, encrypt each new file with --contract, or specify it with --since.
     ///
     ///   cgs data grant trial patients --key data.key
     ///   cgs data grant trial patients --key data.key --only patients.tar.age

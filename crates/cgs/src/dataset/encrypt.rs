@@ -19,7 +19,7 @@ use tables::{Converted, PUBLICATION_NOTICE, Table};
 use super::{
     KeyOption, Place, Progress,
     folder::{self, Folder},
-    record::KeyRecord,
+    record::{KeyRecord, file_time},
     table::{self, Conversion},
 };
 use crate::{
@@ -54,7 +54,8 @@ pub(crate) struct EncryptArgs {
     /// Contract that the table is for. Its clean rooms read the file without another grant, and those of other contracts refuse it
     #[arg(long, value_name = "CONTRACT", requires = "table")]
     contract: Option<String>,
-    /// Leave out values that do not fit the description, instead of refusing the file
+    /// Leave out values that do not fit the description, instead of refusing the file. Also accept a file in which many
+    /// values are outside a range or not among the listed words
     #[arg(long, requires = "table")]
     leave_out: bool,
     /// Store the files and folders that symbolic links point to
@@ -130,38 +131,42 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     let shown = file.display();
     let (value, size) = match &encrypted {
         Encrypted::Bytes(size) => (json!({ "size": size }), format!("{size} bytes of data")),
-        Encrypted::Table(converted) => (table::as_json(converted), table::counted(converted)),
+        Encrypted::Table(converted) => {
+            let size = format!("{}, at {}", table::counted(converted), file_time(label.number));
+            (table::as_json(converted), size)
+        }
     };
     let mut value = value;
     data::extend(&mut value, "", json!({ "file": file }));
     context.show(&value, || {
         context.complete(&format!(
             "{shown} is encrypted: {size}. Store it where the clean room can fetch it\n{}",
-            next_step(&args, &label, &record)
+            next_step(&args, &file, &label, &record)
         ))
     })
 }
 
 /// Adds the description and the contract to the label of a table's file.
 ///
-/// The contract is inferred only for the first file of a table that was signed beforehand. Any later file could equally be meant for a
-/// new contract.
+/// The contract is inferred only for the first file of a table that was signed beforehand, and for no other contract. Any other file
+/// could equally be meant for another contract.
 fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &KeyRecord, context: &Context) -> Result {
     let name = table::name_of(table);
     let description = table::digest(table);
+    let granted = record.contracts(name);
     let contract = match (contract, record.awaiting_file(name, &description).as_slice()) {
         (Some(contract), _) => Some(contract),
         (None, []) => None,
-        (None, [only]) => {
+        (None, [only]) if granted.len() == 1 => {
             context.note(format!(
                 "this file is encrypted for the contract {only}, where you have signed {name} without a file"
             ));
             Some(*only)
         }
-        (None, several) => {
+        (None, _) => {
             bail!(
-                "the contracts {} all await a file of {name}: choose one with --contract",
-                several.join(", ")
+                "this file of {name} could be meant for any of the contracts {}: choose one with --contract",
+                granted.join(", ")
             );
         }
     };
@@ -171,7 +176,7 @@ fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &K
 }
 
 /// Returns the command with which the owner continues.
-fn next_step(args: &EncryptArgs, label: &DataLabel, record: &KeyRecord) -> String {
+fn next_step(args: &EncryptArgs, file: &Path, label: &DataLabel, record: &KeyRecord) -> String {
     let key = if args.recipient.is_empty() {
         format!(" --key {}", shell_path(&args.key.key))
     } else {
@@ -186,6 +191,13 @@ fn next_step(args: &EncryptArgs, label: &DataLabel, record: &KeyRecord) -> Strin
         Some(contract) if granted.contains(&contract) => {
             format!("next, so that clean rooms refuse earlier files: cgs data grant {contract} {name}{key}")
         }
+        None if granted.len() > 1 => format!(
+            "next, so that the clean rooms of one contract read this file: cgs data grant CONTRACT {name} --since {0}{key}\n\
+             or, for a new contract: cgs data sign CONTRACT {description} --since {0}{key}\n\
+             --since is required because {name} is granted to {1}, and this file was encrypted without --contract",
+            shell_path(file),
+            granted.join(", ")
+        ),
         None if !granted.is_empty() => format!(
             "next, so that clean rooms read this file: cgs data grant CONTRACT {name}{key}\n\
              or, for a new contract: cgs data sign CONTRACT {description}{key}"

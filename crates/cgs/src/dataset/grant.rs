@@ -12,7 +12,7 @@ use tables::Table;
 
 use super::{
     KeyOption, Place,
-    record::{DefaultFile, KeyRecord},
+    record::{DefaultFile, KeyRecord, file_time},
     table,
 };
 use crate::{
@@ -36,6 +36,9 @@ pub(crate) struct GrantArgs {
     /// Replace another key of this name. Clean rooms can then no longer open data that need it
     #[arg(long)]
     replace: bool,
+    /// Whether the grant is part of `cgs data sign`.
+    #[arg(skip)]
+    is_signing: bool,
 }
 
 /// The files that the key opens.
@@ -46,7 +49,8 @@ struct FilesOption {
     #[arg(long, value_name = "FILE")]
     only: Option<PathBuf>,
     /// This encrypted file and later ones of the same name: clean rooms refuse earlier and other ones. Later files of a table
-    /// must be encrypted with --contract [default: the newest one that was encrypted here]
+    /// must be encrypted with --contract [default: the newest one that was encrypted here; for a table in several contracts, only if
+    /// it was encrypted with --contract]
     #[arg(long, value_name = "FILE")]
     since: Option<PathBuf>,
     /// All files that are encrypted to the key, even if others have stored them
@@ -66,11 +70,19 @@ impl PreparedGrant {
     pub(super) fn lacks_file(&self) -> bool {
         matches!(&self.files, GrantedFiles::Table(table) if table.since == TableGrant::NO_FILE)
     }
+
+    /// Returns the number of the granted file, if this grant is for a table and has one.
+    pub(super) fn table_file(&self) -> Option<u64> {
+        match &self.files {
+            GrantedFiles::Table(table) if !self.lacks_file() => Some(table.since),
+            _ => None,
+        }
+    }
 }
 
 impl GrantArgs {
     /// Returns the arguments that grant the file `since`, or else the file that was encrypted last.
-    pub(super) fn since(contract: &str, name: &str, key: KeyOption, since: Option<PathBuf>) -> Self {
+    pub(super) fn for_signing(contract: &str, name: &str, key: KeyOption, since: Option<PathBuf>) -> Self {
         Self {
             contract: contract.to_owned(),
             name: name.to_owned(),
@@ -80,6 +92,7 @@ impl GrantArgs {
                 ..FilesOption::default()
             },
             replace: false,
+            is_signing: true,
         }
     }
 
@@ -136,6 +149,16 @@ pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) 
              If they must read different data, use a separate key for each contract, or --only FILE"
         ));
     }
+    let newer = record
+        .newest(name)
+        .filter(|newest| grant.table_file().is_some_and(|file| file < newest.number));
+    if let Some(newer) = newer {
+        context.note(format!(
+            "warning: the granted file is not the newest file of {name}, which was encrypted at {}. If that file is meant for \
+             {contract}, check the --contract and --table options with which it was encrypted",
+            file_time(newer.number)
+        ));
+    }
     let file = args.key.key.display();
     let described = described(&grant.files);
     let value = json!({ "secretId": id, "contractId": contract, "name": name, "files": described.0 });
@@ -169,7 +192,8 @@ fn described(files: &GrantedFiles) -> (Value, String) {
             description,
         }) => {
             let text = format!(
-                "the granted file of the table {name:?}, and later files that are encrypted with --contract {contract}"
+                "the file of the table {name:?} that was encrypted at {}, and later files that are encrypted with --contract {contract}",
+                file_time(*since)
             );
             (
                 json!({ "name": name, "since": since, "contract": contract, "description": description }),
@@ -200,7 +224,7 @@ impl FilesOption {
             return Ok(GrantedFiles::Any);
         }
         if let Some(table) = table {
-            return default_table_file(table, record).map(GrantedFiles::Table);
+            return default_table_file(table, record, args.is_signing).map(GrantedFiles::Table);
         }
         let Some(newest) = record.newest(&name) else {
             return Ok(GrantedFiles::Any);
@@ -219,11 +243,15 @@ impl FilesOption {
 }
 
 /// Completes the grant for a table with the file that was encrypted for it last, if there is one.
-fn default_table_file(table: TableGrant, record: &KeyRecord) -> Result<TableGrant> {
+fn default_table_file(table: TableGrant, record: &KeyRecord, is_signing: bool) -> Result<TableGrant> {
     let TableGrant { name, contract, .. } = &table;
-    match record.default_file(contract, name, &table.description) {
+    match record.default_file(contract, name, &table.description, is_signing) {
         DefaultFile::Number(since) => Ok(TableGrant { since, ..table }),
         DefaultFile::Unknown => Ok(table),
+        DefaultFile::SharedWith(other) => Err(usage!(
+            "the newest encrypted file of {name} specifies no contract, so it could be meant for {contract} or for {other}. Specify \
+             the file that {contract} must read with --since FILE, or first encrypt one with --contract {contract}"
+        )),
         DefaultFile::GrantedTo(other) => Err(usage!(
             "the newest encrypted file of {name} is already granted to the contract {other}. Specify the file that {contract} must \
              read with --since FILE (it can be the same file), or first encrypt one with --contract {contract}"

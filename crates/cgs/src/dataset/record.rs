@@ -10,6 +10,7 @@ use std::{
 
 use crypto::dataset::{DataLabel, GrantedFiles, TableGrant};
 use serde::{Deserialize, Serialize};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{
     error::{CliError, Result},
@@ -49,6 +50,8 @@ pub(super) enum DefaultFile {
     Number(u64),
     /// The newest file was granted to this other contract, so it may not be meant for the present one.
     GrantedTo(String),
+    /// The newest file specifies no contract, and could equally be meant for this other contract, which also has the table.
+    SharedWith(String),
     /// This record has no file that suits the table.
     Unknown,
 }
@@ -134,7 +137,9 @@ impl KeyRecord {
     }
 
     /// Returns the file that the owner means by granting a table to a contract. It is never older than the file granted before.
-    pub(super) fn default_file(&self, contract: &str, name: &str, description: &str) -> DefaultFile {
+    ///
+    /// If another contract also has the table, a new file without a contract is the default only for the first signature.
+    pub(super) fn default_file(&self, contract: &str, name: &str, description: &str, is_signing: bool) -> DefaultFile {
         let named = || self.tables.iter().filter(|file| file.name == name);
         // A file that was encrypted without --table, or by an earlier version, has no entry among the tables.
         let plain = self.newest(name).map(|label| label.number);
@@ -152,9 +157,16 @@ impl KeyRecord {
         let Some(number) = number.or(present) else {
             return DefaultFile::Unknown;
         };
-        let mut others = self.grants_of(name).filter(|(other, _)| *other != contract);
-        match others.find(|(_, granted)| granted.since == number) {
-            Some((other, _)) if present != Some(number) => DefaultFile::GrantedTo(other.to_owned()),
+        if present == Some(number) {
+            return DefaultFile::Number(number);
+        }
+        let others = || self.grants_of(name).filter(|(other, _)| *other != contract);
+        if let Some((other, _)) = others().find(|(_, granted)| granted.since == number) {
+            return DefaultFile::GrantedTo(other.to_owned());
+        }
+        let is_refresh = granted.map_or(!is_signing, |granted| granted.since != number);
+        match others().next() {
+            Some((other, _)) if is_refresh && unbound == Some(number) => DefaultFile::SharedWith(other.to_owned()),
             _ => DefaultFile::Number(number),
         }
     }
@@ -232,6 +244,13 @@ impl KeyRecord {
     }
 }
 
+/// Formats the number in a file's label as the time of its encryption, in UTC.
+pub(super) fn file_time(number: u64) -> String {
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(number) * 1_000_000).ok();
+    time.and_then(|time| time.format(&Rfc3339).ok())
+        .unwrap_or_else(|| number.to_string())
+}
+
 fn id(contract: &str, name: &str) -> String {
     format!("{contract}/{name}")
 }
@@ -269,7 +288,7 @@ mod tests {
     #[test]
     fn default_file_is_never_one_of_another_contract_or_description() {
         use DefaultFile::{GrantedTo, Number, Unknown};
-        let default = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1");
+        let default = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1", true);
         let mut record = KeyRecord::default();
         encrypt(&mut record, 1, "d2", None);
         assert_eq!(default(&record, "study"), Unknown);
@@ -288,10 +307,48 @@ mod tests {
     }
 
     #[test]
+    fn refresh_never_defaults_to_a_file_without_a_contract_if_two_contracts_have_the_table() {
+        use DefaultFile::{Number, SharedWith};
+        let signing = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1", true);
+        let granting = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1", false);
+        let mut record = KeyRecord::default();
+        grant(&mut record, "study", 1);
+        encrypt(&mut record, 2, "d1", None);
+        assert_eq!(
+            (granting(&record, "study"), signing(&record, "other")),
+            (Number(2), Number(2))
+        );
+        // The table of `other` was signed on another machine.
+        assert_eq!(granting(&record, "other"), SharedWith("study".into()));
+        grant(&mut record, "other", 2);
+        assert_eq!(granting(&record, "other"), Number(2));
+        encrypt(&mut record, 3, "d1", None);
+        assert_eq!(granting(&record, "study"), SharedWith("other".into()));
+        assert_eq!(signing(&record, "study"), SharedWith("other".into()));
+        assert_eq!(granting(&record, "other"), SharedWith("study".into()));
+        encrypt(&mut record, 4, "d1", Some("study"));
+        encrypt(&mut record, 5, "d1", Some("other"));
+        assert_eq!(
+            (granting(&record, "study"), granting(&record, "other")),
+            (Number(4), Number(5))
+        );
+        record.add(&DataLabel::new("patients", 6));
+        assert_eq!(granting(&record, "study"), SharedWith("other".into()));
+    }
+
+    #[test]
+    fn file_time_is_utc_with_milliseconds() {
+        assert_eq!(file_time(1_760_000_000_123), "2025-10-09T08:53:20.123Z");
+    }
+
+    #[test]
     fn record_of_an_earlier_version_provides_the_default_file() {
         let text = r#"{"encrypted": {"patients": 7}, "granted": {"study/patients": {"name": "patients", "since": 7, "is_asked": false}}}"#;
         let record: KeyRecord = serde_json::from_str(text).unwrap();
-        assert_eq!(record.default_file("study", "patients", "d1"), DefaultFile::Number(7));
+        assert_eq!(
+            record.default_file("study", "patients", "d1", false),
+            DefaultFile::Number(7)
+        );
     }
 
     #[test]

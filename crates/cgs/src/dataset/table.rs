@@ -12,7 +12,7 @@ use member::tables::{NewTable, Progress as TableProgress};
 use serde_json::{Value, json};
 use tables::{Converted, FileError, Guess, PUBLICATION_NOTICE, Table, Warning, convert, convert_leaving_out, guess};
 
-use super::{KeyOption, Place, Progress, grant::GrantArgs};
+use super::{KeyOption, Place, Progress, grant::GrantArgs, record::file_time};
 use crate::{
     context::{Context, Session},
     data,
@@ -21,8 +21,6 @@ use crate::{
     people::People,
 };
 
-/// Length of the beginning from which a description is guessed, in bytes.
-const MAX_GUESSED: u64 = 1 << 30;
 /// The budget in a description, until its owner names another one.
 const BUDGET: &str = "privacy of people";
 /// Most candidates for the person column that an error lists.
@@ -39,7 +37,7 @@ pub(crate) struct DescribeArgs {
     /// Budget of the contract that protects the people in the table
     #[arg(long, value_name = "NAME", default_value = BUDGET)]
     budget: String,
-    /// Column that identifies a person [default: the only column that clearly does]
+    /// Column that identifies a person [default: the only plausible column]
     #[arg(long, value_name = "COLUMN")]
     person: Option<String>,
 }
@@ -60,7 +58,8 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     let found = Work::run(move |work| {
         let read = |source: &mut dyn Read, total| {
             let mut progress = Progress::new(total, work);
-            let found = guess(Followed::new(source, &mut progress), MAX_GUESSED, person.as_deref());
+            // The whole file is read, because its end can have later dates or new words, for which it would be refused.
+            let found = guess(Followed::new(source, &mut progress), u64::MAX, person.as_deref());
             progress.end();
             found.map_err(|why| explain(why, &place, &place))
         };
@@ -69,7 +68,7 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
             Place::File(path) => {
                 let mut file = File::open(path).map_err(place.fault())?;
                 let total = file.metadata().map_err(place.fault())?.len();
-                read(&mut file, Some(total.min(MAX_GUESSED)))
+                read(&mut file, Some(total))
             }
         }
     })
@@ -77,15 +76,17 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     let table = found.table(&data, &args.budget);
     let table = table.ok_or_else(|| unknown_person(&found, &from))?;
     warn(&found.warnings(), context);
-    if !found.is_complete {
-        context.note(format!("only the first {} rows were read", found.rows));
-    }
+    let guessed = if found.is_person_guessed {
+        " (a guess: confirm or change it with --person COLUMN)"
+    } else {
+        ""
+    };
     let source = match &from {
         Place::File(path) => shell_path(path),
         Place::Stream(_) => "FILE".to_owned(),
     };
     context.remark(&format!(
-        "{} rows, with people identified by {:?}. Read their description, and correct it. {PUBLICATION_NOTICE} \
+        "{} rows, with people identified by {:?}{guessed}. Read their description, and correct it. {PUBLICATION_NOTICE} \
          Then: cgs data encrypt {source} --table DESCRIPTION",
         found.rows,
         table.person.header()
@@ -165,7 +166,7 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
     if let TableProgress::Taken(why) = &progress {
         return Err(usage!("{why} Give the data another name in {}", file.display()));
     }
-    let granting = GrantArgs::since(&contract, name, key, since);
+    let granting = GrantArgs::for_signing(&contract, name, key, since);
     let grant = granting.prepare(Some(&table), context).await?;
     context.note(PUBLICATION_NOTICE);
     let proposal = new.propose(progress, session).await?;
@@ -182,9 +183,13 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
         ));
     }
     let document = member::tables::document(&contract, name);
+    let granted = grant
+        .table_file()
+        .map(|file| format!(" for the file encrypted at {}", file_time(file)));
+    let granted = granted.unwrap_or_default();
     context.show(&json!({ "document": document, "secretId": id, "table": name }), || {
         context.complete(&format!(
-            "{name} is described for analyses of {contract}, and its clean rooms get the key\n\
+            "{name} is described for analyses of {contract}, and its clean rooms get the key{granted}\n\
              the text that you have signed: cgs user-document show {document}"
         ))
     })
@@ -293,6 +298,10 @@ fn explain(why: FileError, from: &Place, to: &Place) -> CliError {
     match why {
         FileError::Read(why) => from.fault()(why),
         FileError::Write(why) => to.fault()(why),
+        FileError::Misfits(misfits) if !misfits.excessive.is_empty() => usage!(
+            "{from}: {misfits}\nCorrect the file or its description. To encrypt it anyway with these changes, and without any \
+             values that do not fit, add --leave-out"
+        ),
         FileError::Misfits(misfits) => {
             usage!("{from}: {misfits}\nCorrect the file or its description, or leave out these values with --leave-out")
         }

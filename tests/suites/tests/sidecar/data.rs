@@ -315,8 +315,23 @@ async fn table_file_is_bound_to_its_contract_and_description() -> Result<()> {
     ask(&profiles, &[&grant[..], &["--since", &path("unsigned")]].concat())?;
     assert_eq!(readable(&files)?, ["unsigned", "nightly"]);
 
-    encrypt("refreshed", &table, &key, &[])?;
-    ask(&profiles, &grant)?;
-    assert_eq!(readable(&["unsigned", "nightly", "refreshed"])?, ["refreshed"]);
+    // Two contracts have the table, so a new file without a contract could be meant for either.
+    encrypt("ambiguous", &table, &key, &[])?;
+    let refused = cgs(&profiles, &grant)?;
+    assert!(
+        refused.code == 1 && refused.stderr.contains("for study or for other"),
+        "{refused:?}"
+    );
+    encrypt("refreshed", &table, &key, &["--contract", "study"])?;
+    encrypt("mistyped", &table, &key, &["--contract", "stduy"])?;
+    let granted = cgs(&profiles, &grant)?;
+    assert!(
+        granted.code == 0 && granted.stderr.contains("is not the newest file"),
+        "{granted:?}"
+    );
+    assert_eq!(
+        readable(&["unsigned", "nightly", "ambiguous", "refreshed"])?,
+        ["refreshed"]
+    );
     Ok(())
 }
