@@ -78,17 +78,22 @@ fn possible_table_names<'a>(language: &str, text: &'a str) -> BTreeSet<&'a str> 
     if language != PEOPLE_1 {
         return words(text).collect();
     }
-    // Each line starts with a keyword, and a column is written `TABLE.COLUMN`.
-    let terms = text.lines().flat_map(|line| line.split_whitespace().skip(1));
-    terms
-        .flat_map(|term| words(term.split_once('.').map_or(term, |(table, _)| table)))
+    // The clean room separates words and lines at more characters than Rust does, such as U+001F, so this splits at every character
+    // that cannot be in `TABLE.COLUMN`. Each line starts with a keyword or with a parameter.
+    let is_separator = |c: char| !is_name_char(c) && c != '.';
+    text.lines()
+        .flat_map(|line| line.split(is_separator).filter(|term| !term.is_empty()).skip(1))
+        .filter_map(|term| words(term).next())
         .collect()
 }
 
 /// Splits text at the characters that a table name cannot contain.
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .filter(|word| !word.is_empty())
+    text.split(|c: char| !is_name_char(c)).filter(|word| !word.is_empty())
+}
+
+fn is_name_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_'
 }
 
 #[cfg(test)]
@@ -101,5 +106,20 @@ mod tests {
         let text = "people in patients and claims\n  by visits.ward";
         assert_eq!(names(PEOPLE_1, text), "and claims in patients visits");
         assert_eq!(names("sql", "FROM main.visits,\"claims\""), "FROM claims main visits");
+    }
+
+    #[test]
+    fn no_separator_hides_a_table_name() {
+        let spaces = (char::MIN..='\u{3000}').filter(|c| c.is_whitespace() || c.is_control());
+        for space in spaces.filter(|c| *c != '\n') {
+            let text = "people in patients\nby claims.kind by visits.ward\n$keyword sales.day";
+            let text = text.replace(' ', &space.to_string());
+            let names = possible_table_names(PEOPLE_1, &text);
+            assert_eq!(
+                Vec::from_iter(names),
+                ["by", "claims", "in", "patients", "sales", "visits"],
+                "{space:?}"
+            );
+        }
     }
 }
