@@ -53,8 +53,38 @@ def test_a_figure_that_depends_on_the_asker_is_not_given() -> None:
     assert fixed["sumBounds"] == {"least": 35, "most": 60}
 
 
-def test_an_analysis_that_the_room_refuses_has_no_figures() -> None:
-    assert accuracy_of(request("people in nobody")).keys() == {"refused"}
+WIDE = {"type": "integer", "least": 0, "most": 100_000}
+
+
+@pytest.mark.parametrize(
+    ("lines", "people_within"),
+    [
+        ("by patients.age each $a", 12),
+        ("with patients.age $a", 12),
+        ("with patients.ward $ward", 12),
+        ("by total claims.amount each 1 to $a", 12),
+        ("by total claims.amount each $a to 500\nby patients.age each 1", 12),
+        ("by patients.age each $a\nsum total claims.amount $a to $b", 24),
+        ("$by patients.age each $a", 12),
+        # Only a few values work, and none of them is tried.
+        ("sum patients.age $a to $b\nby total claims.amount each 1 to $b\nby patients.age each 2", None),
+    ],
+)
+def test_refused_default_values_are_no_refusal_of_the_analysis(lines: str, people_within: int | None) -> None:
+    ward = {"type": "text", "choices": ["skin", "heart"]}
+    asked = request(f"people in patients\n{lines}", a=WIDE, b=WIDE, ward=ward, by={"type": "text", "choices": ["by"]})
+    assert "refused" in answer_to(asked)
+    assert accuracy_of(asked)["peopleWithin"] == people_within
+
+
+@pytest.mark.parametrize("text", ["people in nobody", "people in patients\nby patients.age each $a\nsum patients.ward"])
+def test_an_analysis_that_is_refused_for_all_values_has_no_figures(text: str) -> None:
+    assert accuracy_of(request(text, a=WIDE)).keys() == {"refused"}
+
+
+def test_a_comparison_that_takes_too_long_gives_no_figures(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("answers.accuracy.MOST_SECONDS", -1)
+    assert accuracy_of(request("people in patients")) == {"peopleWithin": None, "smallestShown": None}
 
 
 def test_the_command_needs_no_libraries() -> None:

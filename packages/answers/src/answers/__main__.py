@@ -5,14 +5,19 @@ from __future__ import annotations
 import argparse
 import json
 import logging
+import resource
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from . import __version__
 from .accuracy import accuracy_of
 from .tables import TableRefusedError
+
+ACCURACY_MEMORY = 512 << 20
+"""Memory limit of `accuracy` in bytes. The web UI runs that command on other members' analyses without being asked."""
 
 FORM = 'write {"tables": {"NAME": {...}}, "analysis": {...}, "parameters": {...}} to standard input'
 TRY = f"""Computes an analysis on made-up rows: {FORM}.
@@ -52,7 +57,12 @@ def main() -> int:
         from .try_out import answer_to  # noqa: PLC0415
 
         return respond(answer_to)
-    return respond(accuracy_of) if options.command == "accuracy" else run_room()
+    if options.command == "accuracy":
+        # The system refuses this if it has a lower limit already, or does not support one.
+        with suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_DATA, (ACCURACY_MEMORY, ACCURACY_MEMORY))
+        return respond(accuracy_of)
+    return run_room()
 
 
 def respond(compute: Callable[[Any], dict[str, Any]]) -> int:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from .tables import Integers
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from .approved import Approved
-    from .plan import Group
+    from .plan import Group, Query
 
 
 def hidden(approved: Approved, counted: Sequence[Group]) -> dict[str, Any]:
@@ -39,4 +41,17 @@ def written(approved: Approved, people: list[int], sums: list[int]) -> dict[str,
                 group["sum"] = plan.sum.true_sum(total, group["people"])
         answer["sumWithin"] = accuracy.sum_within
         answer["sumBounds"] = {"least": plan.sum.least, "most": plan.sum.most}
-    return {**answer, "smallestShown": accuracy.smallest_shown}
+    return {**answer, **row_cuts(plan.query), "smallestShown": accuracy.smallest_shown}
+
+
+def row_cuts(query: Query) -> dict[str, Any]:
+    """Returns the limits on rows that can bias an answer. They follow from the descriptions, never from the rows."""
+    bounds = {}
+    for value in query.values:
+        column = query.described[value.table].columns[value.column]
+        if isinstance(column, Integers) and column.is_clamped:
+            bounds[f"{value.table}.{value.column}"] = {"least": column.least, "most": column.most}
+    # The row limit never removes a person's last row, so it does not change who is in a table.
+    tables = query.described.items()
+    limits = {name: table.most_rows for name, table in tables if table.has_several and query.columns_read(name)}
+    return {name: cuts for name, cuts in (("rowBounds", bounds), ("rowLimits", limits)) if cuts}

@@ -11,7 +11,7 @@ anything is charged.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from itertools import product
 
 from .groupings import grouping_of, too_many
@@ -19,12 +19,15 @@ from .plan import Filter, Grouping, Plan, Presence, Query, Step, Sum, Value
 from .ranges import range_of, whole_number
 from .sources import Sources
 from .tables import Integers, Table, Texts
-from .words import Line, RefusedError, listed, shown
+from .words import PLACE, Line, RefusedError, listed, shown
 
 __all__ = ["LANGUAGE", "Plan", "RefusedError", "Sum", "parse"]
 
 LANGUAGE = "people_1"
 
+MOST_TEXT_BYTES = 256 << 10
+MOST_PARAMETER_USES = 256
+"""Occurrences of `$name` in a text. Each is replaced by a value, so their number multiplies the work."""
 MOST_LINES = 64
 MOST_GROUPS = 1000
 MOST_GROUPINGS = 2
@@ -41,6 +44,7 @@ def parse(text: str, parameters: Mapping[str, object], tables: Mapping[str, Tabl
     `parameters` are the checked values for the places `$name`, `tables` the accepted descriptions by their names.
     Raises `RefusedError`.
     """
+    check_size(text, parameters)
     lines = [Line.of(number, line, parameters) for number, line in enumerate(text.splitlines(), 1) if line.strip()]
     if not lines:
         raise RefusedError(1, "There are no words.", FIRST)
@@ -51,6 +55,17 @@ def parse(text: str, parameters: Mapping[str, object], tables: Mapping[str, Tabl
     for line in lines[1:]:
         reader.line(line)
     return reader.plan()
+
+
+def check_size(text: str, parameters: Container[str]) -> None:
+    """Raises `RefusedError` for a text that is too large. The web UI and `cgs` apply the same limits."""
+    size = len(text.encode(errors="replace"))
+    if size > MOST_TEXT_BYTES:
+        raise RefusedError(1, f"The text has {size} bytes, and the limit is {MOST_TEXT_BYTES}.", "Shorten the text.")
+    uses = sum(name in parameters for name in PLACE.findall(text))
+    if uses > MOST_PARAMETER_USES:
+        why = f"The text uses parameters {uses} times, and the limit is {MOST_PARAMETER_USES}."
+        raise RefusedError(1, why, "Use fewer parameters.")
 
 
 class Reader:

@@ -125,6 +125,21 @@ class Query:
     described: Mapping[str, Table] = field(default_factory=dict)
     """The descriptions of all tables."""
 
+    @property
+    def values(self) -> list[Value]:
+        """The values that are grouped by or added up."""
+        grouped = [grouping.value for grouping in self.groupings if not isinstance(grouping, Presence)]
+        return [*grouped, self.summed] if self.summed else grouped
+
+    def columns_read(self, table: str) -> set[str]:
+        """Returns the columns of a table that the result depends on, apart from the person column."""
+        sources: list[Filter | Value] = [*self.filters, *self.values]
+        columns = {source.column for source in sources if source.table == table}
+        steps = [*self.people, *(step.table for step in self.funnel)] if self.funnel else []
+        is_ordered = any(value.table == table and value.pick in ("first", "last") for value in self.values)
+        when = self.described[table].when
+        return columns | {when} if when and (is_ordered or table in steps) else columns
+
 
 @dataclass(frozen=True)
 class Group:

@@ -66,6 +66,8 @@ class Integers:
 
     least: int
     most: int
+    is_clamped: bool = False
+    """Whether a value outside the range was cut to the nearest bound when the owner encrypted the file."""
 
     @property
     def width(self) -> int:
@@ -179,7 +181,7 @@ def column_of(value: object, field: str) -> Column:
     else:
         if not (is_integer(least) and is_integer(most)):
             raise TableRefusedError(field, "least and most must be whole numbers below 2^53")
-        column = Integers(least, most)
+        column = Integers(least, most, is_clamped=bounds.get("clamp") is True)
     if column.width < 0:
         raise TableRefusedError(field, "least must not be above most")
     return column

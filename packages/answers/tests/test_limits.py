@@ -1,0 +1,74 @@
+"""The limits on rows that an answer states, and the limits on the size of an analysis."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import model
+import pytest
+
+from answers import answer, made_up
+from answers.accuracy import accuracy_of
+from answers.approved import Approved, written
+from answers.language import MOST_PARAMETER_USES, MOST_TEXT_BYTES
+from answers.plan import Group
+from answers.tables import Table
+from answers.try_out import answer_to, reduced_table
+
+CLAIMS: dict[str, Any] = model.DESCRIPTIONS["claims"]
+AMOUNT = {"type": "integer", "least": 0, "most": 1000, "clamp": True}
+DESCRIPTIONS = {
+    **model.DESCRIPTIONS,
+    "claims": {**CLAIMS, "mostRows": 30, "columns": {**CLAIMS["columns"], "amount": AMOUNT}},
+}
+BOUNDS = {"claims.amount": {"least": 0, "most": 1000}}
+
+
+def analysis(text: str, **parameters: Any) -> dict[str, Any]:
+    return {"language": "people_1", "text": text, "amounts": {"privacy": "0.5"}, "parameters": parameters}
+
+
+@pytest.mark.parametrize(
+    ("text", "bounds", "limits"),
+    [
+        ("people in claims\nsum total claims.amount 0 to 300000", BOUNDS, {"claims": 30}),
+        ("people in patients\nby total claims.amount each 50 to 5000", BOUNDS, {"claims": 30}),
+        ("people in claims\nby last claims.kind\nsum most visits.score 0 to 9", None, {"claims": 30, "visits": 1000}),
+        ("people in claims\nwith claims.kind drug", None, {"claims": 30}),
+        ("people in patients\nthen claims within 3 days", None, {"claims": 30}),
+        ("people in patients and claims\nby visits\nsum patients.age 0 to 99", None, None),
+    ],
+)
+def test_an_answer_states_the_limits_on_rows_that_can_change_it(text: str, bounds: object, limits: object) -> None:
+    approved = Approved.of(analysis(text), {}, {name: Table.of(name, one) for name, one in DESCRIPTIONS.items()})
+    empty, full = (
+        answer.exact(approved, [Group(group, people, people) for group in approved.plan.groups])
+        for people in (0, 10**9)
+    )
+    assert (empty.get("rowBounds"), empty.get("rowLimits")) == (bounds, limits)
+    assert len({len(written(approved.filled_up(content))) for content in (empty, full, {"failure": "no"})}) == 1
+
+
+def test_a_text_is_refused_just_above_each_limit() -> None:
+    def refusals(text: str) -> set[str | None]:
+        parameter = {"type": "integer", "least": 40, "most": 50}
+        request = {"tables": DESCRIPTIONS, "analysis": analysis(text, a=parameter)}
+        return {compute(request).get("refused", {}).get("text") for compute in (answer_to, accuracy_of)}
+
+    most_uses = "people in patients\nwith patients.age " + " or ".join(["$a"] * MOST_PARAMETER_USES)
+    assert refusals(most_uses.ljust(MOST_TEXT_BYTES)) == {None}
+    assert refusals(most_uses.ljust(MOST_TEXT_BYTES + 1)) == {"The text has 262145 bytes, and the limit is 262144."}
+    assert refusals(f"{most_uses} or $a") == {"The text uses parameters 257 times, and the limit is 256."}
+
+
+def test_synthetic_rows_contain_neither_unused_columns_nor_long_words() -> None:
+    word = "x" * 200
+    columns = {f"c{number}": {"type": "text", "choices": [word]} for number in range(256)}
+    wide = {**model.DESCRIPTIONS["patients"], "columns": columns}
+    asked = analysis(f"people in wide\nwith wide.c7 {word}\nby wide.c9")
+    query = Approved.of(asked, {}, {"wide": Table.of("wide", wide)}).plan.query
+    header, *rows = made_up.rows(reduced_table(query, "wide")).read().splitlines()
+    assert header == b"email\tc7\tc9"
+    assert max(map(len, rows)) < 40
+    answered = answer_to({"tables": {"wide": wide}, "analysis": asked})
+    assert answered["groups"] == [{"group": [word], "people": len(rows)}]
