@@ -191,12 +191,12 @@ def test_two_people_get_a_number_without_a_command_line(browser: Browser, pages:
     expect(birch.page.get_by_role("heading", level=1)).to_have_text(sentence)
     check_counts(answer)
     check_spreadsheet(birch.page)
-    expect(birch.page.locator(".planted")).to_have_count(0)
 
     presses, fields = ada.presses + birch.presses, ada.fields + birch.fields
     print(f"{len(signatures)} signatures, {presses} presses, {fields} fields, {took:.0f} seconds")
     assert (signatures, presses, fields) == (SIGNATURES, PRESSES, FIELDS)
     assert took < WAITING_SECONDS * slowness()
+    check_withdrawal(ada.page, birch.page)
 
 
 def test_the_author_enters_the_bound_of_a_total(browser: Browser, pages: dict[str, str]) -> None:
@@ -209,9 +209,11 @@ def test_the_author_enters_the_bound_of_a_total(browser: Browser, pages: dict[st
     expect(page.get_by_role("alert")).to_contain_text("Enter the bounds for one person's total of claims.amount")
     expect(most).to_have_value("")
     expect(page.get_by_role("button", name="Sign: propose it")).to_be_hidden()
+    row_range = "In each row, claims.amount is cut to the range"
+    expect(page.locator("#sentence")).to_contain_text(row_range)
     most.fill("20000")
     most.blur()
-    for words in ("±24 people and ±330000 for sums", "a person above 20000 counts as 20000"):
+    for words in ("±24 people and ±330000 for sums", "a person above 20000 counts as 20000", row_range):
         expect(page.get_by_role("definition").filter(has_text=words)).to_be_visible()
         expect(page.locator("#tried")).to_contain_text(words)
     keep_picture(page, "sum")
@@ -281,9 +283,23 @@ def test_a_stopped_contract_takes_no_question(browser: Browser, pages: dict[str,
     expect(consent).to_have_attribute("aria-checked", "true")
 
 
+def check_withdrawal(approver: Page, reader: Page) -> None:
+    """An opened answer disappears while consent to its analysis is withdrawn."""
+    approver.goto(CONTRACT)
+    approver.get_by_role("region", name="Questions").get_by_role("link", name="Count people").first.click()
+    expect(approver.get_by_text("You have agreed that this may be asked")).to_be_visible()
+    for is_on in (False, True):
+        approver.get_by_role("switch").click()
+        expect(approver.get_by_role("switch")).to_have_attribute("aria-checked", str(is_on).lower())
+        reader.reload()
+        expect(reader.get_by_role("table")).to_have_count(int(is_on))
+        expect(reader.get_by_role("link", name="CSV")).to_have_count(int(is_on))
+
+
 def check_counts(answer: Locator) -> None:
     """Compares the numbers with those of the files. One in a million answers is further off."""
     expect(answer.page.get_by_text(MARGIN)).to_be_visible()
+    expect(answer.page.locator(".planted")).to_have_count(0)
     for ward in WARDS:
         expected = sum(1 for number in range(200, PATIENTS) if WARDS[number % 3] == ward)
         row = answer.get_by_role("row").filter(has=answer.page.get_by_role("rowheader", name=ward, exact=True))

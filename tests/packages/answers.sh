@@ -51,3 +51,6 @@ birch ask trial cost born=1940-01-01 --wait --output json >answer.json &
 ada ask trial cost born=1940-01-01 --wait
 ada result approve trial "$question"
 wait $!
+
+ada consent withdraw trial --document trial.patients
+birch ask trial cost born=1940-01-01 2>&1 | grep 'consent to the table patients is withdrawn'

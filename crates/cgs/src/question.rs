@@ -7,8 +7,9 @@ use std::{
     time::Duration,
 };
 
-use client::{ClientError, Question, QuestionState, ResultState, UserDocument};
+use client::{ClientError, Question, QuestionState, ResultState, Switch, UserDocument};
 use crypto::shell_word;
+use member::answers::{AnalysisText, tables_of_analysis};
 use serde_json::{Map, Value, json};
 use strict::amount::Amount;
 
@@ -117,6 +118,7 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
             let contract = &args.contract;
             let document = analysis(contract, &args.analysis, session).await?;
             let parameters = parameters(&document, &args.values)?;
+            warn_of_withdrawn_tables(&document, &parameters, session, context).await?;
             let questions = session.questions(contract).await?;
             let (question, is_new) = match same_question(&questions, &document.id, &parameters).filter(|_| !args.again)
             {
@@ -168,6 +170,33 @@ async fn analysis(contract: &str, named: &str, session: &Session) -> Result<User
         ));
     }
     Ok(found)
+}
+
+/// Warns of each table of a question whose owner has withdrawn consent.
+async fn warn_of_withdrawn_tables(
+    document: &UserDocument,
+    values: &Map<String, Value>,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let Some(text) = AnalysisText::from_document(&document.data) else {
+        return Ok(());
+    };
+    let contract = &document.contract_id;
+    let names = text.tables_of_question(values);
+    let tables = tables_of_analysis(session, contract, &document.data).await?;
+    for name in tables.keys().filter(|name| names.contains(name.as_str())) {
+        let consent = session
+            .document_consent(contract, &format!("{contract}.{name}"))
+            .await?;
+        if consent.status.status != Switch::Enabled {
+            context.note(format!(
+                "warning: consent to the table {name} is withdrawn. Until its owner gives consent again, new questions about it fail \
+                 without a charge, and existing answers cannot be opened"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Converts the given values to the types of the open places. The service checks them, and explains their ranges.

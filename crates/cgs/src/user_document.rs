@@ -1,9 +1,12 @@
 //! `cgs user-document`: documents with their own approvers.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use client::{Approver, ApproverKind, ChangeKind, ContractState, UserBallot, UserProposal};
-use member::{CurrentText, DraftDetails, TextKind};
+use member::{
+    CurrentText, DraftDetails, TextKind,
+    answers::{tables_of_analysis, warnings_for_approvers},
+};
 use serde_json::{Value, json};
 
 use crate::{
@@ -174,7 +177,12 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
             match verb {
                 UserDocumentCommand::List { label } => list(label, session, context).await,
                 UserDocumentCommand::Show { id, version, file } => {
-                    let describe = |now: &_, people: &_, table: &mut _| describe(now, people, table, context);
+                    // A removed draft can still be shown, and `show_document` reports other errors.
+                    let tables = match session.user_document(id).await {
+                        Ok(found) => tables_of_analysis(session, &found.contract_id, &found.data).await?,
+                        Err(_) => BTreeMap::new(),
+                    };
+                    let describe = |now: &_, people: &_, table: &mut _| describe(now, people, &tables, table, context);
                     target(id)
                         .show_document(version.as_deref(), file.as_deref(), describe)
                         .await
@@ -211,7 +219,7 @@ pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result
                     if choice.is_yes() && unread.is_required() {
                         draft::text(&now).check(session, context)?;
                     }
-                    show_signed(&now, context);
+                    show_signed(&now, session, context).await?;
                     let ballot = if choice.is_yes() {
                         UserBallot::Accepted
                     } else {
@@ -274,16 +282,18 @@ fn label_of(typed: &str) -> Result<(&str, &str)> {
 }
 
 /// Shows the document again before the ballot is sent.
-fn show_signed(now: &CurrentText, context: &Context) {
+async fn show_signed(now: &CurrentText, session: &Session, context: &Context) -> Result {
     if !context.output.is_json() {
         let CurrentText { id, contract, data, .. } = now;
         let contract = contract.as_deref().unwrap_or_default();
         let text = format!("{id}, which belongs to {contract}:\n{}", data::shown(None, data));
         context.note(format!("this ballot is about {}", set_in(&text, 2)));
-        if let Some(warning) = member::answers::warning_for_approvers(data) {
+        let tables = tables_of_analysis(session, contract, data).await?;
+        for (_, warning) in warnings_for_approvers(data, &tables) {
             context.note(warning);
         }
     }
+    Ok(())
 }
 
 fn print(id: &str, proposal: &UserProposal, context: &Context) -> Result {
@@ -331,7 +341,13 @@ async fn list(labels: &[String], session: &Session, context: &Context) -> Result
 }
 
 /// Adds the labels and approvers of a document to its description. Returns the next step.
-fn describe(now: &CurrentText, people: &People, table: &mut Table, context: &Context) -> String {
+fn describe(
+    now: &CurrentText,
+    people: &People,
+    tables: &BTreeMap<String, tables::Table>,
+    table: &mut Table,
+    context: &Context,
+) -> String {
     let Some(document) = &now.user_document else {
         return String::new();
     };
@@ -353,8 +369,8 @@ fn describe(now: &CurrentText, people: &People, table: &mut Table, context: &Con
         };
         table.pair(name, said);
     }
-    if let Some(warning) = member::answers::warning_for_approvers(&now.data) {
-        table.pair("sum", &warning);
+    for (label, warning) in warnings_for_approvers(&now.data, tables) {
+        table.pair(label, &warning);
     }
     if now.state != ContractState::Draft {
         return String::new();

@@ -1,7 +1,15 @@
 //! Answers of clean rooms to questions: numbers of people by group, or the reason why there are none.
 
+mod text;
+
+use std::collections::BTreeMap;
+
+use client::{ContractState, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tables::{Column, Rows, Table};
+
+pub use text::{AnalysisText, MAX_TEXT_BYTES};
 
 /// Says what the noise in an answer does, and does not promise more.
 pub const NOISE_NOTE: &str =
@@ -37,18 +45,33 @@ pub struct Counts {
     /// The bounds of one person's value in a sum; `None` without sums, and from clean rooms of earlier versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sum_bounds: Option<SumBounds>,
+    /// The limits on rows that can bias the numbers; empty from clean rooms of earlier versions.
+    #[serde(flatten)]
+    pub row_cuts: RowCuts,
     /// Count from which on a group is shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub smallest_shown: Option<u64>,
 }
 
-/// The range to which a clean room clamps each person's value before it adds the values up.
+/// The range to which values are clamped before they are added up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SumBounds {
     /// The lower bound.
     pub least: i64,
     /// The upper bound.
     pub most: i64,
+}
+
+/// The limits in table descriptions that apply to rows before a person's value is computed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RowCuts {
+    /// The range to which each value was clamped when the table was encrypted, by `TABLE.COLUMN`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub row_bounds: BTreeMap<String, SumBounds>,
+    /// The most rows of one person that the clean room uses, by table.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub row_limits: BTreeMap<String, u32>,
 }
 
 /// A group of people.
@@ -82,12 +105,49 @@ impl Counts {
         if has_sum {
             notes.push(clamping_warning(self.sum_bounds));
         }
+        notes.extend(self.row_cuts.warning());
         if has_sum || !self.by.is_empty() {
             notes.push(
                 "People without a value to group by or to add up are left out; a missing total counts as 0.".into(),
             );
         }
         notes
+    }
+}
+
+impl RowCuts {
+    /// Records the range of a column that is added up or grouped by, if the column is clamped.
+    pub fn add_bounds(&mut self, full_name: &str, column: &Column) {
+        if let Column::Integer {
+            least,
+            most,
+            clamp: true,
+            ..
+        } = *column
+        {
+            self.row_bounds.insert(full_name.to_owned(), SumBounds { least, most });
+        }
+    }
+
+    /// Records the row limit of a table whose columns are read, if a person can have several rows in it.
+    pub fn add_limit(&mut self, name: &str, table: &Table) {
+        if table.rows != Rows::One {
+            self.row_limits.insert(name.to_owned(), table.row_limit());
+        }
+    }
+
+    /// States the limits, and that the margin of error does not include their bias; `None` if there are no limits.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let bounds = self.row_bounds.iter().map(|(column, SumBounds { least, most })| {
+            format!("In each row, {column} is cut to the range {least} to {most}. ")
+        });
+        let limits = self.row_limits.iter().map(|(table, limit)| {
+            let rows = if *limit == 1 { "row" } else { "rows" };
+            format!("The clean room uses at most {limit} {rows} per person in {table}. ")
+        });
+        let sentences: String = bounds.chain(limits).collect();
+        (!sentences.is_empty()).then(|| format!("{sentences}The margin of error does not include what is cut."))
     }
 }
 
@@ -112,18 +172,53 @@ pub fn clamping_warning(bounds: Option<SumBounds>) -> String {
     )
 }
 
-/// Returns whether the text of a `people_1` analysis has a `sum` line.
-#[must_use]
-pub fn has_sum(text: &str) -> bool {
-    text.lines().any(|line| line.split_whitespace().next() == Some("sum"))
+/// Returns the accepted descriptions of the tables that the analysis in the data of a document can read, by name.
+///
+/// # Errors
+/// Those of the service.
+pub async fn tables_of_analysis(
+    service: &Service,
+    contract: &str,
+    data: &Value,
+) -> client::Result<BTreeMap<String, Table>> {
+    let mut tables = BTreeMap::new();
+    let Some(text) = AnalysisText::from_document(data) else {
+        return Ok(tables);
+    };
+    let names = text.possible_tables();
+    let prefix = format!("{contract}.");
+    for id in service.user_documents(None).await?.keys() {
+        let Some(name) = id.strip_prefix(&prefix).filter(|name| names.contains(name)) else {
+            continue;
+        };
+        let document = service.user_document(id).await?;
+        if document.state == ContractState::Accepted && document.contract_id == contract {
+            let table = document
+                .data
+                .get("table")
+                .and_then(|table| Table::deserialize(table).ok());
+            tables.extend(table.map(|table| (name.to_owned(), table)));
+        }
+    }
+    Ok(tables)
 }
 
-/// Returns the warning that approvers must see with the data of a document; `None` unless it is an analysis with a sum.
+/// Returns the warnings that approvers must see with the data of a document, each with a label. `tables` is the result of
+/// [`tables_of_analysis`].
 #[must_use]
-pub fn warning_for_approvers(data: &Value) -> Option<String> {
-    let analysis = data.get("analysis")?;
-    let is_sum = analysis.get("language")? == "people_1" && has_sum(analysis.get("text")?.as_str()?);
-    is_sum.then(|| clamping_warning(None))
+pub fn warnings_for_approvers(data: &Value, tables: &BTreeMap<String, Table>) -> Vec<(&'static str, String)> {
+    let Some(text) = AnalysisText::from_document(data) else {
+        return Vec::new();
+    };
+    let warnings = [
+        ("size", text.check_size().err()),
+        ("sum", text.has_sum().then(|| clamping_warning(None))),
+        ("rows", text.row_cuts(|name| tables.get(name)).warning()),
+    ];
+    warnings
+        .into_iter()
+        .filter_map(|(label, warning)| Some((label, warning?)))
+        .collect()
 }
 
 impl Group {
@@ -141,7 +236,11 @@ impl Group {
 pub fn why_not_begun(code: &str) -> String {
     let why = match code {
         "DataMissing" => "The clean room did not find the data of a table. Their owner has to bring them again.",
-        "KeyDoesNotOpen" => "The stored key does not open the data of a table. Their owner has to bring them again.",
+        "KeyDoesNotOpen" => {
+            "The clean room could not decrypt the file of a table. Either the file in storage is not the file that its owner \
+             has granted, or the stored key differs. The owner must put the granted file where the clean room reads it, or \
+             grant the file that is there."
+        }
         "ConsentMissing" => "A party has withdrawn its consent to the contract, a table or the analysis.",
         "TableNotAccepted" => "The analysis names a table that its owner has not described.",
         "AnalysisNotUnderstood" => "The clean room does not understand the text of the analysis. Agree on it anew.",
@@ -198,14 +297,31 @@ mod tests {
     }
 
     #[test]
-    fn approvers_are_warned_about_sums_only() {
-        let warning = |text: &str| {
-            warning_for_approvers(&serde_json::json!({"analysis": {"language": "people_1", "text": text}}))
+    fn notes_state_the_limits_on_rows() {
+        let content =
+            br#"{"groups": [], "peopleWithin": 3, "sumWithin": 610000, "sumBounds": {"least": 0, "most": 300000},
+            "rowBounds": {"claims.amount": {"least": 0, "most": 1000}}, "rowLimits": {"claims": 30}}"#;
+        let Some(Answer::Counts(counts)) = Answer::parse(content) else {
+            panic!("no counts")
         };
         assert_eq!(
-            warning("people in a\n sum\ttotal a.b 0 to 9"),
-            Some(clamping_warning(None))
+            counts.notes()[2],
+            "In each row, claims.amount is cut to the range 0 to 1000. The clean room uses at most 30 rows per person in claims. \
+             The margin of error does not include what is cut."
         );
-        assert_eq!(warning("people in sum\nby sum.b"), None);
+        assert_eq!(serde_json::json!(counts)["rowLimits"]["claims"], 30);
+    }
+
+    #[test]
+    fn approvers_are_warned_about_sums_only() {
+        let warnings = |text: &str| {
+            let data = serde_json::json!({"analysis": {"language": "people_1", "text": text}});
+            warnings_for_approvers(&data, &BTreeMap::new())
+        };
+        assert_eq!(
+            warnings("people in a\n sum\ttotal a.b 0 to 9"),
+            [("sum", clamping_warning(None))]
+        );
+        assert_eq!(warnings("people in sum\nby sum.b"), []);
     }
 }

@@ -71,7 +71,7 @@ pub use crate::page::framed;
 pub use crate::person::{Act, Errand, Forms, Intent, Person, Reading, Stage};
 pub use crate::questions::ask_page;
 pub use crate::text::{Html, csv_field, exact, moment, unescape};
-pub use crate::trial::AnalysisTrial;
+pub use crate::trial::{AnalysisTrial, TrialError};
 pub use crate::typed::{is_long_text, long_texts, long_texts_of, text_fields};
 use crate::{
     person::{may, who_may},

@@ -40,7 +40,7 @@ use budgets::Budgets;
 use described::{Approved, Open};
 pub(crate) use progress::{Answered, answered};
 use progress::{ShownQuestion, is_late, latest_first};
-pub(crate) use shown::{DocumentPart, document};
+pub(crate) use shown::{DocumentPart, document, size_problem};
 
 pub(crate) fn routes() -> Routes {
     let new = "/ui/contracts/{id}/new-analysis";
@@ -182,7 +182,7 @@ impl AnalysisRow {
         Ok(Self {
             is_allowed: consent.status.status == Switch::Enabled,
             address: ask_address(contract, &approved.document),
-            sentence: approved.analysis.sentence(&serde_json::Map::new()),
+            sentence: approved.analysis.summary(&serde_json::Map::new()),
             answers_left: budgets.answers_left(&approved.analysis),
         })
     }
@@ -192,7 +192,7 @@ impl OpenRow {
     fn new(open: &Open) -> Self {
         Self {
             address: member::TextKind::UserDocument.address(&open.document),
-            sentence: open.analysis.sentence(&serde_json::Map::new()),
+            sentence: open.analysis.summary(&serde_json::Map::new()),
             is_proposed: open.is_proposed,
         }
     }

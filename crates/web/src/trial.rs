@@ -1,6 +1,9 @@
 //! The interface to a program that tries analyses on made-up rows. The pages do not contain one.
 
-use std::fmt::Debug;
+use std::{
+    fmt::{self, Debug},
+    time::Duration,
+};
 
 use serde_json::Value;
 
@@ -10,14 +13,37 @@ pub trait AnalysisTrial: Debug + Send + Sync {
     /// that of a clean room, or `{"refused": {"line", "text", "wayOut"}}`.
     ///
     /// # Errors
-    /// A sentence that says how to install the program, or why it has not answered.
-    fn answer(&self, request: &Value) -> Result<Value, String>;
+    /// The reason why the program has not answered.
+    fn answer(&self, request: &Value) -> Result<Value, TrialError>;
 
     /// Returns the margins of error that every answer to an analysis will have, as the clean room computes them. Blocks. `request` is
     /// as for [`Self::answer`]. The response has `peopleWithin`, `sumWithin`, `sumBounds` and `smallestShown`, each null if it
-    /// depends on the asker's values, or else `refused`.
+    /// depends on the asker's values, or else `refused` if the clean room refuses all values.
     ///
     /// # Errors
-    /// A sentence that says why the program has not answered.
-    fn accuracy(&self, request: &Value) -> Result<Value, String>;
+    /// The reason why the program has not answered.
+    fn accuracy(&self, request: &Value) -> Result<Value, TrialError>;
 }
+
+/// The reason why an [`AnalysisTrial`] has no response. It is displayed as a sentence.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TrialError {
+    /// The program cannot run on this machine. The sentence says what to install.
+    Unavailable(String),
+    /// The program was stopped after this time.
+    TimedOut(Duration),
+    /// The program exited without a response. This is the last line of its error output.
+    Failed(String),
+}
+
+impl fmt::Display for TrialError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unavailable(why) => f.write_str(why),
+            Self::TimedOut(time) => write!(f, "The computation was stopped after {} seconds.", time.as_secs()),
+            Self::Failed(why) => write!(f, "The computation failed: {}.", why.trim_end_matches('.')),
+        }
+    }
+}
+
+impl std::error::Error for TrialError {}

@@ -9,22 +9,24 @@ use std::{
 };
 
 use serde_json::Value;
-use web::AnalysisTrial;
+use web::{AnalysisTrial, TrialError};
 
-use super::{Answers, POLL_INTERVAL, Running};
+use super::{Answers, POLL_INTERVAL, Running, VERSIONS};
 
 /// Time for an answer. Made-up rows are few.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for the margins of error, for which a page waits. The program itself stops after two seconds of processor time.
+const ACCURACY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest answer in bytes.
 const MAX_ANSWER: u64 = 1 << 20;
 /// Longest error of the program that is shown, in characters.
 const MAX_SHOWN: usize = 500;
 
-/// Runs `python3 -m answers try` and `python3 -m answers accuracy`, one of each at a time.
+/// Runs `python3 -m answers try` and `python3 -m answers accuracy`. The web UI limits how many run at the same time.
 #[derive(Debug, Default)]
 pub(crate) struct PageTrials {
     for_trials: Mutex<Option<Answers>>,
-    /// Separate, because it needs no libraries, and because a page must not wait for a trial.
+    /// Separate, because it needs no libraries.
     for_accuracy: Mutex<Option<Answers>>,
 }
 
@@ -39,29 +41,38 @@ impl PageTrials {
 }
 
 impl AnalysisTrial for PageTrials {
-    fn answer(&self, request: &Value) -> Result<Value, String> {
-        find_and_run(&self.for_trials, installed, "try", request)
+    fn answer(&self, request: &Value) -> Result<Value, TrialError> {
+        run(&known_or(&self.for_trials, installed)?, "try", request, TRIAL_TIMEOUT)
     }
 
-    fn accuracy(&self, request: &Value) -> Result<Value, String> {
-        let find = || Answers::without_libraries().map_err(|why| why.to_string());
-        find_and_run(&self.for_accuracy, find, "accuracy", request)
+    fn accuracy(&self, request: &Value) -> Result<Value, TrialError> {
+        run(
+            &known_or(&self.for_accuracy, with_any_python)?,
+            "accuracy",
+            request,
+            ACCURACY_TIMEOUT,
+        )
     }
 }
 
-/// Runs a command of the known program, or of the one that `find` returns if none is known.
-fn find_and_run(
-    known: &Mutex<Option<Answers>>,
-    find: impl FnOnce() -> Result<Answers, String>,
-    command: &str,
-    request: &Value,
-) -> Result<Value, String> {
+/// Returns the known program, or the program that `find` returns if none is known.
+fn known_or(known: &Mutex<Option<Answers>>, find: fn() -> Result<Answers, String>) -> Result<Answers, TrialError> {
     let mut program = known.lock().unwrap_or_else(PoisonError::into_inner);
-    let answers = match &*program {
+    Ok(match &*program {
         Some(answers) if answers.is_complete() => answers.clone(),
-        _ => program.insert(find()?).clone(),
-    };
-    run(&answers, command, request)
+        _ => program.insert(find().map_err(TrialError::Unavailable)?).clone(),
+    })
+}
+
+/// Finds the program for the commands that need no libraries, if this machine has a recent Python.
+fn with_any_python() -> Result<Answers, String> {
+    let answers = Answers::without_libraries().map_err(|why| why.to_string())?;
+    let mut check = Command::new(&answers.python);
+    let checked = check.args(["-I", "-c", VERSIONS]).stdin(Stdio::null()).output();
+    let is_recent = checked.is_ok_and(|output| output.status.success());
+    is_recent
+        .then_some(answers)
+        .ok_or_else(|| "This machine needs python3 (3.10 or later).".to_owned())
 }
 
 /// Finds the program, as far as this machine has its libraries.
@@ -71,8 +82,8 @@ fn installed() -> Result<Answers, String> {
     found.ok_or_else(|| missing.to_owned())
 }
 
-fn run(answers: &Answers, command: &str, request: &Value) -> Result<Value, String> {
-    let failed = |why: std::io::Error| format!("The analysis cannot be tried: {why}.");
+fn run(answers: &Answers, command: &str, request: &Value, timeout: Duration) -> Result<Value, TrialError> {
+    let failed = |why: std::io::Error| TrialError::Unavailable(format!("The analysis cannot be tried: {why}."));
     let [python, arguments @ ..] = answers.words();
     let child = Command::new(python)
         .args(arguments)
@@ -93,13 +104,10 @@ fn run(answers: &Answers, command: &str, request: &Value) -> Result<Value, Strin
     }
     let said = child.0.stdout.take().map(read);
     let errors = child.0.stderr.take().map(read);
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + timeout;
     while child.0.try_wait().map_err(failed)?.is_none() {
         if Instant::now() > deadline {
-            return Err(format!(
-                "The analysis was tried for {} seconds without an answer.",
-                TIMEOUT.as_secs()
-            ));
+            return Err(TrialError::TimedOut(timeout));
         }
         thread::sleep(POLL_INTERVAL);
     }
@@ -115,7 +123,7 @@ fn run(answers: &Answers, command: &str, request: &Value) -> Result<Value, Strin
             .chars()
             .take(MAX_SHOWN)
             .collect();
-        format!("The analysis cannot be tried: {last}")
+        TrialError::Failed(last)
     })
 }
 

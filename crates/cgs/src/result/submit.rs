@@ -191,7 +191,8 @@ async fn open_answer(args: &OpenArgs, is_review: bool, session: &Session, contex
     let OpenArgs { contract, to, .. } = args;
     let result = find(contract, &args.result, session).await?;
     let id = &result.id;
-    if !result.has_content {
+    // A rejection deletes the content of an answer.
+    if !result.has_content && result.state != ResultState::Rejected {
         return Err(usage!(
             "{id} has a file, which its clean room has stored: name it, and the one to write: ENCRYPTED_FILE --to FILE"
         ));

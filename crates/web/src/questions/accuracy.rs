@@ -1,12 +1,15 @@
 //! The margins of error that approvers are shown. Only the program of the clean room computes them, so they equal those of the answers.
 
+use std::collections::BTreeMap;
+
 use askama::{Template, filters::Safe};
-use member::answers::{SumBounds, clamping_warning, has_sum, margin_of_error};
+use member::answers::{SumBounds, clamping_warning, margin_of_error};
 use serde::Deserialize;
 use serde_json::Value;
+use tables::Table;
 
 use super::{analysis::Analysis, described::Described, tried};
-use crate::{page::render, refusal::Result, site::Site};
+use crate::{TrialError, page::render, refusal::Result, site::Site};
 
 /// The figures that all answers to an analysis share. A figure that depends on the asker's values is `None`.
 #[derive(Debug, Default, Deserialize)]
@@ -25,6 +28,8 @@ struct AccuracyFacts {
     margin: String,
     /// The warning about the bounds of a sum; `None` without a sum.
     clamping: Option<String>,
+    /// The warning about clamped columns and row limits; `None` if none can change an answer.
+    row_cuts: Option<String>,
     smallest_group: Option<u64>,
     smallest_shown: Option<u64>,
 }
@@ -32,15 +37,14 @@ struct AccuracyFacts {
 /// Renders the accuracy of an analysis as entries of a description list.
 pub(super) async fn html(site: &Site, tables: &[Described], analysis: &Analysis) -> Result<Safe<String>> {
     let response = tried::accuracy(site, tables, analysis).await;
-    Ok(Safe(render(&AccuracyFacts::new(analysis, response.ok().as_ref()))?))
+    Ok(Safe(render(&AccuracyFacts::new(tables, analysis, response.as_ref()))?))
 }
 
 impl AccuracyFacts {
-    /// Takes the response of the program; `None` if the program did not run.
-    fn new(analysis: &Analysis, response: Option<&Value>) -> Self {
-        let has = |member: &str| response.is_some_and(|response| response.get(member).is_some());
-        let is_summed = has("sumWithin") || has_sum(&analysis.text);
-        let figures = response.and_then(|response| Figures::deserialize(response).ok());
+    fn new(tables: &[Described], analysis: &Analysis, response: Result<&Value, &TrialError>) -> Self {
+        let has = |member: &str| response.is_ok_and(|response| response.get(member).is_some());
+        let is_summed = has("sumWithin") || analysis.source().has_sum();
+        let figures = response.ok().and_then(|response| Figures::deserialize(response).ok());
         let figures = figures.unwrap_or_default();
         let margin = match figures.people_within {
             Some(people) if is_summed && figures.sum_within.is_none() => {
@@ -49,15 +53,15 @@ impl AccuracyFacts {
             }
             Some(people) => margin_of_error(people, figures.sum_within),
             None if has("refused") => "There is no margin of error, because the clean room refuses this analysis.".into(),
-            None if has("peopleWithin") => {
-                "The margin of error can depend on the values that the asker chooses. Each answer states its margin.".into()
-            }
-            None => "The margin of error could not be computed on this machine, which needs python3 (3.10 or later) for it. \
-                     Each answer states its margin."
-                .into(),
+            None => match response {
+                Ok(_) => "The margin of error can depend on the values that the asker chooses. Each answer states its margin.".into(),
+                Err(why) => format!("The margin of error could not be computed. {why} Each answer states its margin."),
+            },
         };
+        let tables: BTreeMap<&str, &Table> = tables.iter().map(|one| (one.name.as_str(), &one.table)).collect();
         Self {
             margin,
+            row_cuts: analysis.source().row_cuts(|name| tables.get(name).copied()).warning(),
             clamping: is_summed.then(|| clamping_warning(figures.sum_bounds)),
             smallest_group: analysis.smallest_group,
             smallest_shown: figures.smallest_shown,
@@ -71,16 +75,20 @@ mod tests {
 
     use super::*;
 
-    fn rendered(text: &str, response: Option<&Value>) -> String {
+    fn rendered(text: &str, response: Result<&Value, &TrialError>) -> String {
         let data = json!({"analysis": {"language": "people_1", "text": text, "amounts": {"privacy": 500}}});
-        render(&AccuracyFacts::new(&Analysis::of(&data).unwrap(), response)).unwrap()
+        render(&AccuracyFacts::new(&[], &Analysis::of(&data).unwrap(), response)).unwrap()
     }
 
     #[test]
     fn approvers_see_the_figures_of_the_clean_room() {
         let figures = json!({"peopleWithin": 33, "sumWithin": 470, "sumBounds": {"least": 0, "most": 20}});
-        let html = rendered("people in a\nthen b within 3 days\nsum total b.c 0 to 20", Some(&figures));
-        for part in ["±33 people and ±470 for sums", "above 20 counts as 20", "covers noise only"] {
+        let html = rendered("people in a\nthen b within 3 days\nsum total b.c 0 to 20", Ok(&figures));
+        for part in [
+            "±33 people and ±470 for sums",
+            "above 20 counts as 20",
+            "covers noise only",
+        ] {
             assert!(html.contains(part), "{html}");
         }
     }
@@ -88,9 +96,16 @@ mod tests {
     #[test]
     fn no_margin_is_shown_unless_the_clean_room_gives_one() {
         for (response, why) in [
-            (None, "could not be computed"),
-            (Some(json!({"peopleWithin": null})), "the asker chooses"),
-            (Some(json!({"refused": {}})), "refuses this analysis"),
+            (
+                Err(TrialError::Unavailable("Install Python.".into())),
+                "could not be computed. Install Python.",
+            ),
+            (
+                Err(TrialError::TimedOut(std::time::Duration::from_secs(10))),
+                "computed. The computation was stopped after 10 seconds.",
+            ),
+            (Ok(json!({"peopleWithin": null})), "the asker chooses"),
+            (Ok(json!({"refused": {}})), "refuses this analysis"),
         ] {
             let html = rendered("people in a\nsum total a.b 0 to 9", response.as_ref());
             assert!(html.contains(why) && !html.contains('±'), "{html}");

@@ -3,9 +3,10 @@
 //! Only the program in the clean room understands the text. A page joins its lines, and puts values or fields into its open places:
 //! what it shows is what was signed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use askama::filters::Safe;
+use member::answers::AnalysisText;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use strict::amount::Amount;
@@ -17,6 +18,9 @@ pub(super) const LANGUAGE: &str = "people_1";
 
 /// Longest choices that stand in a sentence, in characters.
 const MAX_SHOWN_CHARS: usize = 60;
+
+/// Bytes of a text that a list shows. A list can have thousands of rows about the same analysis.
+const MAX_SUMMARY_BYTES: usize = 1000;
 
 /// An analysis in words.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -55,11 +59,16 @@ pub(super) enum ValueRange {
 }
 
 impl Analysis {
-    /// Parses the data of a document; `None` if it is no analysis in words.
+    /// Parses the data of a document; `None` if it is no analysis in words, or exceeds the size limits.
     pub(super) fn of(data: &Value) -> Option<Self> {
         let members = data.as_object().filter(|members| members.len() == 1)?;
         let analysis = Self::deserialize(members.get("analysis")?).ok()?;
-        (analysis.language == LANGUAGE).then_some(analysis)
+        (analysis.language == LANGUAGE && analysis.source().check_size().is_ok()).then_some(analysis)
+    }
+
+    /// Returns the text with its parameters.
+    pub(super) fn source(&self) -> AnalysisText<'_> {
+        AnalysisText::new(&self.text, &self.parameters)
     }
 
     /// Returns what an asker chooses, with the allowed values.
@@ -73,55 +82,117 @@ impl Analysis {
     /// Returns the value that stands in each open place as long as nobody has chosen: all that is allowed of a range, and the first
     /// one of some texts.
     pub(super) fn usual_values(&self) -> Map<String, Value> {
-        let is_end = |name: &str| {
-            let words: Vec<&str> = self.text.split_whitespace().collect();
-            let place = format!("${name}");
-            words.windows(2).any(|pair| pair == ["to", &place])
-        };
-        let usual = |(name, range): (&str, ValueRange)| (name.to_owned(), range.usual(is_end(name)));
+        let words = self.text.split_whitespace();
+        let pairs = words.clone().zip(words.skip(1)).filter(|(before, _)| *before == "to");
+        let ends: BTreeSet<&str> = pairs.filter_map(|(_, word)| word.strip_prefix('$')).collect();
+        let usual = |(name, range): (&str, ValueRange)| (name.to_owned(), range.usual(ends.contains(name)));
         self.choices().into_iter().map(usual).collect()
     }
 
     /// Returns the analysis as one sentence, with values in its open places. Places without a value have short choices, or their name.
     pub(super) fn sentence(&self, values: &Map<String, Value>) -> Safe<String> {
-        let choices = self.choices();
-        self.sentence_with(|name| match values.get(name) {
-            Some(value) => format!("<b>{}</b>", escape(&plain(value))),
-            None => {
-                let range = choices.iter().find(|(one, _)| *one == name);
-                let texts = range.filter(|(_, range)| matches!(range, ValueRange::Text { .. }));
-                let words = texts.map(|(_, range)| range.words());
-                let words = words.filter(|words| words.chars().count() <= MAX_SHOWN_CHARS);
-                let words = words.unwrap_or_else(|| name.replace('_', " "));
-                format!(r#"<span class="gap">{}</span>"#, escape(&words))
+        self.render(&self.text, |name| self.place(name, values))
+    }
+
+    /// Returns the sentence for a row of a list: only its beginning if it is long.
+    pub(super) fn summary(&self, values: &Map<String, Value>) -> Safe<String> {
+        let mut shown = self.text.as_str();
+        let is_cut = shown.len() > MAX_SUMMARY_BYTES;
+        if is_cut {
+            // A part of a name or number would have another meaning.
+            let start = shown
+                .get(..shown.floor_char_boundary(MAX_SUMMARY_BYTES))
+                .unwrap_or_default();
+            shown = start.rsplit_once(char::is_whitespace).unwrap_or_default().0;
+        }
+        let mut length = 0;
+        let Safe(html) = self.render(shown, |name| {
+            if length > MAX_SUMMARY_BYTES {
+                return "…".to_owned();
             }
+            let html = self.place(name, values);
+            length += html.len();
+            html
+        });
+        Safe(if is_cut { html + " …" } else { html })
+    }
+
+    /// Returns the sentence with a form field for each parameter, at its first occurrence. `field` renders one from the name and the
+    /// allowed values.
+    pub(super) fn sentence_with_fields(&self, field: impl Fn(&str, &ValueRange) -> String) -> Safe<String> {
+        let mut without_field: BTreeMap<&str, ValueRange> = self.choices().into_iter().collect();
+        self.render(&self.text, |name| match without_field.remove(name) {
+            Some(range) => field(name, &range),
+            None => gap(&name.replace('_', " ")),
         })
     }
 
-    /// Returns the analysis as one sentence, with what `place` makes of the name of an open place.
-    pub(super) fn sentence_with(&self, place: impl Fn(&str) -> String) -> Safe<String> {
-        let lines = self.text.lines().map(str::trim).filter(|line| !line.is_empty());
-        let mut lines = lines.peekable();
+    /// Returns the sentence without markup, for a title.
+    pub(super) fn words(&self, values: &Map<String, Value>) -> String {
+        let lines: Vec<&str> = self.source().lines().collect();
+        let text = lines.join(", ");
+        self.pieces(&text)
+            .into_iter()
+            .fold(String::from("Count "), |words, piece| match piece {
+                Piece::Text(text) => words + text,
+                Piece::Place(name) => words + &values.get(name).map_or_else(|| "…".to_owned(), plain),
+            })
+    }
+
+    /// Renders the value of a parameter; without a value, its choices if they are short, or else its name.
+    fn place(&self, name: &str, values: &Map<String, Value>) -> String {
+        if let Some(value) = values.get(name) {
+            return format!("<b>{}</b>", escape(&plain(value)));
+        }
+        let mut words = String::new();
+        for (index, choice) in self.source().choices(name).enumerate() {
+            words += if index == 0 { "" } else { " or " };
+            words += choice;
+            if words.chars().count() > MAX_SHOWN_CHARS {
+                words.clear();
+                break;
+            }
+        }
+        gap(&if words.is_empty() {
+            name.replace('_', " ")
+        } else {
+            words
+        })
+    }
+
+    /// Renders the text, or its beginning, as one sentence. `place` renders a parameter from its name.
+    fn render(&self, text: &str, mut place: impl FnMut(&str) -> String) -> Safe<String> {
+        let mut lines = AnalysisText::new(text, &self.parameters).lines().peekable();
         let mut html = String::from("Count ");
         while let Some(line) = lines.next() {
             if line.starts_with("sum ") {
                 html += "and ";
             }
             let end = if lines.peek().is_some() { "," } else { "" };
-            html += &with_places(line, end, &place);
+            html += &with_places(self.pieces(line), end, &mut place);
             html += if end.is_empty() { "" } else { " " };
         }
         Safe(html)
     }
 
-    /// Returns the sentence without markup, for a title.
-    pub(super) fn words(&self, values: &Map<String, Value>) -> String {
-        let lines = self.text.lines().map(str::trim).filter(|line| !line.is_empty());
-        let lines: Vec<&str> = lines.collect();
-        pieces(&lines.join(", ")).fold(String::from("Count "), |words, piece| match piece {
-            Piece::Text(text) => words + text,
-            Piece::Place(name) => words + &values.get(name).map_or_else(|| "…".to_owned(), plain),
-        })
+    /// Divides a line at its open places. A `$` without the name of a parameter is text.
+    fn pieces<'a>(&self, line: &'a str) -> Vec<Piece<'a>> {
+        let mut pieces = Vec::new();
+        let mut start = 0;
+        for (index, _) in line.match_indices('$') {
+            let rest = line.get(index + 1..).unwrap_or_default();
+            let name = rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next();
+            if let Some(name) = name.filter(|name| self.parameters.contains_key(*name)) {
+                pieces.extend([
+                    Piece::Text(line.get(start..index).unwrap_or_default()),
+                    Piece::Place(name),
+                ]);
+                start = index + 1 + name.len();
+            }
+        }
+        pieces.push(Piece::Text(line.get(start..).unwrap_or_default()));
+        pieces.retain(|piece| !matches!(piece, Piece::Text("")));
+        pieces
     }
 }
 
@@ -132,24 +203,14 @@ enum Piece<'a> {
     Place(&'a str),
 }
 
-/// Divides a line at its open places.
-fn pieces(line: &str) -> impl Iterator<Item = Piece<'_>> {
-    let mut parts = line.split('$');
-    let first = parts.next().map(Piece::Text);
-    let rest = parts.flat_map(|part| {
-        let end = part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-        let (name, text) = part.split_at(end.unwrap_or(part.len()));
-        [Piece::Place(name), Piece::Text(text)]
-    });
-    first.into_iter().chain(rest)
+fn gap(words: &str) -> String {
+    format!(r#"<span class="gap">{}</span>"#, escape(words))
 }
 
 /// Returns a line as HTML, with `end` after it: on the same line of the page as the field before it.
-fn with_places(line: &str, end: &str, place: &impl Fn(&str) -> String) -> String {
+fn with_places(pieces: Vec<Piece<'_>>, end: &str, place: &mut impl FnMut(&str) -> String) -> String {
     let mut html = String::new();
-    let mut pieces = pieces(line)
-        .filter(|piece| !matches!(piece, Piece::Text("")))
-        .peekable();
+    let mut pieces = pieces.into_iter().peekable();
     while let Some(piece) = pieces.next() {
         let end = if pieces.peek().is_none() { end } else { "" };
         html += &match piece {
@@ -312,6 +373,43 @@ mod tests {
             analysis.words(values.as_object().unwrap()),
             "Count people in patients and claims, with patients.age 60 to 99, by <b>"
         );
+    }
+
+    #[test]
+    fn an_oversized_analysis_is_a_plain_document() {
+        let mut data = json!({ "analysis": analysis("people in a") });
+        for text in ["$group".repeat(257), "x".repeat(262_145)] {
+            data["analysis"]["text"] = text.into();
+            assert_eq!(Analysis::of(&data), None);
+        }
+    }
+
+    #[test]
+    fn a_repeated_parameter_has_one_field_and_other_dollar_signs_are_text() {
+        let analysis = analysis("people in a\u{2028}with a.b $group or \"$5\" or $group");
+        assert_eq!(
+            analysis.sentence_with_fields(|name, _| format!("[{name}]")).0,
+            r#"Count people in a, with a.b [group] or &#34;$5&#34; or <span class="gap">group</span>"#
+        );
+    }
+
+    #[test]
+    fn a_summary_is_short_whatever_the_text_and_the_values() {
+        let values = json!({"group": "\"".repeat(200)});
+        let values = values.as_object().unwrap();
+        let long = analysis(&format!(
+            "people in a\nwith a.b {}{}",
+            "$group ".repeat(256),
+            "é ".repeat(50_000)
+        ));
+        let summary = long.summary(values).0;
+        assert!(
+            summary.starts_with("Count people in a, with a.b <b>") && summary.ends_with(" …"),
+            "{summary}"
+        );
+        assert!(summary.len() < 2000, "{summary}");
+        let short = analysis("people in a\nby $group");
+        assert_eq!(short.summary(values).0, short.sentence(values).0);
     }
 
     #[test]

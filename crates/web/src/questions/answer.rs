@@ -61,19 +61,31 @@ pub(crate) fn html(answer: &Answer) -> Result<Safe<String>> {
 /// Begins a file that Excel reads as UTF-8, and not in the encoding of its country.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
+/// Most bytes that the repetitions of the question and the notes add to a file.
+const MAX_REPEATED_BYTES: usize = 4 << 20;
+
 /// Returns an answer for spreadsheets (RFC 4180). Each row repeats the question and the notes, so that they survive sorting and copying.
+/// A very long question is in the first row only.
 pub(crate) fn csv(answer: &Answer, question: &str) -> String {
     let counts = match answer {
         Answer::Failure { failure } => {
-            return format!("{BYTE_ORDER_MARK}{}", row(["failure".into(), csv_field(failure), csv_field(question)]));
+            return format!(
+                "{BYTE_ORDER_MARK}{}",
+                row(["failure".into(), csv_field(failure), csv_field(question)])
+            );
         }
         Answer::Counts(counts) => counts,
     };
     let head = counts.by.iter().map(|name| csv_field(name));
     let has_sum = counts.sum_within.is_some();
     let of_sum = ["sum", "sum within"].iter().filter(|_| has_sum);
-    let titles = ["people", "people within"].iter().chain(of_sum).chain(&["question", "note"]);
-    let about = [csv_field(question), csv_field(&counts.notes().join(" "))];
+    let titles = ["people", "people within"]
+        .iter()
+        .chain(of_sum)
+        .chain(&["question", "note"]);
+    let mut about = [csv_field(question), csv_field(&counts.notes().join(" "))];
+    let about_bytes: usize = about.iter().map(String::len).sum();
+    let is_repeated = about_bytes.saturating_mul(counts.groups.len()) <= MAX_REPEATED_BYTES;
     let mut csv = BYTE_ORDER_MARK.to_owned();
     csv += &row(head.chain(titles.map(|title| csv_field(title))));
     for group in &counts.groups {
@@ -86,6 +98,9 @@ pub(crate) fn csv(answer: &Answer, question: &str) -> String {
             numbers.extend([number(group.sum), within(counts.sum_within.filter(|_| is_shown))]);
         }
         csv += &row(names.chain(numbers).chain(about.clone()));
+        if !is_repeated {
+            about = Default::default();
+        }
     }
     csv
 }
@@ -135,14 +150,10 @@ fn breaking(name: &str) -> Safe<String> {
     Safe(crate::text::escape(name).replace('.', ".<wbr>").replace('_', "_<wbr>"))
 }
 
-/// Formats a mean: with one decimal place if it is small.
+/// Formats a mean with one decimal place.
 fn mean(tenths: i64) -> String {
-    let whole = number(tenths.div_euclid(10));
-    if (0..1000).contains(&tenths) {
-        format!("{whole}.{}", tenths % 10)
-    } else {
-        whole
-    }
+    let sign = if tenths < 0 { "−" } else { "" };
+    format!("{sign}{}.{}", number((tenths / 10).abs()), (tenths % 10).abs())
 }
 
 #[cfg(test)]
@@ -151,7 +162,8 @@ mod tests {
 
     const CONTENT: &str = r#"{"by": ["patients.ward"], "groups": [
         {"group": ["=1+1"], "people": 390, "sum": 120345}, {"group": ["<lungs>"]}],
-        "peopleWithin": 6, "sumWithin": 160000, "sumBounds": {"least": 0, "most": 900}, "smallestShown": 13}   "#;
+        "peopleWithin": 6, "sumWithin": 160000, "sumBounds": {"least": 0, "most": 900},
+        "rowBounds": {"claims.amount": {"least": 0, "most": 50}}, "rowLimits": {"claims": 30}, "smallestShown": 13}   "#;
 
     #[test]
     fn an_answer_has_bars_and_hides_small_groups() {
@@ -175,7 +187,10 @@ mod tests {
         let csv = csv(&Answer::parse(CONTENT.as_bytes()).unwrap(), "=wards");
         let lines: Vec<&str> = csv.split("\r\n").collect();
         assert!(lines[0].ends_with(r#""sum","sum within","question","note""#), "{csv}");
-        assert!(lines[1].starts_with(r#""'=1+1",390,6,120345,160000,"'=wards","Margin"#), "{csv}");
+        assert!(
+            lines[1].starts_with(r#""'=1+1",390,6,120345,160000,"'=wards","Margin"#),
+            "{csv}"
+        );
         assert!(lines[2].starts_with(r#""<lungs>",,,,,"'=wards","Margin"#), "{csv}");
     }
 
@@ -183,8 +198,25 @@ mod tests {
     fn page_and_spreadsheet_say_that_larger_values_are_cut() {
         let answer = Answer::parse(CONTENT.as_bytes()).unwrap();
         for text in [html(&answer).unwrap().0, csv(&answer, "wards")] {
-            assert!(text.contains("above 900 counts as 900") && text.contains("covers noise only"), "{text}");
+            assert!(
+                text.contains("above 900 counts as 900") && text.contains("covers noise only"),
+                "{text}"
+            );
+            assert!(
+                text.contains("claims.amount is cut to the range 0 to 50") && text.contains("at most 30 rows"),
+                "{text}"
+            );
         }
+    }
+
+    #[test]
+    fn a_very_long_question_is_not_repeated_in_each_row() {
+        let content = format!(
+            r#"{{"groups": [{}], "peopleWithin": 6}}"#,
+            [r#"{"group": []}"#; 100].join(",")
+        );
+        let csv = csv(&Answer::parse(content.as_bytes()).unwrap(), &"long ".repeat(10_000));
+        assert_eq!((csv.matches("long").count(), csv.lines().count()), (10_000, 101));
     }
 
     #[test]
@@ -194,7 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn means_are_rounded() {
-        assert_eq!([25, 3086, 3, -25].map(mean), ["2.5", "308", "0.3", "−3"]);
+    fn means_have_one_decimal_place() {
+        assert_eq!(
+            [25, 43_086, 3, -25, -3].map(mean),
+            ["2.5", "4,308.6", "0.3", "−2.5", "−0.3"]
+        );
     }
 }

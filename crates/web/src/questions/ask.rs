@@ -1,6 +1,6 @@
 //! Asks an accepted analysis: its sentence, with a field in each open place.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
@@ -136,19 +136,14 @@ impl<'a> AskPage<'a> {
         let is_asker = |ids: &&Vec<String>| me.is_some_and(|me| ids.iter().any(|id| id == me));
         let askers = analysis.askers.as_ref().filter(|ids| !is_asker(ids));
         let askers = askers.map(|ids| ids.iter().map(|id| visit.names.of(id).to_owned()).collect::<Vec<_>>());
-        let choices = analysis.choices();
         let usual = analysis.usual_values();
-        let sentence = analysis.sentence_with(|name| {
+        let sentence = analysis.sentence_with_fields(|name, range| {
             let chosen = given
                 .get(name)
                 .or_else(|| usual.get(name))
                 .map(plain)
                 .unwrap_or_default();
-            let range = choices.iter().find(|(one, _)| *one == name);
-            let label = name.replace('_', " ");
-            range.map_or_else(String::new, |(_, range)| {
-                range.field(&format!("{PLACE}{name}"), &label, &chosen)
-            })
+            range.field(&format!("{PLACE}{name}"), &name.replace('_', " "), &chosen)
         });
         Ok(Self {
             frame: visit.frame(Section::Contracts),
@@ -160,7 +155,7 @@ impl<'a> AskPage<'a> {
             words: analysis.sentence(&Map::new()),
             seen: seen(analysis),
             id: new_id(document)?,
-            has_places: !choices.is_empty(),
+            has_places: !analysis.parameters.is_empty(),
             reviewers: first_names(&reviewers, "/ui/members"),
             charge: budgets.charge(analysis),
             left_after: left.map(|left| left.saturating_sub(1)),
@@ -200,10 +195,10 @@ fn stopped(visit: &PageContext, contract: &Consent, analysis: &Consent) -> Optio
 /// Names the tables of an analysis that clean rooms may not use now, as HTML.
 fn taken_back(analysis: &Analysis, tables: &[Described]) -> Safe<String> {
     let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let words: Vec<&str> = analysis.text.split(|c: char| !is_in_name(c)).collect();
+    let words: BTreeSet<&str> = analysis.text.split(|c: char| !is_in_name(c)).collect();
     let missing = tables
         .iter()
-        .filter(|table| !table.is_allowed && words.contains(&table.name.as_str()));
+        .filter(|table| !table.is_allowed && words.contains(table.name.as_str()));
     let names: Vec<String> = missing.map(|table| name(&table.name)).collect();
     Safe(list(&names))
 }
@@ -379,7 +374,11 @@ mod tests {
             });
             serde_json::from_value::<Question>(question).unwrap()
         };
-        let questions = vec![question("a-60", "wards", 0), question("b", "costs", 60), question("c", "wards", 60)];
+        let questions = vec![
+            question("a-60", "wards", 0),
+            question("b", "costs", 60),
+            question("c", "wards", 60),
+        ];
         let found = |low: u8| latest_same(questions.clone(), "wards", json!({"low": low}).as_object().unwrap());
         assert_eq!(found(60).unwrap().id, "c");
         assert!(found(61).is_none());

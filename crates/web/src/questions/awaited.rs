@@ -9,8 +9,10 @@ use serde_json::Map;
 use super::{
     analysis::Analysis,
     described::{self, Approved},
-    progress::sentence,
 };
+
+/// Documents that are read at the same time. Other members choose how many await the reader, and how large they are.
+const DOCUMENTS_AT_ONCE: usize = 8;
 
 /// Questions of a contract, and what they ask.
 type Asked = (Vec<Question>, Vec<Approved>);
@@ -24,19 +26,24 @@ pub(crate) async fn sentences(service: &Service, items: &[&InboxItem]) -> Vec<Op
     for contract in contracts {
         asked.insert(contract, read(service, contract).await.unwrap_or_default());
     }
-    let asked = &asked;
-    let found = items.iter().map(|item| async move {
-        if item.kind == InboxKind::UserDocument {
-            let document = service.user_document(&item.id).await.ok()?;
-            return Some(Analysis::of(&document.data)?.sentence(&Map::new()).0);
-        }
-        let contract = item.contract.as_deref().filter(|_| is_result(item))?;
-        let (questions, approved) = asked.get(contract)?;
-        let question = questions.iter().find(|question| question.id == item.id)?;
-        let approved = approved.iter().find(|one| one.document == question.analysis)?;
-        Some(sentence(question, Some(&approved.analysis)).0)
-    });
-    join_all(found.collect::<Vec<_>>()).await
+    let mut found = Vec::new();
+    for some in items.chunks(DOCUMENTS_AT_ONCE) {
+        let summaries = some.iter().map(|item| summary(service, item, &asked));
+        found.extend(join_all(summaries.collect::<Vec<_>>()).await);
+    }
+    found
+}
+
+async fn summary(service: &Service, item: &InboxItem, asked: &BTreeMap<&str, Asked>) -> Option<String> {
+    if item.kind == InboxKind::UserDocument {
+        let document = service.user_document(&item.id).await.ok()?;
+        return Some(Analysis::of(&document.data)?.summary(&Map::new()).0);
+    }
+    let contract = item.contract.as_deref().filter(|_| is_result(item))?;
+    let (questions, approved) = asked.get(contract)?;
+    let question = questions.iter().find(|question| question.id == item.id)?;
+    let approved = approved.iter().find(|one| one.document == question.analysis)?;
+    Some(approved.analysis.summary(&question.parameters).0)
 }
 
 fn is_result(item: &InboxItem) -> bool {

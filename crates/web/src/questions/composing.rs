@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use member::answers::AnalysisText;
 use serde_json::{Map, Value, json};
 use strict::amount::Amount;
 
@@ -59,6 +60,7 @@ pub(super) fn compose(choices: &Choices, tables: &[Described]) -> Result<Analysi
         typed.clone_into(&mut draft.text);
         draft.parameters = parameters(choices.one("parameters"))?;
     }
+    AnalysisText::new(&draft.text, &draft.parameters).check_size()?;
     let amount = choices.or("amount", USUAL_AMOUNT);
     let amount = Amount::parse(&amount).filter(|amount| !amount.is_zero());
     let amount = amount.ok_or("The charged amount is no number such as 0.5.")?;
@@ -150,7 +152,9 @@ fn write_sentence(draft: &mut Draft, choices: &Choices, chosen: &[&Described]) -
     let line = source.sum((&from, &to)).ok_or("Only numbers have a sum.")?;
     if from.is_empty() || to.is_empty() {
         let name = source.full_name();
-        return Err(format!("Enter the bounds for one person's total of {name}, over all of that person's rows."));
+        return Err(format!(
+            "Enter the bounds for one person's total of {name}, over all of that person's rows."
+        ));
     }
     draft.line(&line);
     Ok(())
@@ -302,7 +306,10 @@ mod tests {
             "table=claims&table=patients&sum=claims.amount&sum_of=patients.age&sum_from=0&sum_to=99",
         ] {
             let why = composed(query).unwrap_err();
-            assert!(why.starts_with("Enter the bounds for one person's total"), "{query}: {why}");
+            assert!(
+                why.starts_with("Enter the bounds for one person's total"),
+                "{query}: {why}"
+            );
         }
         let single = composed("table=patients&sum=patients.age").unwrap();
         assert_eq!(single.text, "people in patients\nsum patients.age 0 to 99");

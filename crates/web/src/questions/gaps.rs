@@ -3,6 +3,7 @@
 //! A query has the choices, so a page can be loaded again, and works without scripts.
 
 use askama::filters::Safe;
+use member::answers::RowCuts;
 use tables::{Column, Rows};
 
 use super::{analysis::ValueRange, described::Described};
@@ -129,7 +130,18 @@ impl<'a> Source<'a> {
 
     /// Returns whether a person's value is the total of several rows.
     pub(super) fn is_total(self) -> bool {
-        matches!((self.column, &self.table.table.rows), (Column::Integer { .. }, Rows::Several(_)))
+        matches!(
+            (self.column, &self.table.table.rows),
+            (Column::Integer { .. }, Rows::Several(_))
+        )
+    }
+
+    /// Returns the limits on rows that bias a sum of this column.
+    pub(super) fn row_cuts(self) -> RowCuts {
+        let mut cuts = RowCuts::default();
+        cuts.add_bounds(&self.full_name(), self.column);
+        cuts.add_limit(&self.table.name, &self.table.table);
+        cuts
     }
 
     /// Returns the bounds of a sum as the author has entered them, or else those that cut nobody. A bound is empty if there is none:

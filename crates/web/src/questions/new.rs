@@ -86,6 +86,8 @@ struct BoundFields {
     /// The column that the bounds are for.
     column: String,
     is_total: bool,
+    /// The warning about the limits on the rows of that column.
+    row_cuts: Option<String>,
     from: Safe<String>,
     to: Safe<String>,
 }
@@ -225,6 +227,7 @@ impl Gaps {
             BoundFields {
                 column: source.full_name(),
                 is_total: source.is_total(),
+                row_cuts: source.row_cuts().warning(),
                 from: input("sum_from", "Least value of a person in the sum", "number", &from),
                 to: input("sum_to", "Largest value of a person in the sum", "number", &to),
             }

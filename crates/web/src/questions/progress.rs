@@ -5,7 +5,7 @@ use axum::{
     extract::{Path, Query},
     response::IntoResponse as _,
 };
-use client::{CleanRoomResult, Question, QuestionState, ResultState, ResultTerms};
+use client::{CleanRoomResult, Question, QuestionState, ResultState, ResultTerms, Service};
 use http::{HeaderName, HeaderValue, StatusCode};
 use member::{TextKind, answers::why_not_begun};
 
@@ -38,7 +38,7 @@ pub(super) struct ShownQuestion {
 }
 
 /// Returns the analysis as a sentence with the values of a question.
-pub(super) fn sentence(question: &Question, analysis: Option<&Analysis>) -> Safe<String> {
+fn sentence(question: &Question, analysis: Option<&Analysis>) -> Safe<String> {
     match analysis {
         Some(analysis) => analysis.sentence(&question.parameters),
         None => Safe(name(&analysis_with_values(question))),
@@ -75,7 +75,10 @@ impl ShownQuestion {
             _ => r#"<b class="no">No answer in time</b>"#.into(),
         };
         Self {
-            sentence: sentence(question, analysis.map(|one| &one.analysis)),
+            sentence: analysis.map_or_else(
+                || sentence(question, None),
+                |one| one.analysis.summary(&question.parameters),
+            ),
             address: question_address(view.contract, &question.id),
             state: Safe(state),
             time: parse(&question.time),
@@ -121,6 +124,8 @@ struct Progress {
     state: QuestionState,
     /// Whether a clean room that runs would have taken it.
     is_late: bool,
+    /// Whether a withdrawn consent keeps the clean room from answering.
+    is_blocked: bool,
     begun: Option<i64>,
     failure: Option<String>,
     /// Address at which the same is asked again.
@@ -128,19 +133,43 @@ struct Progress {
 }
 
 impl Progress {
-    fn new(contract: &str, question: &Question) -> Self {
-        let values = question.parameters.iter();
-        let values: Vec<String> = values
-            .map(|(name, value)| format!("{}={}", segment(name), segment(&plain(value))))
-            .collect();
-        Self {
+    async fn read(context: &PartContext, contract: &str, question: &Question) -> Result<Self> {
+        let is_begun = question.state == QuestionState::Begun;
+        Ok(Self {
             state: question.state,
             is_late: is_late(question),
+            is_blocked: is_begun && is_consent_withdrawn(context.service(), contract, question).await?,
             begun: question.begun.as_deref().and_then(parse),
             failure: question.failure.as_deref().map(why_not_begun),
-            again: format!("{}?{}", ask_address(contract, &question.analysis), values.join("&")),
-        }
+            again: again_address(contract, question),
+        })
     }
+}
+
+/// Returns the address at which the same question is asked again.
+fn again_address(contract: &str, question: &Question) -> String {
+    let values = question.parameters.iter();
+    let values: Vec<String> = values
+        .map(|(name, value)| format!("{}={}", segment(name), segment(&plain(value))))
+        .collect();
+    format!("{}?{}", ask_address(contract, &question.analysis), values.join("&"))
+}
+
+/// Returns whether consent to the contract, the analysis or a table of a question is withdrawn.
+async fn is_consent_withdrawn(service: &Service, contract: &str, question: &Question) -> client::Result<bool> {
+    let (to_contract, to_analysis, approved, tables) = tokio::try_join!(
+        service.contract_consent(contract),
+        service.document_consent(contract, &question.analysis),
+        super::described::analyses(service, contract),
+        super::described::tables(service, contract)
+    )?;
+    let analysis = approved.iter().find(|one| one.document == question.analysis);
+    let names = analysis.map(|one| one.analysis.source().tables_of_question(&question.parameters));
+    let names = names.unwrap_or_default();
+    let is_taken_back = tables
+        .iter()
+        .any(|table| !table.is_allowed && names.contains(table.name.as_str()));
+    Ok(is_taken_back || !to_contract.disabled_by.is_empty() || !to_analysis.disabled_by.is_empty())
 }
 
 /// Returns whether a question waits for so long that no clean room can be running.
@@ -166,7 +195,10 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
         sentence: sentence(&question, analysis.map(|one| &one.analysis)),
         asker: visit.names.of(&question.by),
         time: parse(&question.time),
-        progress: live::part(&live_address(&contract, &id), &Progress::new(&contract, &question))?,
+        progress: live::part(
+            &live_address(&contract, &id),
+            &Progress::read(&visit, &contract, &question).await?,
+        )?,
     }))
 }
 
@@ -185,7 +217,7 @@ pub(super) async fn follow(
     live::answer(
         &live_address(&contract, &id),
         &known,
-        &Progress::new(&contract, &question),
+        &Progress::read(&context, &contract, &question).await?,
     )
 }
 
@@ -243,7 +275,7 @@ pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) ->
         asked: analysis_with_values(&question),
         asker: context.names.of(&question.by).to_owned(),
         time: parse(&question.time),
-        again: Progress::new(contract, &question).again,
+        again: again_address(contract, &question),
     }))
 }
 
@@ -259,13 +291,35 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_blocked_question_is_not_shown_as_being_computed() {
+        for is_blocked in [true, false] {
+            let progress = Progress {
+                state: QuestionState::Begun,
+                is_late: false,
+                is_blocked,
+                begun: None,
+                failure: None,
+                again: String::new(),
+            };
+            let html = progress.render().unwrap();
+            assert_eq!(
+                (html.contains("is blocked"), html.contains("computes")),
+                (is_blocked, !is_blocked)
+            );
+        }
+    }
+
+    #[test]
     fn a_question_shows_its_values_even_without_a_sentence() {
         let question = json!({
             "id": "wards-low-60", "state": "Answered", "by": "birch", "analysis": "wards", "digest": "ab",
             "parameters": {"group": "<b>", "low": 0}, "time": "2027-06-30T00:00:00Z",
         });
         let question: Question = serde_json::from_value(question).unwrap();
-        assert_eq!(analysis_with_values(&question), r#"wards with group = "<b>" and low = 0"#);
+        assert_eq!(
+            analysis_with_values(&question),
+            r#"wards with group = "<b>" and low = 0"#
+        );
         let html = sentence(&question, None).0;
         assert!(html.contains("low = 0") && !html.contains("<b>"), "{html}");
     }

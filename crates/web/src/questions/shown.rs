@@ -3,7 +3,7 @@
 use askama::{Template, filters::Safe};
 use axum::extract::Path;
 use client::ClientError;
-use member::CurrentText;
+use member::{CurrentText, TextKind, answers::AnalysisText};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ use crate::{
     form::Form,
     page::{Frame, Section, page, render},
     refusal::{Refusal, Result},
-    text::first_names,
+    text::{first_names, list},
 };
 
 /// An analysis with what follows from it.
@@ -119,7 +119,8 @@ pub(crate) struct DocumentPart {
 /// # Errors
 /// Those of the service.
 pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<Option<DocumentPart>> {
-    let analysis = Analysis::of(&now.data);
+    // Only a user document can be asked, and the service checks the parameters of no other kind.
+    let analysis = Analysis::of(&now.data).filter(|_| now.kind == TextKind::UserDocument);
     let Some((analysis, contract)) = analysis.zip(now.contract.as_deref()) else {
         return Ok(None);
     };
@@ -128,6 +129,11 @@ pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<O
         shown: html(visit, contract, &analysis).await?,
         agreement: agreement::html(visit, contract, &now.id).await?,
     }))
+}
+
+/// Returns why an analysis is too large to be shown as one; `None` for all other documents.
+pub(crate) fn size_problem(now: &CurrentText) -> Option<String> {
+    AnalysisText::from_document(&now.data)?.check_size().err()
 }
 
 // Trials.
@@ -148,6 +154,8 @@ struct TriedPage<'a> {
     back: String,
     sentence: Safe<String>,
     tried: Tried,
+    /// The parameter values of the trial, such as `width = 0`; empty without parameters.
+    values: String,
     answer: Option<Safe<String>>,
 }
 
@@ -165,11 +173,13 @@ pub(super) async fn try_analysis(
         Tried::Answer(answer) => Some(html_of(answer)?),
         _ => None,
     };
+    let assignments = values.iter().map(|(name, value)| format!("{name} = {value}"));
     Ok(page(&TriedPage {
         frame: visit.frame(Section::Contracts),
         contract: &contract,
-        back: member::TextKind::Contract.address(&contract),
+        back: TextKind::Contract.address(&contract),
         sentence: analysis.sentence(&values),
+        values: list(&assignments.collect::<Vec<_>>()),
         tried,
         answer,
     }))

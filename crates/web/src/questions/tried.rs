@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     sync::{Arc, LazyLock},
+    time::{Duration, Instant},
 };
 
 use member::answers::Answer;
@@ -12,7 +13,7 @@ use tasks::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{analysis::Analysis, described::Described};
-use crate::site::Site;
+use crate::{TrialError, site::Site};
 
 /// Trials at the same time. Each takes a processor for about a second.
 static TRYING: Semaphore = Semaphore::const_new(2);
@@ -23,7 +24,34 @@ static MEASURING: Semaphore = Semaphore::const_new(2);
 /// Responses that are remembered: the same request has the same response.
 const MAX_KNOWN: usize = 64;
 
-static KNOWN: LazyLock<Mutex<VecDeque<(String, Value)>>> = LazyLock::new(Mutex::default);
+/// Time for which a failure is remembered. A busy machine can cause one, so the request is repeated afterwards.
+const FAILURE_LIFETIME: Duration = Duration::from_secs(600);
+
+static KNOWN: LazyLock<Mutex<KnownOutcomes>> = LazyLock::new(Mutex::default);
+
+type Outcome = Result<Value, TrialError>;
+
+/// The latest outcomes, each with the digest of its request and its time.
+#[derive(Debug, Default)]
+struct KnownOutcomes(VecDeque<(String, Instant, Outcome)>);
+
+impl KnownOutcomes {
+    fn get(&self, digest: &str, now: Instant) -> Option<Outcome> {
+        let (_, time, outcome) = self.0.iter().rfind(|(known, ..)| known == digest)?;
+        (outcome.is_ok() || now.saturating_duration_since(*time) < FAILURE_LIFETIME).then(|| outcome.clone())
+    }
+
+    fn insert(&mut self, digest: String, now: Instant, outcome: &Outcome) {
+        // The user can install what is missing at any time.
+        if matches!(outcome, Err(TrialError::Unavailable(_))) {
+            return;
+        }
+        if self.0.len() >= MAX_KNOWN {
+            self.0.pop_front();
+        }
+        self.0.push_back((digest, now, outcome.clone()));
+    }
+}
 
 /// A command of the clean room's program.
 #[derive(Debug, Clone, Copy)]
@@ -73,8 +101,8 @@ pub(super) async fn try_out(
 /// Returns the response of [`crate::AnalysisTrial::accuracy`].
 ///
 /// # Errors
-/// A sentence that says why the program has not answered.
-pub(super) async fn accuracy(site: &Site, tables: &[Described], analysis: &Analysis) -> Result<Value, String> {
+/// The reason why the program has not answered.
+pub(super) async fn accuracy(site: &Site, tables: &[Described], analysis: &Analysis) -> Outcome {
     run(site, Command::Accuracy, tables, analysis, &analysis.usual_values()).await
 }
 
@@ -84,8 +112,9 @@ async fn run(
     tables: &[Described],
     analysis: &Analysis,
     parameters: &Map<String, Value>,
-) -> Result<Value, String> {
-    let trial = site.trial().ok_or("This program cannot try analyses on made-up rows.")?;
+) -> Outcome {
+    let unavailable = || TrialError::Unavailable("This program cannot try analyses on made-up rows.".into());
+    let trial = site.trial().ok_or_else(unavailable)?;
     let described = tables.iter().map(|table| (table.name.clone(), json!(table.table)));
     let request = json!(Request {
         tables: described.collect(),
@@ -93,41 +122,39 @@ async fn run(
         parameters,
     });
     let digest = hex::encode(crypto::sha256(format!("{command:?} {request}").as_bytes()));
-    if let Some(response) = known(&digest) {
-        return Ok(response);
+    if let Some(outcome) = known(&digest) {
+        return outcome;
     }
     let slots = match command {
         Command::Try => &TRYING,
         Command::Accuracy => &MEASURING,
     };
     // Nobody closes them.
-    let _slot = slots.acquire().await;
-    if let Some(response) = known(&digest) {
-        return Ok(response);
+    let slot = slots.acquire().await;
+    if let Some(outcome) = known(&digest) {
+        return outcome;
     }
-    let running = tokio::task::spawn_blocking(move || match command {
-        Command::Try => trial.answer(&request),
-        Command::Accuracy => trial.accuracy(&request),
+    // The program keeps its slot, and its outcome is remembered, even if the browser stops waiting.
+    let running = tokio::task::spawn_blocking(move || {
+        let outcome = match command {
+            Command::Try => trial.answer(&request),
+            Command::Accuracy => trial.accuracy(&request),
+        };
+        KNOWN.lock().insert(digest, Instant::now(), &outcome);
+        drop(slot);
+        outcome
     });
-    let response = running.await.map_err(|why| why.to_string())??;
-    let mut known = KNOWN.lock();
-    if known.len() >= MAX_KNOWN {
-        known.pop_front();
-    }
-    known.push_back((digest, response.clone()));
-    Ok(response)
+    running.await.map_err(|why| TrialError::Failed(why.to_string()))?
 }
 
-fn known(digest: &str) -> Option<Value> {
-    let known = KNOWN.lock();
-    let found = known.iter().find(|(one, _)| one == digest);
-    found.map(|(_, response)| response.clone())
+fn known(digest: &str) -> Option<Outcome> {
+    KNOWN.lock().get(digest, Instant::now())
 }
 
-fn parse_trial(response: Result<Value, String>) -> Tried {
+fn parse_trial(response: Outcome) -> Tried {
     let answer = match response {
         Ok(answer) => answer,
-        Err(why) => return Tried::Missing(why),
+        Err(why) => return Tried::Missing(why.to_string()),
     };
     if let Some(mistake) = answer.get("refused") {
         return match Mistake::deserialize(mistake) {
@@ -153,6 +180,28 @@ mod tests {
         let refused = json!({"refused": {"line": 2, "text": "No table is called `x`.", "wayOut": "Write another."}});
         assert!(matches!(tried(Ok(refused)), Tried::Refused(Mistake { line: 2, .. })));
         assert!(matches!(tried(Ok(json!({"groups": 7}))), Tried::Missing(_)));
-        assert!(matches!(tried(Err("Install it.".into())), Tried::Missing(why) if why == "Install it."));
+        assert!(
+            matches!(tried(Err(TrialError::Unavailable("Install it.".into()))), Tried::Missing(why) if why == "Install it.")
+        );
+    }
+
+    #[test]
+    fn failures_are_remembered_for_a_while_unless_the_program_is_missing() {
+        let start = Instant::now();
+        let mut known = KnownOutcomes::default();
+        let timeout = Err(TrialError::TimedOut(Duration::from_secs(10)));
+        known.insert("slow".into(), start, &timeout);
+        known.insert(
+            "missing".into(),
+            start,
+            &Err(TrialError::Unavailable("Install it.".into())),
+        );
+        assert_eq!(
+            (known.get("slow", start), known.get("missing", start)),
+            (Some(timeout), None)
+        );
+        assert_eq!(known.get("slow", start + FAILURE_LIFETIME), None);
+        known.insert("slow".into(), start, &Ok(json!(7)));
+        assert_eq!(known.get("slow", start + FAILURE_LIFETIME), Some(Ok(json!(7))));
     }
 }
