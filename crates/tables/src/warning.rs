@@ -138,15 +138,11 @@ impl fmt::Display for Warning {
                 )
             }
             Self::RareChoices { column, choices } => {
-                let mut quoted: Vec<String> = choices.iter().take(MAX_QUOTED).map(|one| format!("{one:?}")).collect();
-                if choices.len() > MAX_QUOTED {
-                    quoted.push(format!("and {} more", choices.len() - MAX_QUOTED));
-                }
+                let quoted = quoted(choices);
                 write!(
                     f,
                     "Column {column:?}: the description lists words that fewer than {MIN_PEOPLE} people have, which can reveal \
-                     something about them: {}.",
-                    quoted.join(", ")
+                     something about them: {quoted}."
                 )
             }
             Self::TooManyRows { people, most, is_exact } => {
@@ -188,6 +184,15 @@ impl fmt::Display for LeftOut {
             Self::NoPerson => f.write_str("Its values are proposed once you have chosen the person column."),
         }
     }
+}
+
+/// Quotes the first few choices.
+fn quoted(choices: &[String]) -> String {
+    let mut quoted: Vec<String> = choices.iter().take(MAX_QUOTED).map(|one| format!("{one:?}")).collect();
+    if choices.len() > MAX_QUOTED {
+        quoted.push(format!("and {} more", choices.len() - MAX_QUOTED));
+    }
+    quoted.join(", ")
 }
 
 fn counted(number: u64, one: &str, several: &str) -> String {

@@ -1,8 +1,8 @@
 //! Tells a file with outliers and rare words from a file that its description does not fit.
 //!
-//! A proposal ignores [`crate::MIN_PEOPLE`] people at each end of a range, lists every word of that many people, and folds at most half of a
-//! column's values or people. The limits here are well above that, so a file always passes under the description that was proposed for it, and later files
-//! have room to vary.
+//! A proposal ignores [`crate::MIN_PEOPLE`] people at each end of a range, lists every word of that many people, and folds at most half
+//! of a column's values or people. The limits here are well above that, so a file always passes under the description that was proposed
+//! for it, and later files have room to vary.
 
 use std::{
     collections::HashMap,
