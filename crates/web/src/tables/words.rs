@@ -136,7 +136,7 @@ fn somebody(kind: PersonKind, number: usize) -> String {
 fn value(column: &Column, place: usize) -> String {
     match column {
         Column::Integer { least, most, .. } => {
-            let part = i128::from(*most - *least) * i128::try_from(place).unwrap_or_default() / 100;
+            let part = (i128::from(*most) - i128::from(*least)) * i128::try_from(place).unwrap_or_default() / 100;
             (i128::from(*least) + part).to_string()
         }
         Column::Text { choices, .. } => {
@@ -184,6 +184,12 @@ mod tests {
              room: <bdi>w1</bdi>, <bdi>w2</bdi>, <bdi>w3</bdi>, <bdi>w4</bdi>, <bdi>w5</bdi>, <bdi>w6</bdi> and 2 more; \
              age: -5 to 110; day: 2025-01-01 to 2025-12-31"
         );
+    }
+
+    #[test]
+    fn widest_range_of_another_member_does_not_overflow() {
+        let column = json!({"type": "integer", "least": i64::MIN, "most": i64::MAX});
+        assert_eq!(value(&serde_json::from_value(column).unwrap(), 50), "-1");
     }
 
     #[test]
