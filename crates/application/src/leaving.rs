@@ -63,7 +63,7 @@ pub(crate) fn obstacle(tx: &mut Tx, what: &str, belongs_to: impl Fn(&str) -> boo
     if let Some(member) = accepted_rollback(tx).into_iter().find(|member| belongs_to(member)) {
         let message = format!(
             "Member m[{member}] has accepted a rollback of the service, so its last requests may be lost. {what} is not released until \
-             that member has reviewed and confirmed its consents (`cgs member review`, `cgs member confirm`)."
+             that member has reviewed and confirmed its consents. The inbox of that member shows the next step."
         );
         return Ok(Some(ApiError::new(503, "RecoveryNotConfirmed", message)));
     }

@@ -40,6 +40,7 @@ pub mod log;
 pub mod oidc;
 mod option_status;
 pub mod people;
+pub mod permissions;
 pub mod proposals;
 pub mod questions;
 mod records;

@@ -215,6 +215,11 @@ impl OptionStatus {
         self.status == ENABLED
     }
 
+    /// Returns whether the member or user with this id has disabled the option.
+    pub(crate) fn is_disabled_by(&self, id: &str) -> bool {
+        self.disabled_by.iter().flatten().any(|disabler| disabler == id)
+    }
+
     /// Refuses a request if the option is disabled.
     ///
     /// # Errors
@@ -271,6 +276,19 @@ pub(crate) fn require_consent(tx: &mut Tx, contract: &str, clock: u64) -> Result
 /// 500 if a record is invalid.
 pub(crate) fn has_consent(tx: &mut Tx, contract: &str, option: &str, clock: u64) -> Result<bool> {
     Ok(consent_status(tx, contract, option, clock)?.is_enabled())
+}
+
+/// Returns whether a member can withdraw its consent to the execution of an accepted contract, and has not done so. The consent to a
+/// replaced contract belongs to its successor.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn member_consents(tx: &mut Tx, contract: &str, member: &str) -> Result<bool> {
+    let lineage = Lineage::read(tx, contract)?;
+    if lineage.in_force.replaced_by.is_some() || !lineage.in_force.has_consent(tx, member)? {
+        return Ok(false);
+    }
+    Ok(!execution_status(tx, &lineage)?.is_disabled_by(member))
 }
 
 /// Returns the status of an option of a contract for a response.

@@ -242,6 +242,20 @@ pub(crate) fn require_document_consent(tx: &mut Tx, contract: &str, document: &s
     Ok(accepted)
 }
 
+/// Returns whether a principal approves an accepted document, and is not known to have withdrawn its consent.
+pub(crate) fn approver_consents(tx: &mut Tx, document: &str, accepted: &Value, principal: &Principal) -> bool {
+    let in_force = InForce::read(tx, contract_of(accepted));
+    let successors = in_force.map(|in_force| in_force.former_parties).unwrap_or_default();
+    if !approvers_now(accepted, &successors).is_ok_and(|approvers| approvers.contains(principal)) {
+        return false;
+    }
+    let Ok(mut statuses) = StatusMap::read(tx, &OPTION_STATUS, &document_key(document, EXECUTION)) else {
+        return true;
+    };
+    statuses.follow(&successors);
+    statuses.disabled().all(|approver| approver != *principal)
+}
+
 /// Parties of a contract that go on under another id, by their earlier ones.
 type Successors = BTreeMap<String, String>;
 

@@ -281,6 +281,13 @@ pub(crate) fn ids(tx: &mut Tx, contract: &str) -> BTreeSet<String> {
     drafts::ids(tx, &table(contract))
 }
 
+/// Returns the ids under which secrets were stored. These contracts need not exist (D26).
+pub(crate) fn contracts(tx: &Tx) -> Vec<String> {
+    let prefix = table("");
+    let contracts = tx.base().map_names().filter_map(|name| name.strip_prefix(&prefix));
+    contracts.map(str::to_owned).collect()
+}
+
 fn not_found(id: &str) -> ApiError {
     ApiError::not_found(
         "SecretNotFound",

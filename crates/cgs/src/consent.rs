@@ -52,7 +52,7 @@ pub(crate) async fn run(verb: &ConsentCommand, context: &Context) -> Result {
         .online(async |session| match verb {
             ConsentCommand::Withdraw(one) => set(one, Switch::Disabled, session, context).await,
             ConsentCommand::Give(one) => set(one, Switch::Enabled, session, context).await,
-            ConsentCommand::Show(one) => show(one, session, context).await,
+            ConsentCommand::Show(one) => show(one, false, session, context).await,
         })
         .await
 }
@@ -69,14 +69,14 @@ async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Contex
             session.set_consent(&one.contract, to).await.map_err(refused)?;
         }
     }
-    show(one, session, context).await?;
+    show(one, to == Switch::Disabled, session, context).await?;
     if to == Switch::Disabled {
         context.note(WITHDRAWAL_LIMITS);
     }
     Ok(())
 }
 
-async fn show(one: &ContractArgs, session: &Session, context: &Context) -> Result {
+async fn show(one: &ContractArgs, has_withdrawn: bool, session: &Session, context: &Context) -> Result {
     let (item, status) = match &one.document {
         Some(id) => (id, session.document_option(&one.contract, id, "execution").await?),
         None => (
@@ -90,7 +90,15 @@ async fn show(one: &ContractArgs, session: &Session, context: &Context) -> Resul
         Some(_) if !context.output.is_json() => People::new(session.members().await?),
         _ => People::new(Vec::new()),
     };
-    context.show(&value, || people.in_text(&text(item, &status)))
+    // A hold after a recovery replaces the reason, which then does not mention the withdrawal.
+    let is_held = status
+        .reason
+        .as_ref()
+        .is_some_and(|reason| reason.code == "RecoveryNotConfirmed");
+    context.show(&value, || match has_withdrawn && is_held {
+        true => format!("you have withdrawn your consent: clean rooms may NOT use {item}"),
+        false => people.in_text(&text(item, &status)),
+    })
 }
 
 fn text(item: &str, status: &Status) -> String {

@@ -117,6 +117,7 @@ impl<'a> Recovery<'a> {
             // The members' signatures prove its identity.
             let service = Service::open(self.context.profiles()?, &self.context.profile()?, PinPolicy::Forget).await?;
             rollback::tell_report(service.report_rollback().await?, self.context);
+            service.keep_pin().await?;
         } else {
             self.recovering.forget_pin()?;
         }
@@ -289,7 +290,12 @@ impl RecoveryState {
     /// The progress, and the next step of those who are needed.
     pub(crate) fn text(&self, context: &Context) -> String {
         let names = |names: &[String]| one_line(&names.join(", ")).into_owned();
-        let typed = format!("they type: cgs member recover --url {}", self.url);
+        let recover = format!("member recover --url {}", self.url);
+        let mut typed = format!("they type: cgs {recover}");
+        if context.pin() == PinPolicy::Forget {
+            let own = context.command(&format!("{recover} --accept-rollback"));
+            typed += &format!("\nif you are one of them, repeat the flag: {own}");
+        }
         match (self.status.as_str(), &self.shares, self.private) {
             ("Open", ..) => match &self.last {
                 Some(last) => format!("the service is open. It was recovered up to transaction {last}"),

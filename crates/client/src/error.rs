@@ -145,7 +145,8 @@ pub enum ClientError {
     #[error(
         "rolled back or forked: {fork}. This service does not continue the history that it showed to you before, so its \
          answers, and votes on it, may be undone. Tell the other members. If it was restored from a backup on purpose and \
-         all members agree, --accept-rollback forgets the pin."
+         all members agree, --accept-rollback discards the pin. After a recovery or a witnessed restart, your data is then \
+         held back until you have reviewed and confirmed your consents."
     )]
     Forked {
         /// The difference.

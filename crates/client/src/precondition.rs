@@ -43,7 +43,7 @@ impl Service {
             return Ok(precondition);
         }
         // The primary answers this request, so the response includes every acknowledged withdrawal.
-        let path = path::contract(contract)? + "/runtimeoptions/execution/status";
+        let path = path::stored_contract(contract)? + "/runtimeoptions/execution/status";
         let connection = self.connection();
         let answer = connection.send_idempotent(Method::POST, &path, Body::Empty).await?;
         // If the read is refused, the write will report its own error. An older transaction only makes the precondition stricter.

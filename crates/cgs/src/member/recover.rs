@@ -101,7 +101,7 @@ async fn confirm(context: &Context) -> Result {
     } else if context.pin() == PinPolicy::Enforce {
         rollback::remind(&service, context).await;
     }
-    Ok(())
+    Ok(service.keep_pin().await?)
 }
 
 /// Says what is about to be recovered, and who asks for it.

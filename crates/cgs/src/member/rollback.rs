@@ -66,7 +66,7 @@ pub(crate) fn tell_report(report: RollbackReport, context: &Context) {
         }
         RollbackReport::Unsupported => context.remark(
             "warning: the node is of an earlier version and cannot hold back your data. A consent that you withdrew in a lost \
-             transaction is in force again as soon as the service serves clean rooms. Check your consents with: cgs member review",
+             transaction is in force again as soon as the service serves clean rooms. Check each contract with: cgs consent show CONTRACT",
         ),
         RollbackReport::NotHeld if context.pin() == PinPolicy::Forget => context.remark(
             "warning: the service does not wait for your confirmation, so a consent that you withdrew in a lost transaction is in \
@@ -157,9 +157,14 @@ fn describe(permission: &Permission) -> String {
 /// Returns the arguments of `cgs` that withdraw a consent or delete a secret.
 fn removal(permission: &Permission) -> String {
     let (contract, name) = (shell_word(&permission.contract), shell_word(&permission.name));
+    // An id that begins with a dash would be taken for an option.
+    let is_option = |id: &str| id.starts_with('-');
+    let has_dash = is_option(&permission.contract) || is_option(&permission.name);
+    let end = if has_dash { "-- " } else { "" };
     match permission.kind {
-        PermissionKind::Contract => format!("consent withdraw {contract}"),
+        PermissionKind::Contract => format!("consent withdraw {end}{contract}"),
+        PermissionKind::Document if has_dash => format!("consent withdraw --document={name} -- {contract}"),
         PermissionKind::Document => format!("consent withdraw {contract} --document {name}"),
-        PermissionKind::Secret => format!("secret delete {contract} {name}"),
+        PermissionKind::Secret => format!("secret delete {end}{contract} {name}"),
     }
 }

@@ -545,9 +545,9 @@ fn d57_members_that_accept_a_rollback_confirm_their_consents_separately() {
     let accept = format!("--url {} --accept-rollback", successor.url);
     let proposed = ada.say(&format!("service recover --no-wait {accept}")).ended_with(6);
     assert!(proposed.contains("none of your data is released"), "{proposed}");
-    for member in [&me, &ada] {
-        member.say(&format!("member recover {accept}")).ended_with(0);
-    }
+    me.say(&format!("member recover {accept}")).ended_with(0);
+    let (_, hint) = proposed.split_once("repeat the flag: ").unwrap();
+    ada.paste(hint.lines().next().unwrap()).ended_with(0);
     me.say("contract list").ended_with(0);
     // The rollback is accepted in one command, and the next command would confirm the recovery.
     bob.say(&format!("login bob {accept}")).ended_with(0);
@@ -560,7 +560,8 @@ fn d57_members_that_accept_a_rollback_confirm_their_consents_separately() {
     let secret = json!({"contract": "trial", "kind": "secret", "name": "key"});
     assert!(ada.say("member confirm").ended_with(1).contains("cgs member review"));
     assert_eq!(ada.ask("member review")["permissions"], json!([contract, secret]));
-    ada.say("consent withdraw trial").ended_with(0);
+    let withdrawn = ada.say("consent withdraw trial").ended_with(0);
+    assert!(withdrawn.contains("you have withdrawn your consent"), "{withdrawn}");
     ada.say("secret delete trial key").ended_with(0);
     ada.say("secret put trial other --value x").ended_with(0);
     assert!(ada.say("member confirm").ended_with(13).contains("secret other"));
@@ -575,6 +576,87 @@ fn d57_members_that_accept_a_rollback_confirm_their_consents_separately() {
         assert_eq!(member.ask("member confirm")["permissions"], json!([contract]));
     }
     assert_eq!(me.ask("consent show trial")["reason"]["code"], "ContractDisabled");
+}
+
+/// The host recovers the service a second time, from a copy that lacks the statement of the absent member.
+#[test]
+fn d57_the_host_cannot_erase_an_accepted_rollback() {
+    let (scratch, mut node, me) = open_service();
+    let ada = me.with_member("ada");
+    let bob = crate::resume::third("bob", &me, &ada);
+    store_under_foreign_ids(&bob, "bob", &node.url);
+    me.say("node backup copy").ended_with(0);
+    bob.write("lost.json", &json!({"text": "§ 1"}));
+    bob.say("contract create lost --file lost.json").ended_with(0);
+    lose(&mut node);
+    let reopen = |copy: &str| {
+        let successor = recover(scratch.path(), &me, copy);
+        let url = &successor.url;
+        ada.say(&format!("service recover --no-wait --url {url}")).ended_with(6);
+        for member in [&me, &ada] {
+            member.say(&format!("member recover --url {url}")).ended_with(0);
+        }
+        me.say("contract list").ended_with(0);
+        (format!("member recover --url {url}"), successor)
+    };
+    let (follow, first) = reopen("copy");
+    me.say("node backup before").ended_with(0);
+    let accepted = bob.say(&format!("{follow} --accept-rollback")).ended_with(0);
+    assert!(accepted.contains("none of your data is released"), "{accepted}");
+    drop(first);
+    fs::remove_dir_all(scratch.path().join("new")).unwrap();
+
+    let (follow, _second) = reopen("before");
+    bob.say(&follow).ended_with(11);
+    bob.say(&format!("{follow} --accept-rollback")).ended_with(0);
+    assert_eq!(bob.ask("member review")["awaitsConfirmation"], true);
+
+    // A second profile withdraws everything and confirms. The first profile must not take that for an erased hold.
+    let other = Person::new(scratch.path(), "profiles-other");
+    copy(
+        &scratch.path().join("profiles-bob"),
+        &scratch.path().join("profiles-other"),
+    );
+    let review = other.say("member review").ended_with(0);
+    let removals: Vec<&str> = review
+        .lines()
+        .filter_map(|line| line.strip_prefix("  to remove it: "))
+        .collect();
+    assert_eq!(removals.len(), 2, "{review}");
+    for removal in removals {
+        other.paste(removal).ended_with(0);
+    }
+    assert_eq!(
+        other.ask("member confirm"),
+        json!({"hasSigned": true, "permissions": []})
+    );
+    assert_eq!(bob.ask("member review")["awaitsConfirmation"], false);
+}
+
+/// Stores a contract draft, a secret and an approved document under ids that only other clients create.
+fn store_under_foreign_ids(member: &Person, name: &str, url: &str) {
+    let send = |method: &str, path: &str, body: &serde_json::Value| {
+        let options = format!("--silent --fail --insecure --cert {name}_cert.pem --key {name}_privk.pem -X {method}");
+        let body = format!("-H 'content-type: application/json' --data '{body}'");
+        member
+            .paste(&format!("curl {options} {body} '{url}/app/{path}'"))
+            .ended_with(0)
+    };
+    let certificate = fs::read_to_string(member.directory.join(format!("{name}_cert.pem"))).unwrap();
+    let id = crypto::Certificate::from_pem(&certificate).unwrap().id();
+    let approvers = json!([{"approverId": id, "approverIdType": "member"}]);
+    send("PUT", "contracts/.hid", &json!({"data": 1}));
+    send("PUT", "contracts/-no%20draft/secrets/k=1", &json!({"value": "x"}));
+    send("PUT", "userdocuments/d=1", &json!({"contractId": ".hid", "data": 1}));
+    let draft = send("POST", "contracts/.hid/userdocuments/d=1", &json!({}));
+    let args = json!({"documentId": "d=1", "document": serde_json::from_str::<serde_json::Value>(&draft).unwrap()});
+    let proposal = json!({"name": "set_user_document", "approvers": approvers, "args": args});
+    send("PUT", "users/proposals/p1", &proposal);
+    send(
+        "POST",
+        "users/proposals/p1/ballots/submit",
+        &json!({"ballot": "accepted"}),
+    );
 }
 
 #[test]

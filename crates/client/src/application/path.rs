@@ -35,6 +35,30 @@ pub(crate) fn segment<'a>(what: &'static str, id: &'a str) -> Result<&'a str> {
     Ok(id)
 }
 
+/// As [`contract`], for requests about consent and for deletions. These must also reach what other clients have stored under ids that
+/// this client does not create.
+pub(crate) fn stored_contract(id: &str) -> Result<String> {
+    if is_sent_unchanged(id) {
+        return Ok(format!("/app/contracts/{id}"));
+    }
+    contract(id)
+}
+
+/// As [`segment`], for the same requests as [`stored_contract`].
+pub(crate) fn stored_segment<'a>(what: &'static str, id: &'a str) -> Result<&'a str> {
+    if is_sent_unchanged(id) {
+        return Ok(id);
+    }
+    segment(what, id)
+}
+
+/// Returns whether an id reaches the service as one path segment. The HTTP client encodes some characters, and resolves `..` and `%2e`.
+fn is_sent_unchanged(id: &str) -> bool {
+    let path = format!("/{id}/end");
+    let url = reqwest::Url::parse(&format!("https://service.example{path}"));
+    !id.is_empty() && !id.contains('/') && url.is_ok_and(|url| url.path() == path)
+}
+
 /// Returns the query string of the parameters that have a value, with its question mark.
 ///
 /// # Errors
@@ -88,6 +112,18 @@ mod tests {
         }
         for bad in ["", ".hidden", "a:b", "a/b"] {
             assert!(contract(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn stored_ids_are_accepted_unless_they_change_the_path() {
+        for good in ["d=1", ".hid", "a%20b", "a:b", "(x)", &"x".repeat(300)] {
+            assert_eq!(stored_segment("document", good).unwrap(), good);
+            assert_eq!(stored_contract(good).unwrap(), format!("/app/contracts/{good}"));
+        }
+        for bad in ["", ".", "..", "%2e%2E", "a/b", "a\\b", "a?b", "a#b", "a b", "a\tb"] {
+            assert!(stored_segment("document", bad).is_err(), "{bad}");
+            assert!(stored_contract(bad).is_err(), "{bad}");
         }
     }
 

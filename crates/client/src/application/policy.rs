@@ -212,7 +212,7 @@ impl Service {
     /// # Errors
     /// As [`Self::application`].
     pub async fn contract_consent(&self, contract: &str) -> Result<Consent> {
-        let path = option_path(&path::contract(contract)?, "execution", "status")?;
+        let path = option_path(&path::stored_contract(contract)?, "execution", "status")?;
         Ok(self.switch::<Consent>(&path).await?.complete())
     }
 
@@ -230,7 +230,7 @@ impl Service {
     /// # Errors
     /// As [`Self::application`].
     pub async fn contract_option(&self, contract: &str, option: &str) -> Result<Status> {
-        self.switch(&option_path(&path::contract(contract)?, option, "status")?)
+        self.switch(&option_path(&path::stored_contract(contract)?, option, "status")?)
             .await
     }
 
@@ -240,7 +240,7 @@ impl Service {
     /// As [`Self::application`]: 400 `ContractNotAccepted`; 412 if the caller has withdrawn its consent since the
     /// [precondition](Self::precondition) was read.
     pub async fn set_consent(&self, contract: &str, to: Switch) -> Result<()> {
-        let path = option_path(&path::contract(contract)?, "execution", verb(to))?;
+        let path = option_path(&path::stored_contract(contract)?, "execution", verb(to))?;
         self.set_switch(contract, path, to).await
     }
 
@@ -298,8 +298,8 @@ fn option_path(of: &str, option: &str, what: &str) -> Result<String> {
 fn document_path(contract: &str, document: &str) -> Result<String> {
     Ok(format!(
         "{}/userdocuments/{}",
-        path::contract(contract)?,
-        path::segment("document", document)?
+        path::stored_contract(contract)?,
+        path::stored_segment("document", document)?
     ))
 }
 

@@ -156,8 +156,8 @@ impl Service {
     pub async fn delete_secret(&self, contract: &str, name: &str) -> Result<String> {
         let path = format!(
             "{}/secrets/{}/delete",
-            path::contract(contract)?,
-            path::segment("secret", name)?
+            path::stored_contract(contract)?,
+            path::stored_segment("secret", name)?
         );
         let answer = self.connection().send(Method::POST, &path, Body::Empty).await?;
         Ok(answer

@@ -3,14 +3,17 @@
 //! A profile that discards its pin can no longer vouch that nothing is missing. It stores a note, and reports the rollback before it
 //! signs anything that would count as a confirmation. The service then releases none of the member's data until the member has
 //! [reviewed](Service::permissions) its consents and [confirmed](Service::confirm_permissions) them.
+//!
+//! The host could return to a ledger from before the report. So the note stays until the member has confirmed, and the rollback is
+//! reported again to a service that shows no hold. As soon as an open service shows the hold, the profile also pins it.
 
-use std::{path::PathBuf, pin::Pin};
+use std::path::PathBuf;
 
 use records::AckStatement;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::{ClientError, InboxKind, Result, Service, files, witnesses::key_id};
+use crate::{ClientError, InboxKind, Result, Service, files, pin::Pin, witnesses::key_id};
 
 /// Attempts to sign a state digest, which the member's agent can replace at the same moment.
 const MAX_ATTEMPTS: usize = 3;
@@ -19,7 +22,7 @@ const MAX_ATTEMPTS: usize = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RollbackReport {
-    /// The profile has no rollback to report.
+    /// The profile has no rollback to report, or has reported it already.
     Nothing,
     /// The service holds back the member's data until the member confirms its consents.
     Held,
@@ -33,10 +36,16 @@ pub enum RollbackReport {
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct RollbackNote {
-    /// Whether the pin was discarded to follow a recovery.
-    is_recovery: bool,
-    /// Key id of the recovering service that has recorded the rollback. A recovery that starts again has another key, and no record.
+    /// Whether to request a hold even from a service that does not wait for the member: the pin was discarded to follow a recovery, or
+    /// the rollback was reported before.
+    needs_hold: bool,
+    /// Key id of the service that received the last report. A recovery that starts again has another key.
     reported_to: Option<String>,
+    /// Whether the pin was discarded again since the last report.
+    is_new: bool,
+    /// A transaction at which the open service showed the hold. If a ledger contains that transaction and shows no hold, the member has
+    /// confirmed its consents from another profile.
+    hold: Option<Pin>,
 }
 
 /// The file that contains the [`RollbackNote`] of a profile.
@@ -50,17 +59,21 @@ impl RollbackFile {
 
     /// Notes a rollback that has yet to be reported. Call it before the pin is discarded, since an agent can share the profile.
     pub(crate) fn note(&self, is_recovery: bool) -> Result<()> {
-        let is_pending_recovery = |note: RollbackNote| note.is_recovery && note.reported_to.is_none();
+        let earlier = self.read().ok().flatten().unwrap_or_default();
+        let is_pending = earlier.is_new || earlier.reported_to.is_none();
         self.write(&RollbackNote {
-            is_recovery: is_recovery || self.read().ok().flatten().is_some_and(is_pending_recovery),
-            reported_to: None,
+            needs_hold: is_recovery || (earlier.needs_hold && is_pending),
+            reported_to: earlier.reported_to,
+            is_new: true,
+            hold: None,
         })
     }
 
     /// Notes a rollback in a recovery that is in progress, and keeps the record of a report to it.
     pub(crate) fn note_in_recovery(&self) -> Result<()> {
         self.write(&RollbackNote {
-            is_recovery: true,
+            needs_hold: true,
+            hold: None,
             ..self.read().ok().flatten().unwrap_or_default()
         })
     }
@@ -92,50 +105,83 @@ impl Service {
             return Ok(RollbackReport::Nothing);
         };
         // Boxed, since every signed request contains this future and few need the rest of it.
-        let report: Pin<Box<dyn Future<Output = Result<RollbackReport>> + Send + '_>> =
+        let report: std::pin::Pin<Box<dyn Future<Output = Result<RollbackReport>> + Send + '_>> =
             Box::pin(self.report_note(file, note, identity.id()));
         report.await
     }
 
-    /// Returns whether the service holds back the caller's data until the caller confirms its consents.
-    ///
-    /// # Errors
-    /// As [`Self::inbox`].
-    pub async fn awaits_consent_review(&self) -> Result<bool> {
-        let items = self.inbox().await?.items;
-        Ok(items.iter().any(|item| item.kind == InboxKind::Rollback))
-    }
-
     async fn report_note(&self, file: &RollbackFile, note: RollbackNote, me: &str) -> Result<RollbackReport> {
-        let service_key = Some(key_id(self.connection().service())?);
+        let service_key = key_id(self.connection().service())?;
+        let was_reported_here = note.reported_to.as_ref() == Some(&service_key);
+        let is_reported = was_reported_here && !note.is_new;
         let is_recovering = self.network().await?.is_recovering();
-        let report = if note.reported_to == service_key {
-            RollbackReport::Nothing
-        } else {
-            let members = self.members().await?;
-            let Some(member) = members.iter().find(|member| member.id == me) else {
-                // The profile may get the member's key later.
-                return Ok(RollbackReport::Nothing);
-            };
-            if member.decides() && (is_recovering || note.is_recovery || self.awaits_confirmation().await?) {
-                self.request_hold().await?
-            } else {
-                RollbackReport::NotHeld
-            }
+        if is_recovering && is_reported {
+            return Ok(RollbackReport::Nothing);
+        }
+        let members = self.members().await?;
+        let Some(member) = members.iter().find(|member| member.id == me) else {
+            // The profile may get the member's key later.
+            return Ok(RollbackReport::Nothing);
         };
-        if is_recovering {
-            file.write(&RollbackNote {
-                is_recovery: true,
-                reported_to: service_key,
-            })?;
+        let is_held = !is_recovering && self.awaits_consent_review().await?;
+        if let Some(hold) = note.hold.as_ref().filter(|_| !is_recovering) {
+            if !is_held {
+                self.check_pin(hold).await?;
+                file.remove()?;
+            }
+            return Ok(RollbackReport::Nothing);
+        }
+        let needs_hold = is_held || is_recovering || note.needs_hold || was_reported_here;
+        let report = if is_held && is_reported {
+            RollbackReport::Nothing
+        } else if member.decides() && (needs_hold || self.awaits_confirmation().await?) {
+            self.request_hold().await?
         } else {
+            RollbackReport::NotHeld
+        };
+        if !is_recovering && matches!(report, RollbackReport::NotHeld | RollbackReport::Unsupported) {
             file.remove()?;
+            return Ok(report);
+        }
+        file.write(&RollbackNote {
+            needs_hold: true,
+            reported_to: Some(service_key),
+            is_new: false,
+            hold: None,
+        })?;
+        if !is_recovering && let Err(why) = self.pin_hold().await {
+            // The note protects the member meanwhile, and the next report tries again.
+            tracing::debug!(%why, "the hold is not pinned yet");
         }
         Ok(report)
     }
 
+    /// Stores a pin that covers the hold, in the profile and in the note. Call it only after the open service has shown the hold.
+    pub(super) async fn pin_hold(&self) -> Result<()> {
+        let Some(file) = self.rollback_file().filter(|_| self.profile().is_some()) else {
+            return Ok(());
+        };
+        if file.read()?.is_none_or(|note| note.hold.is_some()) {
+            return Ok(());
+        }
+        let seen = self.connection().highest_seen();
+        self.keep_pin().await?;
+        let pin = self.pins()?.pop().filter(|pin| pin.tx_id() >= seen);
+        let pin = pin.ok_or_else(|| ClientError::NotYet {
+            what: "the receipt of the accepted rollback".into(),
+        })?;
+        // Another process may have confirmed, or discarded the pin again, in the meantime.
+        match file.read()? {
+            Some(note) if !note.is_new => file.write(&RollbackNote {
+                hold: Some(pin),
+                ..note
+            }),
+            _ => Ok(()),
+        }
+    }
+
     async fn awaits_confirmation(&self) -> Result<bool> {
-        let kinds = [InboxKind::Recovery, InboxKind::Resume, InboxKind::Rollback];
+        let kinds = [InboxKind::Recovery, InboxKind::Resume];
         Ok(self.inbox().await?.items.iter().any(|item| kinds.contains(&item.kind)))
     }
 

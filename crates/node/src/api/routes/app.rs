@@ -8,7 +8,7 @@ use application::{
     attested::release,
     ca, changes, contracts, delegates, documents, events, evidence,
     history::{HistoryEndpoint, LedgerAnswers, LedgerHistory},
-    inbox, invitations, log, oidc, proposals, runtime_options, secrets, signing, user_proposals,
+    inbox, invitations, log, oidc, permissions, proposals, runtime_options, secrets, signing, user_proposals,
 };
 use kv::Tx;
 use schemars::JsonSchema;
@@ -413,6 +413,8 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .summary("Returns the history of the states of a proposal."),
     get("/inbox", inbox::get_inbox)
         .summary("Lists what awaits the caller: its membership, proposals, documents, and results of clean rooms."),
+    get("/permissions", permissions::list_permissions)
+        .summary("Lists the caller's consents that are in force and its stored secrets, for the review after a rollback."),
     ledger("/changes", changes::list_changes)
         .served_while_closed()
         .query(&["kind", "contract", "to_seqno"])
