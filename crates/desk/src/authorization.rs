@@ -43,7 +43,7 @@ pub(crate) enum Progress {
 /// Path of the form that proposes exactly the actions in its field `actions`.
 pub(crate) const PROPOSE_FORM: &str = "/ui/propose";
 /// Path of the form that restores consents after a rollback. It gives consent by signing the state of the service.
-pub(crate) const ROLLBACK_FORM: &str = "/ui/rollback";
+pub(crate) const ROLLBACK_FORM: &str = "/ui/rollback/confirmation";
 
 /// A request of a person.
 #[derive(Debug)]

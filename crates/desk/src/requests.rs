@@ -17,7 +17,6 @@ use web::Act;
 
 use crate::{
     DeskError, Result,
-    authorization::ROLLBACK_FORM,
     config::read_list,
     pages::what,
     session::{Account, Who},
@@ -153,7 +152,7 @@ pub(crate) fn is_request_id(text: &str) -> bool {
 
 /// Returns the page on which a form stands.
 pub(crate) fn page_of(form: &str) -> &str {
-    if form == "/ui/restart" || form == ROLLBACK_FORM {
+    if form == "/ui/restart" {
         return form;
     }
     form.rsplit_once('/').map_or("/ui", |(page, _)| page)

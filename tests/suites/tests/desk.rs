@@ -13,7 +13,7 @@ use std::{
 
 use company::{CLIENT, Company};
 use serde_json::{Value, json};
-use suites::{Member, Node, Result, Running, cgs, cgs_binary, open_service, run};
+use suites::{API_VERSION, Member, Node, Result, Running, cgs, cgs_binary, open_service, run};
 
 use crate::sidecar::near::Near;
 
@@ -175,7 +175,7 @@ fn configure(directory: &Path, company: &Company) -> Result<String> {
         },
         "provider": {"issuer": company.issuer, "client_id": CLIENT},
         "roles": {"draft": ["engineering"], "sign": ["legal"]},
-        "two_people": ["votes", "proposals"],
+        "two_people": ["votes", "proposals", "confirmations"],
     });
     fs::write(directory.join("desk.json"), config.to_string())?;
     Ok(format!("https://localhost:{port}"))
@@ -321,8 +321,32 @@ async fn two_people_sign_for_their_company() -> Result<()> {
     let verified = cgs(&profiles, &["agent", "verify", &file])?.succeeded("cgs agent verify")?;
     assert!(verified.contains(&me.id), "{verified}");
 
+    two_people_confirm_a_rollback(&node, me, &desk.sign_in(&company, "lea")?, &lou).await?;
     company.behaviour().groups.remove("lou");
     is_out_with_the_next_step(&lou)
+}
+
+/// The desk requires two people for confirmations, but not for consent.
+async fn two_people_confirm_a_rollback(node: &Node, me: &Member, first: &Browser, second: &Browser) -> Result<()> {
+    let api = node.api(Some(me))?;
+    let path = |verb: &str| format!("/gov/members/state-digests/{}:{verb}?{API_VERSION}", me.id);
+    let update = me.sign("state_digest", None, b"")?;
+    let digest = api.post_signed(&path("update"), update).await?.json()?;
+    let payload = json!({ "rollbackAccepted": digest["stateDigest"] }).to_string();
+    let statement = me.sign("ack", None, payload.as_bytes())?;
+    assert_eq!(api.post_signed(&path("ack"), statement).await?.status, 204);
+
+    let page = first.get("/ui/rollback")?;
+    let (token, seen) = (page.field("form_token")?, page.field("seen")?);
+    let form = [("form_token", &*token), ("seen", &*seen), ("to", "on")];
+    let asked = first.post("/ui/rollback/confirmation", &form)?;
+    assert!(asked.location.starts_with("/desk/requests/"), "{}", asked.text);
+    assert_eq!(api.get("/app/permissions").await?.json()?["awaitsConfirmation"], true);
+    let digest = second.get(&asked.location)?.field("digest")?;
+    let signed = second.post(&format!("{}/confirm", asked.location), &[("digest", &digest)])?;
+    assert_eq!(signed.location, "/ui/rollback", "{}", signed.text);
+    assert_eq!(api.get("/app/permissions").await?.json()?["awaitsConfirmation"], false);
+    Ok(())
 }
 
 /// Checks that pages have no form that the desk refuses to take from their reader. It looks at that before the fields, which are

@@ -76,6 +76,8 @@ async fn no_form_lets_one_person_do_what_needs_two() {
 async fn consents_are_restored_after_a_rollback_only_by_two_people() {
     for needs_two in [Act::Consent, Act::Confirmations] {
         let stage = stage(&[needs_two]).await;
+        let mut forms = stage.desk.pages().forms.iter();
+        assert!(forms.any(|(form, act)| form == ROLLBACK_FORM && act == Act::Consent));
         for to in ["on", "off"] {
             let fields = [("to".to_owned(), to.to_owned())];
             let lea = stage.session("lea");
