@@ -123,8 +123,8 @@ impl Service {
     /// # Errors
     /// As [`Self::application`].
     pub async fn delegate_claims(&self, contract: &str, delegate: &Delegate) -> Result<Map<String, Value>> {
-        let kind = path::segment("delegate", &delegate.kind)?;
-        let id = path::segment("delegate", &delegate.id)?;
+        let kind = path::stored_segment("delegate", &delegate.kind)?;
+        let id = path::stored_segment("delegate", &delegate.id)?;
         let path = format!("{}/cleanroompolicy/delegates/{kind}/{id}", path::contract(contract)?);
         Ok(self.read::<Claims>(&path, "the policy of the delegate").await?.claims)
     }
