@@ -41,9 +41,9 @@ pub enum DelegationError {
         /// The inherited claim.
         claim: String,
         /// The values that the voted policy accepts.
-        voted: Value,
+        voted: Box<Value>,
         /// The values that the delegate names.
-        named: Value,
+        named: Box<Value>,
     },
 }
 
@@ -80,8 +80,8 @@ impl EvidenceKind {
             if combined.is_empty() {
                 return Err(DelegationError::Conflict {
                     claim,
-                    voted: values,
-                    named,
+                    voted: Box::new(values),
+                    named: Box::new(named),
                 });
             }
             policy.insert(claim, combined.into());
