@@ -96,7 +96,10 @@ impl Budgets {
             let amount = decimal(*amount);
             match self.0.iter().find(|budget| budget.name == *name) {
                 Some(budget) if budget.is_privacy => {
-                    format!("ε = {amount} of the privacy budget of {} (“{name}”)", decimal(budget.most))
+                    format!(
+                        "ε = {amount} of the privacy budget of {} (“{name}”)",
+                        decimal(budget.most)
+                    )
                 }
                 Some(budget) => format!("{amount} of the budget of {} (“{name}”)", decimal(budget.most)),
                 None => format!("{amount} of the budget “{name}”"),
@@ -195,7 +198,13 @@ mod tests {
             analysis: analysis.clone(),
         }];
         let names = crate::names::of(&[]);
-        let budgets = Budgets::new(serde_json::from_value(status).unwrap(), &["privacy"], &questions, &approved, &names);
+        let budgets = Budgets::new(
+            serde_json::from_value(status).unwrap(),
+            &["privacy"],
+            &questions,
+            &approved,
+            &names,
+        );
         assert_eq!(budgets.answers_left(&analysis), Some(12));
         let ruler = budgets.0[0].ruler();
         let cuts: Vec<String> = ruler
@@ -216,7 +225,8 @@ mod tests {
 
     #[test]
     fn a_charge_has_its_unit_and_the_total() {
-        let status = json!([{"name": "people", "most": 8000, "left": 10}, {"name": "euros", "most": 100_000, "left": 10}]);
+        let status =
+            json!([{"name": "people", "most": 8000, "left": 10}, {"name": "euros", "most": 100_000, "left": 10}]);
         let names = crate::names::of(&[]);
         let budgets = Budgets::new(serde_json::from_value(status).unwrap(), &["people"], &[], &[], &names);
         let amounts = json!({"people": 500, "euros": 5000});

@@ -53,7 +53,10 @@ async fn sweep(world: &World, is_members_only: bool) -> Result<()> {
             let answer = ask(world, row, caller, &words).await?;
             let body = String::from_utf8_lossy(&answer.body);
             if is_members_only && caller.name == ANONYMOUS && body.contains(&world.consortium.first().id) {
-                wrong.push(format!("{}: an anonymous caller got a member id: {body:.300}", row.route));
+                wrong.push(format!(
+                    "{}: an anonymous caller got a member id: {body:.300}",
+                    row.route
+                ));
             }
             if outcome(&answer) != *expected {
                 wrong.push(format!(

@@ -45,7 +45,9 @@ fn read<T: Described>(path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
 
 /// A request that a member has signed.
 const fn signed(path: &'static str, kind: Kind) -> ApiRoute {
-    ApiRoute::new(GOV, Post, path, RouteHandler::Signed(kind, SignedBody::Message)).since(ApiVersion::Preview).with_proof()
+    ApiRoute::new(GOV, Post, path, RouteHandler::Signed(kind, SignedBody::Message))
+        .since(ApiVersion::Preview)
+        .with_proof()
 }
 
 /// A read that may wait for other threads.
