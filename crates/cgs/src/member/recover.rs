@@ -128,8 +128,10 @@ async fn give(recovery: &Recovery<'_>, key: Option<&Path>, context: &Context) ->
     let share = key.open(&encrypted)?;
     match recovery.recovering.submit_share(&share, context.pin()).await {
         Ok(_) => Ok(true),
-        // The service may even be open by now.
-        Err(ClientError::Refused { .. }) if !recovery.state().await?.takes_shares() => {
+        // The node refuses further shares before its state shows that it has enough. The service may even be open by now.
+        Err(ClientError::Refused { code, .. })
+            if code == "NodeAlreadyRecovering" || !recovery.state().await?.takes_shares() =>
+        {
             context.note("your recovery share is not needed: the others have given enough");
             Ok(false)
         }
