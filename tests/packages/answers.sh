@@ -54,3 +54,11 @@ wait $!
 
 ada consent withdraw trial --document trial.patients
 birch ask trial cost born=1940-01-01 2>&1 | grep 'consent to the table patients is withdrawn'
+
+# One member's large labels make the list of documents unreadable. Others can still ask and review, with the same warnings.
+python3 -c 'import json; print(json.dumps({"contractId": "trial", "data": 1, "labels": {"a": "x" * 1_000_000}}))' >large.json
+for number in $(seq 1 18); do
+    curl --silent --fail --noproxy '*' -X PUT -H content-type:application/json --data @large.json "$CGS_AGENT_URL/userdocuments/large$number"
+done
+birch ask trial cost born=1940-01-01 2>&1 | grep 'consent to the table patients is withdrawn'
+birch user-document show trial.cost | grep 'In each row, claims.amount is cut'

@@ -4,7 +4,7 @@ mod text;
 
 use std::collections::BTreeMap;
 
-use client::{ContractState, Service};
+use client::{ClientError, ContractState, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tables::{Column, Rows, Table};
@@ -185,13 +185,17 @@ pub async fn tables_of_analysis(
     let Some(text) = AnalysisText::from_document(data) else {
         return Ok(tables);
     };
-    let names = text.possible_tables();
-    let prefix = format!("{contract}.");
-    for id in service.user_documents(None).await?.keys() {
-        let Some(name) = id.strip_prefix(&prefix).filter(|name| names.contains(name)) else {
+    // The list only saves requests. Any member can make it too long to read, with large labels on its own drafts.
+    let listed = service.user_documents(None).await.ok();
+    for name in text.possible_tables().into_iter().filter(|name| tables::is_name(name)) {
+        let id = crate::tables::document(contract, name);
+        if listed.as_ref().is_some_and(|listed| !listed.contains_key(&id)) {
             continue;
+        }
+        let document = match service.user_document(&id).await {
+            Err(ClientError::Refused { status: 404, .. }) => continue,
+            document => document?,
         };
-        let document = service.user_document(id).await?;
         if document.state == ContractState::Accepted && document.contract_id == contract {
             let table = document
                 .data
