@@ -388,10 +388,17 @@ fn whole(from: &Claims, kind: &str, operation: Operation, output: Printer) -> Re
 
 /// Names whom a policy trusts, and warns of its mistakes.
 fn remark_claims(policy: &Map<String, Value>, context: &Context) {
-    if let Some(trust) = policy_lint::trust(policy) {
-        context.note(format!("note: {trust}"));
+    for (level, text) in remarks(policy) {
+        context.note(format!("{level}: {text}"));
     }
-    policy_lint::check_policy(policy)
-        .iter()
-        .for_each(|issue| context.note(format!("warning: {issue}")));
+}
+
+/// Returns the notes and warnings about a policy, each with its level.
+fn remarks(policy: &Map<String, Value>) -> Vec<(&'static str, String)> {
+    let trust = policy_lint::trust(policy).map(|text| ("note", text));
+    let warnings = policy_lint::check_policy(policy).into_iter();
+    trust
+        .into_iter()
+        .chain(warnings.map(|text| ("warning", text)))
+        .collect()
 }

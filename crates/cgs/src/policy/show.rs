@@ -5,11 +5,10 @@ use attestation::{
     policy::{delegated, with_defaults},
 };
 use client::{Delegate, NextPolicy, Policy};
-use member::policy_lint;
 use readable::one_line;
 use serde_json::{Map, Value, json};
 
-use super::remark_claims;
+use super::{remark_claims, remarks};
 use crate::{
     context::{Context, Session},
     data::extend,
@@ -70,13 +69,6 @@ pub(super) async fn run(contract: &str, session: &Session, context: &Context) ->
 
 /// Prints the notes and warnings about delegates, except those that they share with the voted policy.
 fn remark_delegates(voted: &Map<String, Value>, delegates: &[(Delegate, Map<String, Value>)], context: &Context) {
-    let remarks = |claims: &Map<String, Value>| {
-        let trust = policy_lint::trust(claims).map(|text| ("note", text));
-        let warnings = policy_lint::check_policy(claims)
-            .into_iter()
-            .map(|text| ("warning", text));
-        trust.into_iter().chain(warnings).collect::<Vec<_>>()
-    };
     let shared = remarks(voted);
     for (Delegate { kind, id }, claims) in delegates {
         for (level, text) in remarks(claims).iter().filter(|remark| !shared.contains(remark)) {
