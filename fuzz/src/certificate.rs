@@ -2,7 +2,6 @@
 
 use std::sync::OnceLock;
 
-use api::ApiError;
 use bytes::Bytes;
 use crypto::{
     Certificate, Curve, KeyParts, MAX_CERTIFICATES, MAX_PEM_BYTES, PeerPublicKey, SigningKey, certificates_from_pem,
@@ -11,6 +10,7 @@ use crypto::{
     wrap::{check_encryption_key, rsa_oaep_encrypt},
 };
 use governance::envelope::{CONTENT_TYPE, MessageType, Policy, authenticate};
+use handler::ApiError;
 use kv::Tx;
 use ledger::tables;
 use node::server::tls::ClientCertificate;

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, fs, path::Path, sync::OnceLock};
 
-use api::ApiError;
 use bytes::Bytes;
 use coset::cbor::{Value, de::from_reader, ser::into_writer};
 use crypto::cose::Sign1;
 use governance::envelope::{CONTENT_TYPE, MAX_HEADER_BYTES, MessageType, Policy, Signed, authenticate};
+use handler::ApiError;
 use kv::Tx;
 
 use crate::member::{self, GENUINE, ID, key};

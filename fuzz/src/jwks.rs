@@ -1,8 +1,8 @@
 //! Fuzz target for JSON Web Key Sets of token issuers.
 
-use api::from_unique_json;
 use crypto::PeerPublicKey;
 use governance::jwt::{self, KeyRecord, MAX_KEY_ID_BYTES, MAX_KEYS, key_records, may_constrain, remove_keys};
+use handler::from_unique_json;
 use kv::{State, Tx};
 use ledger::tables;
 use serde_json::Value;

@@ -2,7 +2,6 @@
 
 use std::sync::OnceLock;
 
-use api::Token;
 use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
@@ -10,6 +9,7 @@ use base64::{
 use bytes::Bytes;
 use crypto::{Curve, SigningKey};
 use governance::jwt::key_records;
+use handler::Token;
 use node::api::authn::jwt::{MAX_TOKEN_BYTES, verify};
 use serde_json::json;
 

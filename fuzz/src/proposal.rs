@@ -1,12 +1,12 @@
 //! Fuzz target for the payloads of governance requests: proposals, ballots and acknowledgements.
 
-use api::{ApiError, Body};
 use bytes::Bytes;
 use governance::{
     envelope::{MessageType, Signed},
     member_keys::SigningRole,
     proposals, state_digests,
 };
+use handler::{ApiError, Body};
 use kv::Tx;
 use ledger::tables;
 use sandbox::Engine;
@@ -21,7 +21,7 @@ use crate::member::{self, GENUINE, ID, NoScripts, OPEN, ROOT, deciding};
 pub fn run(data: &[u8]) {
     if create(&NoScripts, data).is_ok() {
         let read = read(data);
-        let again = strict::json::from_unique_json(read.to_string().as_bytes());
+        let again = strict_input::json::from_unique_json(read.to_string().as_bytes());
         assert_eq!(again.expect("it can be written and read again"), read);
     }
     for (kind, take) in [

@@ -1,7 +1,7 @@
 //! Fuzz target for query strings.
 
-use api::Query;
 use governance::api_version::{ApiVersion, check};
+use handler::Query;
 use kv::TxId;
 
 const NAMES: [&str; 6] = ["from_seqno", "to_seqno", "api-version", "transaction_id", "a", ""];

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use crate::lint::CLIPPY;
-use crate::places::{cargo, repository};
+use crate::places::{cargo, package_directory, repository};
 use crate::report::Report;
 use crate::{Result, seeds, tidy};
 
@@ -105,7 +105,7 @@ fn git(words: &[&str]) -> Result<String> {
 fn package(file: &str) -> Option<&str> {
     let (folder, rest) = file.split_once('/')?;
     match folder {
-        "crates" => Some(rest.split_once('/')?.0),
+        "service" | "crates" | "apps" => Some(rest.split_once('/')?.0),
         "constitution" => Some("sandbox"),
         "tests" => rest
             .split_once('/')
@@ -118,12 +118,7 @@ fn package(file: &str) -> Option<&str> {
 }
 
 fn known(name: &str) -> Result<String> {
-    let root = repository();
-    let folders = [format!("crates/{name}"), format!("tests/{name}"), name.to_owned()];
-    if folders
-        .iter()
-        .any(|folder| root.join(folder).join("Cargo.toml").exists())
-    {
+    if package_directory(name).is_some() {
         return Ok(name.to_owned());
     }
     Err(format!("no package is called `{name}`\n{}", crate::USAGE).into())
@@ -138,7 +133,7 @@ mod tests {
 
     #[test]
     fn files_belong_to_packages() {
-        assert_eq!(package("crates/node/src/lib.rs"), Some("node"));
+        assert_eq!(package("service/node/src/lib.rs"), Some("node"));
         assert_eq!(package("constitution/rules.js"), Some("sandbox"));
         assert_eq!(package("tests/suites/tests/cli.rs"), Some("suites"));
         assert_eq!(package("tests/compat/src/lib.rs"), Some("compat"));

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::Result;
-use crate::places::repository;
+use crate::places::{LAYERS, repository};
 
 /// Files under this number of lines of code are counted as small.
 const SMALL: usize = 50;
@@ -59,7 +59,14 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     };
     let mut crates: BTreeMap<String, Counts> = BTreeMap::new();
     let mut all = Counts::default();
-    for folder in std::fs::read_dir(root.join("crates")).map_err(|why| format!("{}: {why}", root.display()))? {
+    let layers = LAYERS
+        .iter()
+        .filter_map(|layer| std::fs::read_dir(root.join(layer)).ok());
+    let folders: Vec<_> = layers.flatten().collect();
+    if folders.is_empty() {
+        return Err(format!("{}: no crates found", root.display()).into());
+    }
+    for folder in folders {
         let folder = folder?.path();
         let name = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let counts = crates.entry(name).or_default();

@@ -43,7 +43,7 @@ const NO_ERROR_CODES: [&str; 17] = [
 const REFERENCES: [Reference; 3] = [
     Reference {
         page: SETTINGS_PAGE,
-        sources: &["crates/node/src/config.rs", "crates/node/src/config/"],
+        sources: &["service/node/src/config.rs", "service/node/src/config/"],
         is_name: |word| {
             let is_snake_case = word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
             is_snake_case && word.trim_matches('_') == word && word.contains('_')
@@ -51,27 +51,27 @@ const REFERENCES: [Reference; 3] = [
     },
     Reference {
         page: "docs/reference/metrics.md",
-        sources: &["crates/node/src/run/metrics/"],
+        sources: &["service/node/src/run/metrics/"],
         is_name: |word| word.starts_with("cgs_") || word.starts_with("process_"),
     },
     Reference {
         page: "docs/reference/errors.md",
         sources: &[
-            "crates/agent/src/endpoints/",
-            "crates/agent/src/guard.rs",
-            "crates/agent/src/call.rs",
-            "crates/agent/src/newcomer.rs",
-            "crates/agent/src/reply.rs",
-            "crates/agent/src/server.rs",
-            "crates/agent/src/workspace.rs",
-            "crates/api/src/",
-            "crates/application/src/",
-            "crates/governance/src/",
-            "crates/node/src/api/dispatcher",
-            "crates/node/src/api/node/",
-            "crates/node/src/cluster/",
-            "crates/node/src/execute/",
-            "crates/node/src/server/",
+            "apps/agent/src/endpoints/",
+            "apps/agent/src/guard.rs",
+            "apps/agent/src/call.rs",
+            "apps/agent/src/newcomer.rs",
+            "apps/agent/src/reply.rs",
+            "apps/agent/src/server.rs",
+            "apps/agent/src/workspace.rs",
+            "crates/handler/src/",
+            "service/application/src/",
+            "service/governance/src/",
+            "service/node/src/api/dispatcher",
+            "service/node/src/api/node/",
+            "service/node/src/cluster/",
+            "service/node/src/execute/",
+            "service/node/src/server/",
             "crates/sidecar/src/",
         ],
         is_name: is_error_code,
@@ -520,7 +520,7 @@ mod tests {
     #[test]
     fn names_of_the_code_are_on_the_page() {
         let sources = (
-            "crates/node/src/run/metrics/a.rs",
+            "service/node/src/run/metrics/a.rs",
             "gauge(\"cgs_view\"); counter(\"cgs_errors\", \"cgs_new\")\n",
         );
         let files = files(&[

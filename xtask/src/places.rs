@@ -5,6 +5,16 @@ use std::process::Command;
 
 use crate::Result;
 
+/// The directories that contain the product's crates.
+pub(crate) const LAYERS: [&str; 3] = ["service", "crates", "apps"];
+
+/// Returns the directory of the workspace package with this name.
+pub(crate) fn package_directory(name: &str) -> Option<PathBuf> {
+    let parents = LAYERS.into_iter().chain(["tests", ""]);
+    let mut candidates = parents.map(|parent| repository().join(parent).join(name));
+    candidates.find(|directory| directory.join("Cargo.toml").exists())
+}
+
 /// The root of the repository.
 pub(crate) fn repository() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -311,13 +311,14 @@ mod tests {
     #[test]
     fn every_simulation_exists() {
         for one in SIMULATIONS {
+            let package = || crate::places::package_directory(one.package).unwrap();
             let (folder, word) = match one.suite {
-                "lib" => (format!("crates/{}/src", one.package), "fn"),
-                PYTHON => (format!("packages/{}/tests", one.package), "def"),
-                "suites" => ("tests/suites/tests".into(), "fn"),
-                suite => (format!("crates/{}/tests/{suite}", one.package), "fn"),
+                "lib" => (package().join("src"), "fn"),
+                PYTHON => (repository().join("packages").join(one.package).join("tests"), "def"),
+                "suites" => (package().join("tests"), "fn"),
+                suite => (package().join("tests").join(suite), "fn"),
             };
-            let source = sources(&repository().join(folder));
+            let source = sources(&folder);
             let name = one.test.rsplit("::").next().unwrap();
             assert!(source.contains(&format!("{word} {name}")), "{}", one.test);
         }

@@ -28,7 +28,7 @@ use base64::prelude::*;
 use crypto::{Digest, sha256_parts};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use strict::json::from_unique_json;
+use strict_input::json::from_unique_json;
 
 use crate::{Bound, Check, Claims, Rejection, Result, Trail, Verifier, snp, tdx::Collateral, uvm};
 use container::Caci;

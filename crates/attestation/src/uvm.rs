@@ -14,7 +14,7 @@
 
 use crypto::{Certificate, Digest, cose::Sign1, sha256};
 use serde::Deserialize;
-use strict::json::from_unique_json;
+use strict_input::json::from_unique_json;
 
 use crate::{Check, Rejection, Result, Trail, cache::FifoCache, did, path_validation};
 

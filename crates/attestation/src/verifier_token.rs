@@ -7,7 +7,7 @@
 use base64::prelude::*;
 use crypto::{Certificate, Curve, Digest, Hash, PeerPublicKey, Scheme, sha256};
 use serde_json::{Map, Value};
-use strict::json::from_unique_json;
+use strict_input::json::from_unique_json;
 
 use crate::{Check, Rejection, Result, Trail, path_validation};
 

@@ -151,12 +151,12 @@ pub(crate) async fn serve_with_trials(
     docker: Option<DockerApi>,
     trials: PageTrials,
 ) -> Result {
-    let tools = web::Tools {
+    let tools = web_ui::Tools {
         auditor: Some(std::sync::Arc::new(crate::audit::PageAudits)),
         founder: Some(std::sync::Arc::new(crate::ui::Founding)),
         trial: Some(std::sync::Arc::new(trials)),
     };
-    let pages = web::pages_with(agent.clone(), tools)?;
+    let pages = web_ui::pages_with(agent.clone(), tools)?;
     serve_until_stopped(|stop| async move {
         let docker = async {
             match docker {

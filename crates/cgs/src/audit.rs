@@ -8,11 +8,11 @@ use ::audit::{
     Answer, AnsweredRow, Answers, AuditError, AuditInput, Budget, Checklist, CommandNames, Contradiction, DeskRecord,
     MAX_CHECKLIST_BYTES, Report, Signer, TimeZone, Verdict,
 };
-use ::desk::signatures_in;
 use crypto::{Certificate, shell_path};
 use sandbox::{Pool, PoolOptions};
 use serde_json::json;
-use web::{AuditReport, AuditVerdict, Auditor};
+use web_desk::signatures_in;
+use web_ui::{AuditReport, AuditVerdict, Auditor};
 
 use crate::{
     context::Context,
@@ -106,7 +106,7 @@ fn checklist(name: &str) -> Result<Checklist, String> {
         return Ok(list);
     }
     let known = Checklist::names().collect::<Vec<_>>().join(", ");
-    let read = File::open(name).and_then(|file| strict::text::read(file, MAX_CHECKLIST_BYTES));
+    let read = File::open(name).and_then(|file| strict_input::text::read(file, MAX_CHECKLIST_BYTES));
     let text = read.map_err(|why| format!("expected a built-in checklist ({known}) or a readable file: {why}"))?;
     Checklist::parse(text.as_bytes()).map_err(|why| why.to_string())
 }

@@ -1,6 +1,6 @@
 //! `cgs plan`, `cgs apply` and `cgs export`: the consortium as one text, `DIR/consortium.yaml`.
 //!
-//! `text` reads it, `export` writes it from a living service, and `member::consortium` compares both. The service is the only
+//! `text` reads it, `export` writes it from a living service, and `workflows::consortium` compares both. The service is the only
 //! state: nothing is kept between two runs.
 
 pub(crate) mod apply;

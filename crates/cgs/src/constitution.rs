@@ -154,7 +154,7 @@ fn chosen(paths: &[PathBuf]) -> Result<(String, String)> {
 }
 
 fn difference_between(current: &str, new: &str, name: &str) -> String {
-    readable::texts("this service", name, current, new)
+    text_diff::texts("this service", name, current, new)
 }
 
 fn names(paths: &[PathBuf]) -> String {

@@ -7,7 +7,7 @@ mod write;
 use std::path::PathBuf;
 
 use client::ContractState;
-use member::TextKind;
+use workflows::TextKind;
 
 use crate::{
     context::Context,

@@ -9,11 +9,11 @@ use std::{
 
 use crypto::Zeroizing;
 use deployment::yaml;
-pub(crate) use readable::editable;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
-use strict::json::NotKept;
-use strict::text::Access;
+use strict_input::json::NotKept;
+use strict_input::text::Access;
+pub(crate) use text_diff::editable;
 
 use crate::error::{CliError, Result, bail, usage};
 
@@ -84,7 +84,7 @@ pub(crate) fn object(path: &Path) -> Result<Map<String, Value>> {
 /// Parses JSON that all readers interpret alike, since it is signed: no duplicate object members, and no numbers that
 /// JavaScript would round.
 pub(crate) fn parse(path: &Path, text: &str) -> Result<Value> {
-    strict::json::from_kept_json(text.as_bytes()).map_err(|why| {
+    strict_input::json::from_kept_json(text.as_bytes()).map_err(|why| {
         let file = input_name(path);
         CliError::usage(match why {
             NotKept::Json(why) => {
@@ -118,7 +118,7 @@ pub(crate) fn kind_of(value: &Value) -> &'static str {
 
 /// Reads a text file in any usual encoding, or standard input for `-`.
 pub(crate) fn text(path: &Path) -> Result<String> {
-    open(path, |file| strict::text::read(file, MAX)).map_err(CliError::file(path))
+    open(path, |file| strict_input::text::read(file, MAX)).map_err(CliError::file(path))
 }
 
 /// Reads the bytes of a file, or of standard input for `-`.
@@ -133,7 +133,7 @@ pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>> {
 
 /// Converts text to UTF-8, as [`text`] does, and leaves other bytes as they are.
 pub(crate) fn plain(bytes: Vec<u8>) -> Vec<u8> {
-    strict::text::decode(bytes.clone()).map_or(bytes, String::into_bytes)
+    strict_input::text::decode(bytes.clone()).map_or(bytes, String::into_bytes)
 }
 
 fn open<T>(path: &Path, read: impl FnOnce(&mut dyn Read) -> std::io::Result<T>) -> std::io::Result<T> {
@@ -162,13 +162,13 @@ pub(crate) fn save(file: &Path, text: &str) -> Result {
 /// As [`save`], for a file that is no text.
 pub(crate) fn save_bytes(file: &Path, content: &[u8]) -> Result {
     refuse_key(file)?;
-    strict::text::replace(file, content, Access::Kept).map_err(CliError::file(file))
+    strict_input::text::replace(file, content, Access::Kept).map_err(CliError::file(file))
 }
 
 /// As [`save`], and takes the permissions of others away.
 pub(crate) fn save_private(file: &Path, text: &str) -> Result {
     refuse_key(file)?;
-    strict::text::replace(file, text.as_bytes(), Access::Owner).map_err(CliError::file(file))
+    strict_input::text::replace(file, text.as_bytes(), Access::Owner).map_err(CliError::file(file))
 }
 
 /// Refuses to replace a private key. Often nobody has another copy, and a wrong name is typed easily.
@@ -213,7 +213,7 @@ pub(crate) fn extend(document: &mut Value, pointer: &str, members: Value) {
 pub(crate) fn shown(file: Option<&Path>, document: &Value) -> String {
     match file {
         Some(file) => format!("data written to {}", file.display()),
-        None => readable::lines(document),
+        None => text_diff::lines(document),
     }
 }
 
@@ -330,7 +330,7 @@ impl Form {
             Self::Text => text.into(),
         };
         // The service treats an empty value as a missing document.
-        if api::is_truthy(&document) {
+        if handler::is_truthy(&document) {
             return Ok(document);
         }
         let found = if self == Self::Json {

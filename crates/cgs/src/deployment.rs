@@ -26,7 +26,7 @@ const MAX_NAMED: usize = 5;
 
 /// Warns if a contract describes a clean room that cannot be deployed: once it is accepted, its text never changes.
 pub(crate) fn warn_of_mistake(id: &str, data: &Value, context: &Context) {
-    if let Some(finding) = member::check::undeployable(id, data) {
+    if let Some(finding) = workflows::check::undeployable(id, data) {
         context.note(finding);
     }
 }
@@ -157,7 +157,7 @@ fn text(kind: Kind, contract: &str, deployment: &Deployment, context: &Context) 
         let next = context.command(&format!("deployment {noun} propose {contract} --file FILE"));
         format!("no deployment {noun} has been accepted for {contract}\nnext: {next}\n")
     } else {
-        readable::lines(&deployment.data) + "\n"
+        text_diff::lines(&deployment.data) + "\n"
     };
     for id in &deployment.proposal_ids {
         text += &format!(

@@ -1,8 +1,8 @@
 //! `cgs document`: documents that members agree on in addition to a contract.
 
 use client::ChangeKind;
-use member::{DraftDetails, TextKind};
 use serde_json::{Value, json};
+use workflows::{DraftDetails, TextKind};
 
 use crate::{
     context::{Context, Session},

@@ -7,8 +7,8 @@ mod output_file;
 mod versions;
 
 use client::{Action, ContractState, MemberDocument, TxId};
-use member::{CurrentText, DraftDetails, Seal, TextKind, terms::is_sealed};
 use serde_json::{Value, json};
+use workflows::{CurrentText, DraftDetails, Seal, TextKind, terms::is_sealed};
 
 use crate::{
     context::{Context, Session},

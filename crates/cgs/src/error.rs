@@ -4,9 +4,9 @@ use std::{fmt::Write as _, io, path::PathBuf, process::ExitCode};
 
 use client::{ClientError, Profiles, backup::BackupError};
 use ledger::{LedgerError, receipt::ReceiptError, verify::VerifyError};
-use readable::one_line;
 use sidecar::SidecarError;
 use strsim::damerau_levenshtein;
+use text_diff::one_line;
 
 /// Result of a command, or of a part of one.
 pub(crate) type Result<T = (), E = CliError> = std::result::Result<T, E>;

@@ -1,6 +1,6 @@
 use client::{Inbox, InboxItem, InboxKind};
-use member::check::{Severity, check_actions};
 use serde_json::{Value, json};
+use workflows::check::{Severity, check_actions};
 
 use crate::{
     context::{Context, Session},
@@ -40,7 +40,7 @@ pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
 /// Says what an item means for the clean rooms of contracts, where its summary does not.
 async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> Result {
     if item.kind == InboxKind::ServiceCertificate {
-        context.remark(&format!("note: {}", member::PODS_AFTER_RENEWAL));
+        context.remark(&format!("note: {}", workflows::PODS_AFTER_RENEWAL));
     }
     if item.kind != InboxKind::Proposal {
         return Ok(());

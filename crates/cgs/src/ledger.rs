@@ -530,8 +530,8 @@ fn print(record: &Record, context: &Context) -> std::io::Result<()> {
 fn readable_value(value: &Shown) -> String {
     let text = value.to_string();
     let json = Some(&text).filter(|text| text.contains("\\n"));
-    match json.and_then(|json| strict::json::from_kept_json(json.as_bytes()).ok()) {
-        Some(json) => format!("\n{}", readable::lines(&json)),
+    match json.and_then(|json| strict_input::json::from_kept_json(json.as_bytes()).ok()) {
+        Some(json) => format!("\n{}", text_diff::lines(&json)),
         None => text,
     }
 }

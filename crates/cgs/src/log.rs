@@ -104,7 +104,7 @@ impl Row {
     fn new(entry: LogEntry, people: &People) -> Self {
         let member = entry.by.as_ref().filter(|_| entry.by_type.as_deref() != Some("user"));
         let by_name = member.map(|id| people.name(id).to_owned());
-        let what = people.in_text(&member::log::line(&entry));
+        let what = people.in_text(&workflows::log::line(&entry));
         Self { entry, by_name, what }
     }
 }

@@ -218,7 +218,7 @@ fn prefix(file: &Path) -> String {
 
 /// Makes a new name durable, if the file system can.
 pub(crate) fn sync_directory(directory: &Path) -> Result {
-    strict::text::sync_directory(directory).map_err(CliError::file(directory))
+    strict_input::text::sync_directory(directory).map_err(CliError::file(directory))
 }
 
 #[cfg(test)]

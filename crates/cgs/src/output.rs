@@ -9,8 +9,8 @@ use std::{
 
 use ::ledger::{chunk::ChunkName, files};
 use clap::ValueEnum;
-pub(crate) use readable::{one_line, set_in, visible, visible_in_json};
 use serde::Serialize;
+pub(crate) use text_diff::{one_line, set_in, visible, visible_in_json};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use crate::{

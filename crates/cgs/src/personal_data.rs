@@ -61,7 +61,7 @@ impl CheckedPersonalData {
                 }
                 _ => "unknown: the value has been deleted or has not been recovered yet".into(),
             };
-            format!("  {}: {value}\n", one_line(&member::field_of(one)))
+            format!("  {}: {value}\n", one_line(&workflows::field_of(one)))
         });
         format!(
             "\nPersonal data in this proposal (the ledger stores only digests):\n{}",
@@ -74,7 +74,7 @@ impl CheckedPersonalData {
     /// # Errors
     /// [`CliError::NotAsExpected`] that names the first field without its value.
     pub(crate) fn require(&self) -> Result {
-        match member::unknown_value(&self.values) {
+        match workflows::unknown_value(&self.values) {
             None => Ok(()),
             Some(why) => Err(CliError::NotAsExpected(
                 one_line(&format!("nothing was signed: {why}")).into_owned(),

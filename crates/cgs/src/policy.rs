@@ -9,11 +9,11 @@ use ::attestation::EvidenceKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::builder::{PossibleValue, PossibleValuesParser};
 use client::{Action, Judgement};
-use member::{
+use serde_json::{Map, Value, json};
+use workflows::{
     policy_change::{Operation, PolicyChange},
     policy_lint,
 };
-use serde_json::{Map, Value, json};
 
 use crate::{
     attestation::{self, Beside, SignedSoftware, VerifyArgs, policy},

@@ -9,9 +9,9 @@ use std::{
 
 use client::{ClientError, Question, QuestionState, ResultState, Switch, UserDocument};
 use crypto::shell_word;
-use member::answers::{AnalysisText, tables_of_analysis};
 use serde_json::{Map, Value, json};
-use strict::amount::Amount;
+use strict_input::amount::Amount;
+use workflows::answers::{AnalysisText, tables_of_analysis};
 
 use crate::{
     context::{Context, Session},
@@ -83,7 +83,7 @@ async fn list(contract: &str, session: &Session, context: &Context) -> Result {
             [
                 question.id.clone(),
                 state_in_words(question),
-                member::moment(&question.time),
+                workflows::moment(&question.time),
                 people.name(&question.by).to_owned(),
                 in_words(question),
             ]
@@ -383,7 +383,7 @@ fn why_not(question: &Question) -> String {
     let Some(code) = &question.failure else {
         return format!("{id} expired before a clean room answered it. Ask again once a clean room is running");
     };
-    let why = member::answers::why_not_begun(code);
+    let why = workflows::answers::why_not_begun(code);
     format!("{id} was not answered, and nothing was charged: {why}")
 }
 

@@ -124,7 +124,7 @@ impl<'a> Text<'a> {
         }
         let id = self.name();
         let show = self.show(context);
-        let difference = readable::documents("the version you read", "the current version", &read, &now);
+        let difference = text_diff::documents("the version you read", "the current version", &read, &now);
         Err(CliError::Conflict(format!(
             "nothing was signed: {id} has changed since you last read or edited it.\n\n{difference}\nRead it again \
              before you continue: {show}"
@@ -184,7 +184,7 @@ impl<'a> Text<'a> {
             what: "the text",
             why: why.to_string(),
         };
-        Ok(serde_json::from_str(&api::to_js_text(&whole)).map_err(malformed)?)
+        Ok(serde_json::from_str(&handler::to_js_text(&whole)).map_err(malformed)?)
     }
 
     fn file(&self, how: &str) -> String {

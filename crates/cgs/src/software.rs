@@ -272,7 +272,7 @@ fn described(one: &Withdrawal) -> String {
 impl Which {
     fn digest(&self) -> Result<Option<String>> {
         let Some(text) = &self.digest else { return Ok(None) };
-        match member::policy_lint::digest(text).filter(|digest| (32..=64).contains(&digest.len())) {
+        match workflows::policy_lint::digest(text).filter(|digest| (32..=64).contains(&digest.len())) {
             Some(digest) => Ok(Some(hex::encode(digest))),
             None => Err(argument!(
                 "invalid --digest {text:?}: expected a hexadecimal digest, such as 64-digit host data"

@@ -3,10 +3,10 @@
 mod args;
 
 use client::{Budget, ClientError, Limit, Terms, TermsStatus};
-pub(crate) use member::moment;
-use member::{Phrase, terms::UNITS};
 use serde_json::Value;
-use strict::amount::Amount;
+use strict_input::amount::Amount;
+pub(crate) use workflows::moment;
+use workflows::{Phrase, terms::UNITS};
 
 use crate::{
     context::{Context, Session},
@@ -37,18 +37,18 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
         return;
     };
     if let Some(parties) = &terms.parties {
-        table.pair("parties", member::terms::parties(parties, people.names()));
+        table.pair("parties", workflows::terms::parties(parties, people.names()));
     }
     if let Some(end) = &terms.valid_until {
         table.pair("expires", format!("{}; key releases stop at that time", moment(end)));
     }
     for (at, limit) in terms.limits.iter().enumerate() {
         let left = status.and_then(|status| status.left.get(at)).copied();
-        table.pair("limit", member::terms::limit(limit, left, people.names()));
+        table.pair("limit", workflows::terms::limit(limit, left, people.names()));
     }
     for budget in &terms.budgets {
         let left = status.and_then(|status| status.budgets.iter().find(|one| one.name == budget.name));
-        table.pair("budget", member::terms::budget(budget, left, people.names()));
+        table.pair("budget", workflows::terms::budget(budget, left, people.names()));
     }
     if let Some(replaced) = &terms.replaces {
         let consequence = match status {
@@ -56,14 +56,14 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
                 ", which ended when this contract was accepted. Its secrets and keys carried over, as did the \
                  spending against budgets with the same name"
             }
-            None => member::terms::REPLACED,
+            None => workflows::terms::REPLACED,
         };
         table.pair("replaces", format!("{replaced}{consequence}"));
     }
     for (name, value) in &terms.other {
-        match (name.as_str(), member::terms::results(value, people.names())) {
+        match (name.as_str(), workflows::terms::results(value, people.names())) {
             ("sealed", _) if *value == Value::Bool(true) => {
-                table.pair("text", member::terms::SEALED);
+                table.pair("text", workflows::terms::SEALED);
             }
             ("results", Some(text)) => table.pair("results", text),
             _ => table.pair(name, value),
@@ -81,7 +81,7 @@ pub(crate) async fn renewed_budgets(terms: &Value, session: &Session) -> Result<
     };
     let spent = session.spending_before(&terms).await?;
     Ok(spent
-        .map(|spent| member::terms::renewed_budgets(&terms, &spent))
+        .map(|spent| workflows::terms::renewed_budgets(&terms, &spent))
         .unwrap_or_default())
 }
 
@@ -185,7 +185,7 @@ fn check_end(text: &str) -> Result {
     let today = now.date();
     Err(argument!(
         "--until {text} is in the past: the contract would expire at {}, and today is {today}",
-        member::moment(&end)
+        workflows::moment(&end)
     ))
 }
 
@@ -255,8 +255,8 @@ fn secret_id(name: &str, me: Option<&str>, people: &People) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use member::moment;
     use serde_json::json;
+    use workflows::moment;
 
     use super::*;
     use crate::{error::Exit, people::tests::people};
@@ -346,7 +346,7 @@ mod tests {
             ("secret ada/key: 1", "1 release of secret key of ada"),
         ] {
             assert_eq!(
-                member::terms::limit(&parse(text), None, people.names()).to_string(),
+                workflows::terms::limit(&parse(text), None, people.names()).to_string(),
                 shown
             );
         }
@@ -360,7 +360,10 @@ mod tests {
             "time: used: 0.500; warning at 80%; protects ada; only approved analyses",
         ] {
             let budget = parse_budget(text, &people).unwrap();
-            assert_eq!(member::terms::budget(&budget, None, people.names()).to_string(), text);
+            assert_eq!(
+                workflows::terms::budget(&budget, None, people.names()).to_string(),
+                text
+            );
         }
         for text in [
             "8",

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use client::{Approver, ApproverKind, ChangeKind, ClientError, ContractState, UserBallot, UserDocument, UserProposal};
-use member::{
+use serde_json::{Value, json};
+use workflows::{
     CurrentText, DraftDetails, TextKind,
     answers::{tables_of_analysis, warnings_for_approvers},
 };
-use serde_json::{Value, json};
 
 use crate::{
     context::{Context, Session},
@@ -364,7 +364,7 @@ async fn list(labels: &[String], session: &Session, context: &Context) -> Result
 fn describe(
     now: &CurrentText,
     people: &People,
-    tables: &BTreeMap<String, tables::Table>,
+    tables: &BTreeMap<String, tabular::Table>,
     table: &mut Table,
     context: &Context,
 ) -> String {

@@ -5,8 +5,8 @@ mod proposing;
 use std::collections::BTreeSet;
 
 use client::{Action, Ballot, ClientError, sealed_commitment};
-use member::Phrase;
 use serde_json::{Map, Value, json};
+use workflows::Phrase;
 
 use crate::{
     context::{Context, Session},
@@ -97,7 +97,7 @@ pub(crate) async fn cast(
     let mut known_people = None;
     if !context.output.is_json() {
         let people = People::new(session.members().await?);
-        let request = member::request(actions, people.names()).to_string();
+        let request = workflows::request(actions, people.names()).to_string();
         let details = if context.verbose {
             details(id, actions, &people, session, context).await?
         } else {
@@ -138,7 +138,9 @@ pub(crate) async fn cast(
 async fn essentials(actions: &[Action], people: &People, session: &Session) -> Result<String> {
     let mut lines = Vec::new();
     if actions.len() > MAX_SUMMARISED {
-        let requests = actions.chunks(1).map(|action| member::request(action, people.names()));
+        let requests = actions
+            .chunks(1)
+            .map(|action| workflows::request(action, people.names()));
         lines.extend(requests.map(|request| format!("  - {}\n", one_line(&request.to_string()))));
     }
     for (_, terms) in actions.iter().filter_map(proposed_terms) {
@@ -299,7 +301,7 @@ fn describe_action(action: &Action, present: Option<&str>) -> String {
     let (Some(new), Some(present)) = (constitution_in(action), present) else {
         return format!(
             "\n{name} {}\n",
-            action.args.as_ref().map(readable::lines).unwrap_or_default()
+            action.args.as_ref().map(text_diff::lines).unwrap_or_default()
         );
     };
     let mut rest = action.args.clone().unwrap_or_default();
@@ -307,11 +309,11 @@ fn describe_action(action: &Action, present: Option<&str>) -> String {
         members.remove("constitution");
     }
     let rest = if rest.as_object().is_some_and(|rest| !rest.is_empty()) {
-        readable::lines(&rest) + "\n"
+        text_diff::lines(&rest) + "\n"
     } else {
         String::new()
     };
-    let difference = match readable::texts("the current constitution", "the proposed constitution", present, new) {
+    let difference = match text_diff::texts("the current constitution", "the proposed constitution", present, new) {
         same if same.is_empty() => "identical to the current constitution\n".to_owned(),
         difference => difference,
     };

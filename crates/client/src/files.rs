@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde::de::DeserializeOwned;
-use strict::text::Access;
+use strict_input::text::Access;
 
 use crate::{ClientError, Result};
 
@@ -22,10 +22,10 @@ pub(crate) fn failed(path: &Path) -> impl Fn(std::io::Error) -> ClientError {
     }
 }
 
-/// Reads a text file in any encoding that [`strict::text`] supports.
+/// Reads a text file in any encoding that [`strict_input::text`] supports.
 pub(crate) fn text(path: &Path) -> Result<String> {
     File::open(path)
-        .and_then(|file| strict::text::read(file, MAX_FILE_BYTES))
+        .and_then(|file| strict_input::text::read(file, MAX_FILE_BYTES))
         .map_err(failed(path))
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn private_directory(path: &Path) -> Result<()> {
 
 /// Replaces a file atomically and durably: after a power failure it has the old or the new content. Only its owner can read it.
 pub(crate) fn replace(path: &Path, content: &[u8]) -> Result<()> {
-    strict::text::replace(path, content, Access::Owner).map_err(failed(path))
+    strict_input::text::replace(path, content, Access::Owner).map_err(failed(path))
 }
 
 /// Waits for an exclusive lock on a file, which is created if it does not exist. Dropping the value releases the lock.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use ledger::ballots;
-use records::AckStatement;
+use protocol::AckStatement;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

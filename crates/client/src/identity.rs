@@ -405,7 +405,7 @@ pub fn passphrase_for(file: &Path) -> Result<Zeroizing<String>, String> {
 /// Reads the first line of a text file. Encodings such as the UTF-16 of PowerShell are supported.
 fn read_first_line(file: &Path) -> io::Result<Zeroizing<String>> {
     let text = File::open(file)
-        .and_then(|file| strict::text::read(file, MAX_PASSPHRASE_FILE_BYTES))
+        .and_then(|file| strict_input::text::read(file, MAX_PASSPHRASE_FILE_BYTES))
         .map(Zeroizing::new)?;
     Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
 }

@@ -103,7 +103,7 @@ pub use node_attestation::NodePolicy;
 pub use precondition::{Precondition, with_precondition};
 pub use profile::Names;
 pub use profile::{EarlierService, Profile, Profiles};
-pub use records::{Action, Deciders, Matter, Parties, Principal, ResultTerms};
+pub use protocol::{Action, Deciders, Matter, Parties, Principal, ResultTerms};
 pub use registry::{ExposedRecord, NodeRecord, TokenIssuer, TokenIssuers, TokenKey, User};
 pub use request_filter::{RequestFilter, with_request_filter};
 pub use service::{PinPolicy, Service};

@@ -153,13 +153,13 @@ impl Member {
     /// Returns the name in the member data: `identifier` or `name`.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
-        records::given_name(&self.member_data)
+        protocol::given_name(&self.member_data)
     }
 
     /// Returns whether a member of the member data is truthy in JavaScript.
     #[must_use]
     pub fn flag(&self, name: &str) -> bool {
-        self.member_data.get(name).is_some_and(records::is_truthy)
+        self.member_data.get(name).is_some_and(protocol::is_truthy)
     }
 
     /// Returns whether the member has a role of the application, for example `cgsOperator`.
@@ -175,7 +175,7 @@ impl Member {
     /// Returns whether proposals need the member's vote under the shipped constitution.
     #[must_use]
     pub fn is_counted(&self) -> bool {
-        records::is_counted(&self.member_data)
+        protocol::is_counted(&self.member_data)
     }
 
     /// Returns whether the member has activated its membership.

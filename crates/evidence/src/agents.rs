@@ -6,7 +6,7 @@ use attestation::{Document, Platform, any_from_guest_components, quote_nonce_of,
 use base64::prelude::*;
 use crypto::sha256;
 use serde_json::{Value, json};
-use strict::json::from_unique_json;
+use strict_input::json::from_unique_json;
 
 use crate::{
     EvidenceError, IntelService, Obtaining, ObtainingAny, Result, Source,

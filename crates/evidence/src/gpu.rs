@@ -12,7 +12,7 @@ use attestation::{ParsedEvidence, check_gpu_references, gpu_reference_names, quo
 use base64::prelude::*;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use strict::json::from_unique_json;
+use strict_input::json::from_unique_json;
 
 use crate::{EvidenceError, Http, Result, documents::Documents, http::REQUEST_TIMEOUT};
 

@@ -25,7 +25,7 @@ use prometheus_client::{
 };
 use serde::Serialize;
 use serde_json::{Value, json};
-use strict::json::{NotKept, from_kept_json};
+use strict_input::json::{NotKept, from_kept_json};
 use tokio::{net::TcpListener, sync::Notify};
 
 use crate::{

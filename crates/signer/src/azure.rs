@@ -187,7 +187,7 @@ impl Source {
             } => {
                 let tenant = tenant.unwrap_or(own);
                 let file =
-                    std::fs::File::open(assertion).and_then(|file| strict::text::read(file, MAX_ASSERTION_BYTES));
+                    std::fs::File::open(assertion).and_then(|file| strict_input::text::read(file, MAX_ASSERTION_BYTES));
                 let unreadable = |why| {
                     refused(format!(
                         "cannot read {}, the file specified by AZURE_FEDERATED_TOKEN_FILE: {why}",

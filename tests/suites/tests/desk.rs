@@ -1,6 +1,6 @@
 //! A desk with a real service: two lawyers and an engineer of one company, by HTTPS.
 
-#[path = "../../../crates/desk/src/tests/company.rs"]
+#[path = "../../../apps/web-desk/src/tests/company.rs"]
 #[expect(dead_code, reason = "the unit tests of the desk use all of it")]
 mod company;
 

@@ -160,7 +160,7 @@ fn after(file: &Path, before: &str) -> Result<String> {
 }
 
 fn htmx() -> Result<Library> {
-    let version = after(&repository().join("crates/web/static/htmx.min.js"), "version:\"")?;
+    let version = after(&repository().join("apps/web-ui/static/htmx.min.js"), "version:\"")?;
     Ok(Library {
         name: "htmx.org",
         version,

@@ -33,17 +33,17 @@ const VIEWS: [&str; 6] = ["as_deref", "as_ref", "as_str", "message", "to_string"
 /// complaint, so the list only gets shorter.
 const ALLOWED: [(&str, &str, &str); 26] = [
     (
-        "crates/audit/src/compare.rs",
+        "apps/audit/src/compare.rs",
         "reason",
         "recorded failures of scripts end with errors of libraries",
     ),
     (
-        "crates/audit/src/first_page.rs",
+        "apps/audit/src/first_page.rs",
         "title",
         "an entry of the report has its voter in the title only",
     ),
     (
-        "crates/audit/src/replay.rs",
+        "apps/audit/src/replay.rs",
         "reason",
         "the ledger records why a script failed as a sentence",
     ),
@@ -88,37 +88,37 @@ const ALLOWED: [(&str, &str, &str); 26] = [
         "the constitution throws texts",
     ),
     (
-        "crates/deployment/src/container_policy.rs",
+        "apps/deployment/src/container_policy.rs",
         "package policy",
         "a line of a policy in Rego",
     ),
     (
-        "crates/deployment/src/specification/shapes.rs",
+        "apps/deployment/src/specification/shapes.rs",
         "a string",
         "the expected form of a value, as errors name it",
     ),
     (
-        "crates/node/src/error.rs",
+        "service/node/src/error.rs",
         "No such file",
         "the operating system's text",
     ),
     (
-        "crates/node/src/run/jwt_refresh/fetch.rs",
+        "service/node/src/run/jwt_refresh/fetch.rs",
         "why",
         "rustls wraps the error of the certificate in others",
     ),
     (
-        "crates/node/src/run/metrics.rs",
+        "service/node/src/run/metrics.rs",
         "Max open files",
         "a line of /proc/self/limits",
     ),
     (
-        "crates/node/src/server/tls.rs",
+        "service/node/src/server/tls.rs",
         "why",
         "rustls gives this error as a text",
     ),
     (
-        "crates/sandbox/src/host/script.rs",
+        "service/sandbox/src/host/script.rs",
         "InternalError: out of memory",
         "the script engine throws a text",
     ),
@@ -133,28 +133,28 @@ const ALLOWED: [(&str, &str, &str); 26] = [
         "Azure Key Vault has no code for a missing role",
     ),
     (
-        "crates/strict/src/json.rs",
+        "crates/strict-input/src/json.rs",
         "why",
         "serde_json has no code for numbers out of range",
     ),
     (
-        "crates/web/src/judgement.rs",
+        "apps/web-ui/src/judgement.rs",
         "service certificate",
         "the name of a check",
     ),
     (
-        "crates/web/src/propose/fields.rs",
+        "apps/web-ui/src/propose/fields.rs",
         "why",
         "errors of key files end with commands for a terminal",
     ),
-    ("crates/web/src/refusal.rs", "message", "the constitution throws texts"),
+    ("apps/web-ui/src/refusal.rs", "message", "the constitution throws texts"),
     (
-        "crates/web/src/service/warnings.rs",
+        "apps/web-ui/src/service/warnings.rs",
         "private keys",
         "the name of a check",
     ),
     (
-        "crates/web/src/word/styles.rs",
+        "apps/web-ui/src/word/styles.rs",
         "table of figures",
         "the name of a style in Word",
     ),
@@ -313,12 +313,12 @@ mod tests {
 
     #[test]
     fn only_product_code_is_read() {
-        assert!(is_product("crates/web/src/refusal.rs"));
+        assert!(is_product("apps/web-ui/src/refusal.rs"));
         for name in [
-            "crates/web/src/page/tests.rs",
+            "apps/web-ui/src/page/tests.rs",
             "crates/cgs/tests/a.rs",
             "xtask/src/tidy.rs",
-            "crates/web/src/a.html",
+            "apps/web-ui/src/a.html",
         ] {
             assert!(!is_product(name), "{name}");
         }

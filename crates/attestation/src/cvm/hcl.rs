@@ -2,7 +2,7 @@
 
 use crypto::{PeerPublicKey, sha256};
 use serde_json::Value;
-use strict::json::from_unique_json;
+use strict_input::json::from_unique_json;
 
 use crate::{
     Check, Rejection, Result,

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use crypto::{Certificate, certificates_from_pem};
 use serde_json::{Map, Value, json};
-use strict::json::from_unique_json;
+use strict_input::json::from_unique_json;
 
 use super::{EvidenceKind, KINDS, ParsedEvidence, Raw, base64, gpu, reject, tdx};
 use crate::{
@@ -198,7 +198,7 @@ fn is_bare_report(bytes: &[u8]) -> bool {
 fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
     let is_marked = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0xef, 0xbb, 0xbf, ..]);
     if is_marked {
-        return strict::text::decode(bytes.to_vec()).ok().map(Cow::Owned);
+        return strict_input::text::decode(bytes.to_vec()).ok().map(Cow::Owned);
     }
     let text = std::str::from_utf8(bytes).ok()?;
     Some(text.trim_end_matches('\0').into())

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn the_api_description_lists_the_kinds_that_clean_rooms_present() {
-    let components = include_str!("../../../node/src/api/openapi/components.json");
+    let components = include_str!("../../../../service/node/src/api/openapi/components.json");
     let components: Value = serde_json::from_str(components).unwrap();
     let listed = &components["schemas"]["Evidence"]["properties"]["platform"]["enum"];
     let names: Vec<&str> = EvidenceKind::of_clean_rooms().map(|kind| kind.name).collect();

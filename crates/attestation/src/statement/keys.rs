@@ -4,7 +4,7 @@ use base64::prelude::*;
 use coset::cbor::{self, value::Value as Cbor};
 use crypto::{Certificate, KeyParts, PublicKey, certificates_from_pem, cose};
 use serde_json::Value;
-use strict::json::from_unique_json;
+use strict_input::json::from_unique_json;
 
 /// Maximum size of a document with keys, in bytes.
 const MAX_BYTES: usize = 256 * 1024;

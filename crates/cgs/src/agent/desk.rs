@@ -6,9 +6,9 @@ use std::{
 };
 
 use ::agent::{Agent, AgentError, Settings, busy_profile};
-use ::desk::{Config, Desk, DeskError, EXAMPLE, verify_record};
 use serde_json::json;
-use web::Act;
+use web_desk::{Config, Desk, DeskError, EXAMPLE, verify_record};
+use web_ui::Act;
 
 use super::{directory_of, failed};
 use crate::{
@@ -82,7 +82,7 @@ pub(super) async fn check(args: &CheckArgs, context: &Context) -> Result {
     let config = Config::read(file).map_err(refused)?;
     let profile = context.profiles()?.load(&config.profile);
     profile.map_err(|why| in_file(file, &format!("profile: {why}")))?;
-    let found = ::desk::check(&config, !args.offline).await;
+    let found = web_desk::check(&config, !args.offline).await;
     let mut found = found.map_err(|why| refused_by(file, why))?;
     found.extend(config.reminders.test(args.offline).await.map_err(failed)?);
     context.show(&json!({ "valid": true, "found": found }), || {
@@ -158,18 +158,18 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
         )),
         why => failed(why),
     })?;
-    let tools = web::Tools {
+    let tools = web_ui::Tools {
         auditor: Some(Arc::new(crate::audit::PageAudits)),
         founder: None,
         trial: Some(Arc::new(crate::answers::PageTrials::default())),
     };
     let address = config.public_url.clone();
-    let listener = ::desk::listen(&config).await;
+    let listener = web_desk::listen(&config).await;
     let listener = listener.map_err(|why| refused_by(file, why))?;
     let desk = Desk::open(config, agent, tools).await;
     let desk = desk.map_err(|why| refused_by(file, why))?;
     tracing::info!("the team portal is available at {address}");
-    serve_until_stopped(|stop| async { ::desk::serve(listener, desk, stop.requested()).await.map_err(refused) }).await
+    serve_until_stopped(|stop| async { web_desk::serve(listener, desk, stop.requested()).await.map_err(refused) }).await
 }
 
 fn refused(why: DeskError) -> CliError {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use serde_json::Value;
-use web::{AnalysisTrial, TrialError};
+use web_ui::{AnalysisTrial, TrialError};
 
 use super::{Answers, POLL_INTERVAL, Running, VERSIONS};
 

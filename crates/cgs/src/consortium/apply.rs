@@ -1,11 +1,11 @@
 //! `cgs apply`: proposes what differs between a service and a text, and votes for it.
 
 use client::{Action, Ballot};
-use member::{
+use serde_json::{Value, json};
+use workflows::{
     DraftDetails, TextKind,
     consortium::{EntryKind, PlannedEntry, Step},
 };
-use serde_json::{Value, json};
 
 use super::plan::{Planned, TextArgs};
 use crate::{

@@ -11,12 +11,12 @@ use std::{
 };
 
 use client::{ContractState, Names, Principal, ResultTerms, Terms, TokenIssuers};
-use member::{
+use serde_json::{Map, Value, json};
+use workflows::{
     Seal,
     consortium::{Present, PresentContract, WantedMember},
     terms::{budget, limit_option},
 };
-use serde_json::{Map, Value, json};
 
 use super::text::{self, FORM, NAME};
 use crate::{

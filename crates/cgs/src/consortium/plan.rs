@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use client::{Action, Deciders};
-use member::{
+use serde_json::{Value, json};
+use workflows::{
     Phrase,
     consortium::{
         Consortium, Decision, Difference, DraftBelow, EntryKind, Mismatch, Missing, Obstacle, Plan, PlannedEntry, Step,
     },
 };
-use serde_json::{Value, json};
 
 use super::text;
 use crate::{
@@ -268,12 +268,12 @@ impl Planned {
             ("consortium.yaml", &mismatch.missing),
         ] {
             if !actions.is_empty() {
-                let request = member::request(actions, self.people.names()).to_string();
+                let request = workflows::request(actions, self.people.names()).to_string();
                 text += &format!("{:INDENT$}only in {who}: {}\n", "", one_line(&request));
             }
         }
         let [proposed, wanted] = mismatch.documents();
-        text + &self.people.in_text(&readable::documents(
+        text + &self.people.in_text(&text_diff::documents(
             "the proposal",
             "consortium.yaml",
             &proposed,
@@ -286,9 +286,9 @@ impl Planned {
         let differences = entry.differences.iter().map(|Difference { of, before, after }| {
             let [old, new] = ["on the service", "in consortium.yaml"].map(|place| format!("{of} {place}"));
             let lines = if before.is_null() {
-                format!("+++ {new}\n{}", readable::changes(None, Some(after)))
+                format!("+++ {new}\n{}", text_diff::changes(None, Some(after)))
             } else {
-                readable::documents(&old, &new, before, after)
+                text_diff::documents(&old, &new, before, after)
             };
             self.people.in_text(&lines)
         });
@@ -298,7 +298,7 @@ impl Planned {
     /// Says in one line what is to be done about an entry.
     pub(super) fn step(&self, entry: &PlannedEntry, command: &dyn Fn(&str) -> String) -> String {
         let request =
-            |actions: &[Action]| one_line(&member::request(actions, self.people.names()).to_string()).into_owned();
+            |actions: &[Action]| one_line(&workflows::request(actions, self.people.names()).to_string()).into_owned();
         match &entry.step {
             Step::Nothing => "nothing to do".into(),
             Step::Propose => request(&entry.actions),

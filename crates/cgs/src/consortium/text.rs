@@ -11,11 +11,11 @@ use std::path::Path;
 use client::Member;
 use crypto::{ExposedKey, is_sha256};
 use deployment::yaml;
-use member::{
+use serde_json::{Value, json};
+use workflows::{
     consortium::{Consortium, WantedContract, WantedDocument, WantedIssuer, WantedMember},
     terms::is_sealed,
 };
-use serde_json::{Value, json};
 
 use crate::{
     context::Context,
@@ -337,7 +337,7 @@ mod tests {
         Curve, SigningKey,
         issue::{Validity, self_signed},
     };
-    use member::{
+    use workflows::{
         consortium::{Plan, Present},
         policy_change::Operation,
     };

@@ -1,6 +1,6 @@
 use client::{ChangeKind, Charge, ClientError, Contract, ContractState, DraftId, TermsStatus};
-use member::{CurrentText, Seal, TextKind};
 use serde_json::{Value, json};
+use workflows::{CurrentText, Seal, TextKind};
 
 use super::{DiffArgs, write};
 use crate::{
@@ -128,7 +128,7 @@ impl Entry for Charge {
             self.transaction_id.clone(),
             terms::moment(&self.time),
             short(&self.evidence_digest).to_owned(),
-            member::terms::charge(self).to_string(),
+            workflows::terms::charge(self).to_string(),
         ]
     }
 }
@@ -151,7 +151,7 @@ async fn describe_charges(table: &mut Table, status: &TermsStatus, id: &str, ses
     };
     for charge in &charges {
         let time = terms::moment(&charge.time);
-        table.pair("spent", format!("{} at {time}", member::terms::charge(charge)));
+        table.pair("spent", format!("{} at {time}", workflows::terms::charge(charge)));
     }
     Ok(())
 }
@@ -209,7 +209,7 @@ pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) 
             (name, data)
         }
     };
-    let text = readable::documents(&old, &new, &before, &after);
+    let text = text_diff::documents(&old, &new, &before, &after);
     let value = json!({ "equal": text.is_empty(), "version": version, "diff": text });
     context.show(&value, || {
         if text.is_empty() {

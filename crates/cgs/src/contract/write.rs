@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use client::{Action, Budget, Limit, Member, SealedText, Terms};
-use member::{DraftDetails, TextKind};
 use serde::Serialize;
 use serde_json::{Value, json};
+use workflows::{DraftDetails, TextKind};
 
 use super::{ExtendArgs, ProposeArgs};
 use crate::{
@@ -33,7 +33,7 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
     let target = TextTarget::new(TextKind::Contract, id, session, context);
     let contract = target.proposable(&args.at).await?;
     // The proposal contains the text itself, unless that is sealed.
-    if contract.seal != member::Seal::None {
+    if contract.seal != workflows::Seal::None {
         deployment::warn_of_mistake(id, &contract.data, context);
     }
     let policy = args.policy.actions(id, context)?;

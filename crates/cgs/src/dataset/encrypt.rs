@@ -15,7 +15,7 @@ use crypto::{
     shell_path,
 };
 use serde_json::json;
-use tables::{Converted, PUBLICATION_NOTICE, Table};
+use tabular::{Converted, PUBLICATION_NOTICE, Table};
 
 use super::{
     KeyOption, Place, Progress,

@@ -9,7 +9,7 @@ use crypto::{
     dataset::{DataGrant, DataLabel, DataVersion, GrantedFiles, TableGrant, TableMismatch},
 };
 use serde_json::{Value, json};
-use tables::Table;
+use tabular::Table;
 
 use super::{
     KeyOption, Place,

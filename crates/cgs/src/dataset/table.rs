@@ -8,9 +8,9 @@ use std::{
 
 use client::{ClientError, ContractState};
 use crypto::shell_path;
-use member::tables::{NewTable, Progress as TableProgress};
 use serde_json::{Value, json};
-use tables::{Converted, FileError, Guess, PUBLICATION_NOTICE, Table, Warning, convert, convert_leaving_out, guess};
+use tabular::{Converted, FileError, Guess, PUBLICATION_NOTICE, Table, Warning, convert, convert_leaving_out, guess};
+use workflows::tables::{NewTable, Progress as TableProgress};
 
 use super::{KeyOption, Place, Progress, grant::GrantArgs, record::file_time};
 use crate::{
@@ -100,7 +100,7 @@ fn table_name(file: &Path) -> String {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     let is_part = |c: &char| c.is_ascii_alphanumeric() || *c == '_';
     let name: String = stem.chars().take_while(is_part).collect();
-    if tables::is_name(&name) {
+    if tabular::is_name(&name) {
         name
     } else {
         "table".to_owned()
@@ -184,7 +184,7 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
             shell_path(&file)
         ));
     }
-    let document = member::tables::document(&contract, name);
+    let document = workflows::tables::document(&contract, name);
     let granted = grant
         .table_file()
         .map(|file| format!(" for the file encrypted at {}", file_time(file)));
@@ -240,10 +240,13 @@ pub(super) fn digest(table: &Table) -> String {
 
 /// Returns the description that the caller has signed for data of this name, if they are a table.
 pub(super) async fn signed(contract: &str, name: &str, session: &Session) -> Result<Option<Table>> {
-    if !tables::is_name(name) {
+    if !tabular::is_name(name) {
         return Ok(None);
     }
-    let document = match session.user_document(&member::tables::document(contract, name)).await {
+    let document = match session
+        .user_document(&workflows::tables::document(contract, name))
+        .await
+    {
         Err(ClientError::Refused { status: 404, .. }) => return Ok(None),
         document => document?,
     };

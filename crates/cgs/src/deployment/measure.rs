@@ -11,8 +11,8 @@ use deployment::{
     Generated, INFRASTRUCTURE_VERSION, Order,
     own::{self, Images},
 };
-use measure::images::Image;
-use measure::machines::{Guest, Hypervisor, Platform, Pod, PodSpec};
+use measurement::images::Image;
+use measurement::machines::{Guest, Hypervisor, Platform, Pod, PodSpec};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -98,7 +98,7 @@ pub(super) fn run(args: &DeploymentMeasureArgs, context: &Context) -> Result {
     let mut processors = args.cpus.clone();
     let mut put = |name: &str, values: Value| drop(claims.insert(name.to_owned(), values));
     if let Some(file) = &args.pod {
-        let failed = |why: measure::machines::Error| usage!("{}: {why}", file.display());
+        let failed = |why: measurement::machines::Error| usage!("{}: {why}", file.display());
         let manifest = data::text(file)?;
         let pod = Pod::read(&manifest).map_err(failed)?;
         let specs = PodSpec::read_all(&manifest).map_err(failed)?;
@@ -283,7 +283,7 @@ pub(crate) struct LayersArgs {
 }
 
 pub(super) fn run_layers(args: &LayersArgs, context: &Context) -> Result {
-    let failed = |why: measure::images::Error| usage!("{}: {why}", args.file.display());
+    let failed = |why: measurement::images::Error| usage!("{}: {why}", args.file.display());
     let image = Image::read(&args.file, args.image.as_deref()).map_err(failed)?;
     let config = &image.config;
     let value = json!({

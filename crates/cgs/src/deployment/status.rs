@@ -146,7 +146,7 @@ pub(super) async fn run(args: &StatusArgs, session: &Session, context: &Context)
                 .map_or_else(|| "none allowed".into(), Value::to_string),
         );
         if info.as_object().is_some_and(|info| !info.is_empty()) {
-            head.pair("info", readable::lines(&info));
+            head.pair("info", text_diff::lines(&info));
         }
         format!("{head}\n{}", rooms.text())
     })

@@ -2,9 +2,9 @@
 
 use client::ContractState;
 use crypto::{shell_path, shell_word};
-use member::CurrentText;
-use readable::{Merged, merge};
 use serde_json::{Value, json};
+use text_diff::{Merged, merge};
+use workflows::CurrentText;
 
 use super::{Base, TextTarget, WrittenDraft, versions};
 use crate::{
@@ -102,7 +102,7 @@ impl DraftChange<'_> {
         }
         // The caller knows its own text. The rest must be shown, since the merged text counts as read.
         let file = self.source.file.display().to_string();
-        let others = readable::documents(&file, "merged draft", self.data, &merged);
+        let others = text_diff::documents(&file, "merged draft", self.data, &merged);
         self.target.context.note(format!(
             "{id} has changed since version {base}. Your changes were merged into version {version}, so the draft \
              now differs from your file:\n\n{others}"
@@ -115,7 +115,7 @@ impl DraftChange<'_> {
         let id = self.target.id;
         let version = &now.version;
         let file = self.source.file.display().to_string();
-        let difference = readable::documents(&format!("{id}, version {version}"), &file, &now.data, self.data);
+        let difference = text_diff::documents(&format!("{id}, version {version}"), &file, &now.data, self.data);
         let advice = match (can_merge, self.base.is_some_and(|base| base.merge)) {
             (true, _) => format!(
                 "Your changes do not conflict. To apply them to the current draft, run: {}\nAlternatively, merge",
@@ -165,7 +165,7 @@ impl TextTarget<'_> {
         } = self;
         let noun = self.kind.name();
         let named = shell_word(id);
-        let (proposer, withdraw) = if self.kind == member::TextKind::UserDocument {
+        let (proposer, withdraw) = if self.kind == workflows::TextKind::UserDocument {
             let proposer = session.user_proposal(proposal).await?.proposer_id;
             (proposer, format!("{noun} withdraw {named}"))
         } else {

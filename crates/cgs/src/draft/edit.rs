@@ -2,9 +2,9 @@
 
 use client::ContractState;
 use crypto::shell_path;
-use member::{CurrentText, Seal};
-use readable::{Merged, has_markers, merge};
 use serde_json::{Value, json};
+use text_diff::{Merged, has_markers, merge};
+use workflows::{CurrentText, Seal};
 
 use super::{
     TextTarget, WrittenDraft,
@@ -140,7 +140,7 @@ impl Editing<'_> {
 
     fn difference(&self, mine: &Value) -> String {
         let CurrentText { id, version, data, .. } = &self.base;
-        readable::documents(&format!("{id}, version {version}"), "your change", data, mine)
+        text_diff::documents(&format!("{id}, version {version}"), "your change", data, mine)
     }
 
     /// Opens the editor until the text is well-formed. Returns the document; `None` if nothing was changed.
@@ -189,7 +189,7 @@ impl Editing<'_> {
             )));
         }
         let current = format!("{id}, version {version}");
-        let others = readable::documents(&format!("{id}, version {before}"), &current, &self.base.data, &now.data);
+        let others = text_diff::documents(&format!("{id}, version {before}"), &current, &self.base.data, &now.data);
         context.note(format!("{id} was changed while you were editing it:\n\n{others}"));
         let merged = match merge(&self.base.data, mine, &now.data, &current) {
             Merged::Clean(merged) => {

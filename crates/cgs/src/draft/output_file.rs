@@ -7,8 +7,8 @@ use std::{
 };
 
 use client::ClientError;
-use member::CurrentText;
 use serde_json::Value;
+use workflows::CurrentText;
 
 use super::{TextTarget, earlier, unless_removed};
 use crate::{

@@ -4,9 +4,9 @@ use client::{
     ApproverKind, Author, ChangeKind, ClientError, ContractState, DraftId, DraftVersion, EarlierDraft, TxId,
     sealed_commitment,
 };
-use member::{CurrentText, TextKind, terms::is_sealed};
 use serde::Serialize;
 use serde_json::Value;
+use workflows::{CurrentText, TextKind, terms::is_sealed};
 
 use super::{OutputFile, TextTarget};
 use crate::{

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use client::{Action, Member, REMOVAL_DAYS};
-use member::Departure;
 use serde_json::{Value, json};
+use workflows::Departure;
 
 use crate::{
     context::{Context, Session},
@@ -125,7 +125,7 @@ async fn change(context: &Context, who: &str, proposing: Proposing, action: impl
 /// Describes what ends with the members whom a proposal removes or takes the vote from; one line each, the contracts first.
 pub(crate) async fn consequences(actions: &[Action], people: &People, session: &Session) -> Result<Vec<String>> {
     let mut lines = Vec::new();
-    for id in member::leaving(actions, people.iter()) {
+    for id in workflows::leaving(actions, people.iter()) {
         let contracts = session.contracts_of_member(id).await?;
         let removed = actions.iter().any(|action| action.name == "remove_member");
         lines.extend(

@@ -4,14 +4,14 @@ use std::path::Path;
 
 use ::attestation::{Rejection, Trail, Verifier};
 use client::Action;
-use member::{
+use serde_json::{Map, Value};
+use workflows::{
     policy_change::{Operation, PolicyChange},
     policy_lint::{
         self,
         container_policy::{self, ContainerPolicy},
     },
 };
-use serde_json::{Map, Value};
 
 use super::{Claims, ProposeArgs};
 use crate::{
@@ -203,11 +203,11 @@ fn of_file(file: &Path, kind: &str, operation: Operation) -> Result<PolicyChange
 mod tests {
     use ::attestation::{Document, policy::Policy};
     use base64::{Engine as _, engine::general_purpose::STANDARD};
-    use member::{
+    use serde_json::json;
+    use workflows::{
         policy_change::{LAUNCH_MEASUREMENT, hole},
         policy_lint::HOST_DATA,
     };
-    use serde_json::json;
 
     use super::*;
     use crate::error::CliError;

@@ -5,8 +5,8 @@ use attestation::{
     policy::{delegated, with_defaults},
 };
 use client::{Delegate, NextPolicy, Policy};
-use readable::one_line;
 use serde_json::{Map, Value, json};
+use text_diff::one_line;
 
 use super::{remark_claims, remarks};
 use crate::{

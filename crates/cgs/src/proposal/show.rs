@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use client::{Action, Ballot, ClientError, Effect, LogEntry, Proposal, Write};
-use member::{
+use serde::Serialize;
+use serde_json::{Value, json};
+use workflows::{
     Records,
     check::{Finding, check_actions},
 };
-use serde::Serialize;
-use serde_json::{Value, json};
 
 use crate::{
     context::{Context, Session},
@@ -275,12 +275,12 @@ fn effect_in_words(
         let difference = if is_record_of_leaver(write) {
             String::new()
         } else {
-            people.in_text(&readable::changes(write.before.as_ref(), write.after.as_ref()))
+            people.in_text(&text_diff::changes(write.before.as_ref(), write.after.as_ref()))
         };
         text += &format!("\n{}\n{difference}{}", records.of(write), remarks(write, warnings));
     }
     for name in &effect.effects {
-        text += &format!("\nother effect: {}\n", one_line(member::effect(name)));
+        text += &format!("\nother effect: {}\n", one_line(workflows::effect(name)));
     }
     format!("{text}\n{}\n", agreement(effect, people, me))
 }
@@ -294,7 +294,7 @@ fn is_record_of_leaver(write: &Write) -> bool {
 
 /// Explains a record, with each remark on its own line. Omits remarks that are printed as `warnings`.
 fn remarks(write: &Write, warnings: &[Finding]) -> String {
-    let mut remarks = member::remarks(write);
+    let mut remarks = workflows::remarks(write);
     remarks.retain(|remark| !warnings.iter().any(|warning| warning.text.contains(remark.as_str())));
     let contract = write.key.as_ref().and_then(Value::as_str);
     if let Some(contract) = contract.filter(|_| write.table == "public:ccf.gov.next_policies" && write.after.is_some())

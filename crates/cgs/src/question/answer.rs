@@ -4,8 +4,8 @@ use std::path::Path;
 
 use client::{CleanRoomResult, Question};
 use crypto::streaming_aead;
-use member::answers::{Answer, Counts, Group};
 use serde_json::{Value, json};
+use workflows::answers::{Answer, Counts, Group};
 
 use crate::{
     context::{Context, Session},

@@ -115,7 +115,7 @@ pub(crate) async fn run(setting: &Setting, context: &Context) -> Result {
             };
             let (action, proposing) = setting.action(find)?;
             if matches!(setting, Setting::CertificateValidity { .. }) {
-                context.remark(&format!("note: {}", member::PODS_AFTER_RENEWAL));
+                context.remark(&format!("note: {}", workflows::PODS_AFTER_RENEWAL));
             }
             voting::propose(session, context, &[action], proposing).await
         })

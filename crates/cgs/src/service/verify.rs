@@ -125,7 +125,7 @@ fn print(assessment: &Assessment, is_accepted: bool, context: &Context) -> Resul
 
 /// The difference between the shipped constitution and this one; empty if there is none.
 pub(crate) fn constitution_difference(assessment: &Assessment) -> String {
-    readable::texts(
+    text_diff::texts(
         "default constitution",
         "this service",
         sandbox::DEFAULT_CONSTITUTION,

@@ -71,7 +71,7 @@ impl ResultArgs {
         if let Some(terms) = terms.as_object_mut().filter(|_| !first.is_empty()) {
             terms.insert("firstReviewers".into(), first.into());
         }
-        if member::terms::is_reviewable(&terms) {
+        if workflows::terms::is_reviewable(&terms) {
             return Ok(Some(terms));
         }
         let candidate = self.reviewers.first().map(String::as_str).unwrap_or_default();

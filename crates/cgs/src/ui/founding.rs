@@ -12,7 +12,7 @@ use std::{
 use ::agent::MemberKey;
 use crypto::Certificate;
 use serde_json::Value;
-use web::{Founded, Founder};
+use web_ui::{Founded, Founder};
 
 use crate::{
     node::init,

@@ -1,6 +1,6 @@
 use client::{Action, Ballot, PrivateActions, Proposal, Service};
-use member::check::check_actions;
 use serde_json::{Map, Value, json};
+use workflows::check::check_actions;
 
 use crate::{
     context::{Context, Session},
@@ -291,13 +291,16 @@ pub(crate) async fn find_open(service: &Service, is_wanted: impl Fn(&[Action]) -
 
 /// Warns of open proposals that set a value which these actions set, too.
 pub(crate) async fn warn_of_conflicts(actions: &[Action], session: &Session, context: &Context) -> Result {
-    if !actions.iter().any(|action| member::replace_same_value(action, action)) {
+    if !actions
+        .iter()
+        .any(|action| workflows::replace_same_value(action, action))
+    {
         return Ok(());
     }
     let mut people: Option<People> = None;
     for proposal in session.proposals().await?.into_iter().filter(Proposal::is_open) {
         let open = session.proposal_actions(&proposal.id).await?;
-        let is_repeated = |action: &&Action| actions.iter().any(|own| member::replace_same_value(own, action));
+        let is_repeated = |action: &&Action| actions.iter().any(|own| workflows::replace_same_value(own, action));
         let Some(repeated) = open.iter().find(is_repeated) else {
             continue;
         };
@@ -305,7 +308,7 @@ pub(crate) async fn warn_of_conflicts(actions: &[Action], session: &Session, con
             Some(people) => people,
             none => none.insert(People::new(session.members().await?)),
         };
-        if let Some(value) = member::replaced_value(repeated, people.names()) {
+        if let Some(value) = workflows::replaced_value(repeated, people.names()) {
             let show = context.command(&format!("proposal show {}", short(&proposal.id)));
             context.note(format!(
                 "warning: another open proposal sets {}. If both are accepted, the one accepted last takes effect. \

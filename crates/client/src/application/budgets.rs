@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use strict::amount::Amount;
+use strict_input::amount::Amount;
 
 use super::{Pages, path};
 use crate::{Body, Result, Service};

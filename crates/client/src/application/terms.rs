@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use kv::TxId;
-use records::ResultTerms;
+use protocol::ResultTerms;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use strict::amount::Amount;
+use strict_input::amount::Amount;
 use time::format_description::well_known::Rfc3339;
 
 use super::{Budget, BudgetStatus, NextPolicy, Reason, path};

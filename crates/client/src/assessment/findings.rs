@@ -6,8 +6,8 @@ use attestation::uvm;
 use base64::prelude::*;
 use crypto::Certificate;
 use http::Method;
-use readable::one_line;
 use serde::Serialize;
+use text_diff::one_line;
 
 use super::{Expectations, Facts, Judged, expiry, shares};
 use crate::{API_VERSION, Body, ClientError, Connection, ExposedRecord, Invitation, Result, Resume, node_attestation};

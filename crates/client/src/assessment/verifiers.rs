@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use readable::one_line;
+use text_diff::one_line;
 
 use super::{Finding, Level};
 use crate::{ClientError, ContractState, Result, Service, concurrent::join_all};

@@ -381,7 +381,7 @@ fn has_no_locks(why: &std::io::Error) -> bool {
 /// Renames a synced file durably.
 fn rename(from: &Path, directory: &Path, name: &str) -> Result<(), BackupError> {
     let to = directory.join(name);
-    let renamed = fs::rename(from, &to).and_then(|()| strict::text::sync_directory(directory));
+    let renamed = fs::rename(from, &to).and_then(|()| strict_input::text::sync_directory(directory));
     renamed.map_err(BackupError::file(to))
 }
 

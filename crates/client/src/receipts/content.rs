@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use crypto::Certificate;
 use ledger::{entry::Entry, receipt::ReceiptError, show::Shown, tables::PROPOSALS_INFO as PROPOSALS};
-use readable::one_line;
-use records::tables::{
+use protocol::tables::{
     ACCEPTED_CONTRACTS as CONTRACTS, ACCEPTED_MEMBER_DOCUMENTS as DOCUMENTS, ACCEPTED_USER_DOCUMENTS as USER_DOCUMENTS,
 };
 use serde_json::{Map, Value, json};
+use text_diff::one_line;
 
 const USER_PROPOSALS: &str = "public:user_proposals_info";
 /// Tables for internal use: signed requests as received, and indexes.
@@ -60,7 +60,7 @@ impl Content {
     pub(crate) fn new(entry: &Entry<'_>, members: &[Certificate]) -> Self {
         let text = |bytes: &[u8]| Shown::from(bytes).to_string();
         // Values that parse as JSON are shown as JSON. `null` is a removed record.
-        let value = |bytes: &[u8]| strict::json::from_unique_json(bytes).unwrap_or_else(|_| text(bytes).into());
+        let value = |bytes: &[u8]| strict_input::json::from_unique_json(bytes).unwrap_or_else(|_| text(bytes).into());
         let record = |(key, written): (&_, &Option<_>)| {
             let key: &[u8] = bytes(key);
             let written: Option<&[u8]> = written.as_ref().map(bytes);
@@ -177,7 +177,7 @@ fn record(name: &str, key: &str, value: &Value) -> Vec<Fact> {
         let accepted = format!("{key}{} was accepted", of.unwrap_or_default());
         return vec![
             Fact::new(noun, one_line(&accepted)),
-            Fact::new("its text", readable::lines(data)),
+            Fact::new("its text", text_diff::lines(data)),
         ];
     }
     let key = if key == ONLY { String::new() } else { format!(" {key}") };
@@ -185,7 +185,7 @@ fn record(name: &str, key: &str, value: &Value) -> Vec<Fact> {
     if value.is_null() {
         return vec![Fact::new("removed", headline)];
     }
-    let text = readable::lines(value);
+    let text = text_diff::lines(value);
     let end = text.char_indices().nth(MAX_VALUE).map(|(end, _)| end);
     let begin = end.and_then(|end| text.get(..end)).unwrap_or(&text);
     vec![Fact {

@@ -131,9 +131,9 @@ pub fn verify(file: Vec<u8>, service: &Certificate) -> Result<Proven, VerifyErro
         return Ok(verify(&file, service)?);
     }
     let other = |why: &dyn Display| VerifyError::Other(why.to_string());
-    let text = strict::text::decode(file).map_err(|why| other(&why))?;
+    let text = strict_input::text::decode(file).map_err(|why| other(&why))?;
     // Duplicate members could show other writes than those that are compared.
-    let file = strict::json::from_unique_json(text.as_bytes()).map_err(|why| other(&why))?;
+    let file = strict_input::json::from_unique_json(text.as_bytes()).map_err(|why| other(&why))?;
     drop(text);
     let receipt: Receipt = serde::Deserialize::deserialize(&file).map_err(|why: serde_json::Error| other(&why))?;
     verify_json(&receipt, &file, service).map_err(|why| match owner(&receipt, &file, service) {

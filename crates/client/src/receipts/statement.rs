@@ -3,8 +3,8 @@
 use attestation::statement::Statement;
 use crypto::{Certificate, Digest, PublicKey, cose::Sign1, sha256};
 use ledger::receipt::{CoseReceipt, ReceiptError, verify_cose_receipt};
-use readable::one_line;
 use serde_json::{Value, json};
+use text_diff::one_line;
 
 use crate::receipts::content::{Fact, changed};
 
@@ -36,7 +36,7 @@ impl ProvenStatement {
     /// Returns the statement as JSON. A payload that is no JSON is in hexadecimal.
     #[must_use]
     pub fn value(&self) -> Value {
-        let payload = strict::json::from_unique_json(&self.payload);
+        let payload = strict_input::json::from_unique_json(&self.payload);
         json!({
             "issuer": self.issuer,
             "subject": self.subject,
@@ -56,9 +56,9 @@ impl ProvenStatement {
             Fact::new("issuer", one_line(&self.issuer)),
         ];
         facts.extend(self.svn.map(|svn| Fact::new("version", svn.to_string())));
-        match strict::json::from_unique_json(&self.payload) {
+        match strict_input::json::from_unique_json(&self.payload) {
             Ok(decision) if self.is_decision => facts.extend(facts_of_decision(&decision)),
-            Ok(payload) => facts.push(Fact::new("states", format!("JSON\n{}", readable::lines(&payload)))),
+            Ok(payload) => facts.push(Fact::new("states", format!("JSON\n{}", text_diff::lines(&payload)))),
             Err(_) => facts.push(Fact::new("states", hex::encode(&self.payload))),
         }
         facts
@@ -86,7 +86,7 @@ fn facts_of_decision(decision: &Value) -> Vec<Fact> {
     let actions = decision.get("actions").and_then(Value::as_array);
     for action in actions.into_iter().flatten() {
         let name = text(action, "name");
-        let arguments = action.get("args").map(readable::lines).unwrap_or_default();
+        let arguments = action.get("args").map(text_diff::lines).unwrap_or_default();
         facts.push(Fact::new("action", format!("{}\n{arguments}", one_line(&name))));
     }
     if actions.is_none() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use records::AckStatement;
+use protocol::AckStatement;
 use serde::{Deserialize, Serialize};
 
 use crate::{ClientError, Result, Service};

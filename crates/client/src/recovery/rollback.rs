@@ -9,7 +9,7 @@
 
 use std::path::PathBuf;
 
-use records::AckStatement;
+use protocol::AckStatement;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use attestation::snp::ChipKey;
 use crypto::Certificate;
 use serde::Deserialize;
-use strict::json::from_unique_json;
+use strict_input::json::from_unique_json;
 
 use super::{Wanted, chain_url, chip_url, joined};
 use crate::{EvidenceError, Result, http::Http};

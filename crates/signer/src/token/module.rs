@@ -132,7 +132,7 @@ pub(super) fn pin_of(reference: &TokenReference, ask: AskPin<'_>) -> Result<Pin>
         Some(file) => {
             let failed =
                 |why: std::io::Error| pin_error(token, format!("could not be read from {}: {why}", file.display()));
-            let text = std::fs::File::open(file).and_then(|file| strict::text::read(file, MAX_PIN_FILE_BYTES));
+            let text = std::fs::File::open(file).and_then(|file| strict_input::text::read(file, MAX_PIN_FILE_BYTES));
             let text = text.map(Zeroizing::new).map_err(failed)?;
             Zeroizing::new(text.lines().next().unwrap_or_default().to_owned())
         }

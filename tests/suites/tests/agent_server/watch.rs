@@ -1,6 +1,6 @@
 //! The watch of an agent over its service: people who are told of it, and a service that was rolled back.
 
-#[path = "../../../../crates/agent/src/watcher/mail_server.rs"]
+#[path = "../../../../apps/agent/src/watcher/mail_server.rs"]
 mod mail_server;
 
 use mail_server::MailServer;

@@ -87,7 +87,13 @@ const JUDGED_ONCE: [&str; 6] = [
 ];
 
 /// The crates whose constants name tables.
-const CRATES: [&str; 5] = ["ledger", "governance", "application", "node", "replication"];
+const CRATES: [&str; 5] = [
+    "crates/ledger",
+    "service/governance",
+    "service/application",
+    "service/node",
+    "service/replication",
+];
 
 #[tokio::test]
 async fn both_audits_know_each_table_that_needs_a_decision() -> Result<()> {
@@ -136,7 +142,7 @@ fn seqnos(found: &Value) -> BTreeSet<u64> {
 fn named_in_sources() -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for name in CRATES {
-        collect(&repository().join("crates").join(name).join("src"), &mut names)?;
+        collect(&repository().join(name).join("src"), &mut names)?;
     }
     Ok(names)
 }

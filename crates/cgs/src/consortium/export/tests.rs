@@ -1,7 +1,7 @@
 //! Texts that are read again.
 
 use client::Member;
-use member::consortium::Plan;
+use workflows::consortium::Plan;
 
 use super::*;
 use crate::output::{Format, Printer};

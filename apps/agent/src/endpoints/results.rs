@@ -1,0 +1,187 @@
+//! Results of clean rooms: what was announced, the decisions of the member, and the files that its programs open.
+
+use std::sync::Arc;
+
+use base64::prelude::*;
+use client::{CleanRoomResult, Names, Service};
+use crypto::streaming_aead::PIECE;
+use serde_json::{Value, json};
+use workflows::results::ResultVerdict;
+
+use crate::{
+    call::Call,
+    openings::OpenFile,
+    reply::{Failure, Replied, Reply},
+    routes::{Route, routes},
+};
+
+/// Longest request with a piece, in base64 and with the members beside it.
+const MAX_PIECE_BODY_BYTES: usize = PIECE.div_ceil(3) * 4 + 256;
+
+pub(crate) static ROUTES: &[Route] = routes! {
+    GET "/contracts/{id}/results" => list;
+    GET "/contracts/{id}/results/{result}" => show;
+    GET "/contracts/{id}/results/{result}/content" => content;
+    POST "/contracts/{id}/results/{result}/approve" => decide(ResultVerdict::Approve);
+    POST "/contracts/{id}/results/{result}/reject" => decide(ResultVerdict::Reject);
+    POST "/contracts/{id}/results/{result}/open" => open;
+    POST "/openings/{opening}/pieces/{number}" [MAX_PIECE_BODY_BYTES] => decrypt;
+    POST "/openings/{opening}/close" => close;
+};
+
+/// Returns the results of a contract, without their descriptions.
+async fn list(call: Call) -> Replied {
+    let contract = call.param("id");
+    let service = call.upstream.service().await?;
+    let results = service.results(contract).await?;
+    if results.is_empty() {
+        // The service explains an unknown contract.
+        service.contract(contract).await?;
+    }
+    let names = Names::new(&service.members().await?);
+    let value: Vec<Value> = results.iter().map(|result| shown(result, &names)).collect();
+    Ok(Reply::value(&json!({ "value": value })))
+}
+
+/// Returns a result, with its description if the member may read that.
+async fn show(call: Call) -> Replied {
+    let service = call.upstream.service().await?;
+    reply(&service, call.param("id"), call.param("result")).await
+}
+
+async fn reply(service: &Service, contract: &str, id: &str) -> Replied {
+    let result = service.result(contract, id).await?;
+    let names = Names::new(&service.members().await?);
+    Ok(Reply::value(&shown(&result, &names)))
+}
+
+/// Returns a result as `cgs result show` has it in JSON, and the names of the members in it.
+fn shown(result: &CleanRoomResult, names: &Names) -> Value {
+    let members = result
+        .approvals
+        .iter()
+        .chain(&result.rejected_by)
+        .chain(result.reasons.keys());
+    let names: serde_json::Map<String, Value> = members.map(|id| (id.clone(), names.of(id).into())).collect();
+    let mut shown = json!(result);
+    if let Some(shown) = shown.as_object_mut() {
+        shown.insert("names".into(), names.into());
+    }
+    shown
+}
+
+/// Returns the encrypted file of a result that answers a question, which the service keeps.
+async fn content(call: Call) -> Replied {
+    let service = call.upstream.service().await?;
+    let file = service.result_content(call.param("id"), call.param("result")).await?;
+    Ok(Reply::value(&json!({ "content": BASE64_STANDARD.encode(file) })))
+}
+
+// Decisions of reviewers.
+
+/// Signs a decision, `{"commitment", "reason"?, "unread"?}`, on the announcement that the member has read.
+async fn decide(call: Call, verdict: ResultVerdict) -> Replied {
+    let contract = call.param("id").to_owned();
+    let id = call.param("result").to_owned();
+    let reason = call.text("reason").map(str::to_owned);
+    if verdict == ResultVerdict::Reject && reason.is_none() {
+        let message = "The reason field is missing. Tell the other reviewers what is wrong with the result.";
+        return Err(Failure::invalid("InvalidInput", message));
+    }
+    let service = call.upstream.service().await?;
+    let result = service.result(&contract, &id).await?;
+    check_read(&call, &result)?;
+    if !verdict.is_signed(&result, call.upstream.member_id()) {
+        let is_unread = call.field("unread") == Some(&Value::Bool(true));
+        if verdict == ResultVerdict::Approve && !is_unread && !service.has_reviewed(&contract, &result)? {
+            let message = format!(
+                "Nothing was signed, because the file for {id} has not been opened through this agent. Open and \
+                 review it first."
+            );
+            return Err(Failure::new(409, "ResultNotReviewed", message));
+        }
+        let signing = call.upstream.signed(|service| async move {
+            let reason = reason.as_deref();
+            verdict.sign(&service, &contract, &result, reason).await
+        });
+        signing.await?;
+    }
+    reply(&service, call.param("id"), &id).await
+}
+
+/// Fails unless the result is announced as it was when the member read it.
+fn check_read(call: &Call, result: &CleanRoomResult) -> Result<(), Failure> {
+    let Some(read) = call.text("commitment") else {
+        let message = "The commitment field is missing. Specify the commitment of the result that you reviewed.";
+        return Err(Failure::invalid("InvalidInput", message));
+    };
+    if read == result.commitment {
+        return Ok(());
+    }
+    let id = &result.id;
+    let message = format!(
+        "Nothing was signed, because the clean room submitted a new version of {id} after you reviewed it. \
+             Review it again."
+    );
+    Err(Failure::new(409, "ResultModified", message))
+}
+
+// Files, which the agent decrypts for the programs of the member.
+
+/// Gets the key of a result, which the service records, and keeps it for the pieces of the encrypted file.
+async fn open(call: Call) -> Replied {
+    let openings = &call.agent()?.openings;
+    openings.check_room()?;
+    let contract = call.param("id").to_owned();
+    let id = call.param("result");
+    let service = call.upstream.service().await?;
+    let result = service.result(&contract, id).await?;
+    let of = &contract;
+    let opened = &result;
+    let asking = call
+        .upstream
+        .signed(|service: Arc<Service>| async move { service.result_key(of, opened).await });
+    let key = asking.await?;
+    // A reviewer who is also a recipient may read the description only now.
+    let result = match result.description {
+        Some(_) => result,
+        None => service.result(&contract, id).await?,
+    };
+    if result.description.is_none() {
+        let message =
+            format!("The file cannot be verified, because the service did not provide the description of {id}.");
+        return Err(Failure::new(502, "ServiceAnswerInvalid", message));
+    }
+    let description = json!(result.description);
+    let opening = openings.add(OpenFile::new(service, contract, result, &key))?;
+    Ok(Reply::value(
+        &json!({ "opening": opening, "pieceLength": PIECE, "description": description }),
+    ))
+}
+
+/// Decrypts a piece, `{"piece", "isLast"}`, with the number in the path.
+async fn decrypt(call: Call) -> Replied {
+    let invalid = |message: &str| Failure::invalid("InvalidInput", message);
+    let number = call
+        .param("number")
+        .parse()
+        .map_err(|_| invalid("The piece number must be an integer."))?;
+    let is_last = call.field("isLast").and_then(Value::as_bool);
+    let is_last = is_last.ok_or_else(|| invalid("isLast must specify whether this is the last piece of the file."))?;
+    let piece = call
+        .field("piece")
+        .and_then(Value::as_str)
+        .and_then(|piece| BASE64_STANDARD.decode(piece).ok());
+    let piece = piece.ok_or_else(|| invalid("piece must be a base64-encoded part of the encrypted file."))?;
+    let content = call
+        .agent()?
+        .openings
+        .decrypt(call.param("opening"), number, piece, is_last)?;
+    Ok(Reply::value(&json!({ "content": BASE64_STANDARD.encode(&*content) })))
+}
+
+/// Forgets the key of an open file.
+async fn close(call: Call) -> Replied {
+    call.agent()?.openings.close(call.param("opening"));
+    Ok(Reply::value(&json!({})))
+}

@@ -1,0 +1,150 @@
+//! The agent itself: settings, identity and metrics.
+
+use bytes::Bytes;
+use client::{Body, Profile};
+use http::Method;
+use protocol::JsonFields as _;
+use serde_json::{Value, json};
+
+use crate::{
+    call::Call,
+    caller::{Caller, claims},
+    metrics,
+    reply::{Failure, Replied, Reply},
+    routes::{Route, routes},
+};
+
+pub(crate) static ROUTES: &[Route] = routes! {
+    GET "/ready" => ready;
+    GET "/metrics" => show_metrics;
+    POST "/configure" => configure;
+    GET "/show" => show;
+    GET "/identity/accessToken" => access_token;
+};
+
+/// Always 200 while the agent runs: clients wait for it before they configure the agent.
+async fn ready(call: Call) -> Replied {
+    let problem = call.agent()?.watched.problem();
+    let mut body = json!({ "status": "up" });
+    if let (Some(problem), Some(members)) = (problem, body.as_object_mut()) {
+        members.insert("warning".into(), problem.into());
+    }
+    Ok(Reply::value(&body))
+}
+
+async fn show_metrics(call: Call) -> Replied {
+    Ok(Reply::text(call.agent()?.metrics.page()).with_type(metrics::CONTENT_TYPE))
+}
+
+async fn configure(call: Call) -> Replied {
+    call.agent()?.configure(call.form.as_ref()).await?;
+    Ok(Reply::text(Bytes::from_static(
+        b"Workspace details configured successfully.",
+    )))
+}
+
+async fn access_token(call: Call) -> Replied {
+    match call.upstream.token().await? {
+        Some(token) => Ok(Reply::value(&json!({ "accessToken": token.as_str() }))),
+        None => Err(Failure::text("Client is not configured to use JWT authentication.")),
+    }
+}
+
+/// Returns the settings. There is no secret in them, and no environment variable, though the members are all that the
+/// reference has.
+async fn show(call: Call) -> Replied {
+    let caller = call.upstream.caller()?.clone();
+    let link = call.upstream.link().ok();
+    let profile: Option<Profile> = link.map(|link| link.profile()).transpose()?;
+    let about = match &*caller {
+        Caller::Member(member) => About::member(&call, &member.id).await,
+        Caller::User(source) => {
+            let token = source
+                .token()
+                .await
+                .map_err(|why| tracing::debug!(why = why.message(), "no token"))
+                .ok();
+            let claims = token.map_or(Value::Null, |token| claims(&token, source.mode()));
+            About::user(&call, claims).await
+        }
+    };
+    let member = caller.member();
+    let mode = caller.tokens().and_then(|source| source.mode());
+    let signing_cert_id = call.agent()?.workspace().signing_cert_id.clone();
+    let shown = json!({
+        "signingCert": member.map(|member| &member.certificate),
+        "signingKey": member.map(|_| "<redacted>"),
+        "signingCertId": signing_cert_id,
+        "ccfEndpoint": link.map(|link| link.url()),
+        "authMode": mode.map(|mode| mode.name()),
+        "serviceCert": profile.map(|profile| profile.service_certificate),
+        "serviceCertDiscovery": link.and_then(|link| link.discovery()).map(|discovery| discovery.shown()),
+        "memberId": member.map(|member| &member.id),
+        "jwtClaims": about.claims,
+        "memberData": about.data,
+        "isUser": member.is_none(),
+        "identifier": about.identifier,
+        "environmentVariables": {},
+    });
+    Ok(Reply::value(&shown))
+}
+
+/// What the service knows about the caller. A service that does not answer leaves it empty.
+#[derive(Default)]
+struct About {
+    claims: Value,
+    data: Value,
+    identifier: Value,
+}
+
+impl About {
+    async fn member(call: &Call, id: &str) -> Self {
+        let members = listed(call.upstream.gov("service/members").await);
+        let me = members.into_iter().find(|member| member.text("memberId") == Some(id));
+        let data = me
+            .and_then(|mut me| me.get_mut("memberData").map(Value::take))
+            .filter(|data| !data.is_null());
+        let data = data.unwrap_or_else(|| json!({}));
+        let identifier = data
+            .get("identifier")
+            .filter(|name| name.is_string())
+            .cloned()
+            .unwrap_or_else(|| id.into());
+        Self {
+            claims: Value::Null,
+            data,
+            identifier,
+        }
+    }
+
+    async fn user(call: &Call, claims: Value) -> Self {
+        let users = listed(call.upstream.app(Method::GET, "users/identities", Body::Empty).await);
+        let id = ["oid", "sub"]
+            .iter()
+            .find_map(|name| claims.get(*name).filter(|claim| claim.is_string()))
+            .cloned();
+        let me = users
+            .into_iter()
+            .find(|user| user.get("id") == id.as_ref() && id.is_some());
+        let name = me
+            .as_ref()
+            .and_then(|me| me.pointer("/data/identifier"))
+            .filter(|name| name.is_string())
+            .cloned();
+        Self {
+            identifier: name.or(id).unwrap_or_default(),
+            data: json!({}),
+            claims,
+        }
+    }
+}
+
+fn listed(answer: Result<client::Answer, Failure>) -> Vec<Value> {
+    let body = answer
+        .ok()
+        .and_then(|answer| serde_json::from_slice::<Value>(&answer.body).ok());
+    match body.and_then(|mut body| body.get_mut("value").map(Value::take)) {
+        Some(Value::Array(items)) => items,
+        _ => Vec::new(),
+    }
+}

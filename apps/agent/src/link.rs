@@ -1,0 +1,293 @@
+//! The connection to one service, and its pin.
+
+use std::sync::Arc;
+
+use client::{
+    Answer, Body, ClientError, LiveService, PinPolicy, Profile, Profiles, Service, ServiceSource, Token, pin::Pin,
+    trust_on_first_use,
+};
+use http::Method;
+use serde_json::Value;
+use supervisor::Mutex;
+
+use crate::{discovery::Discovery, reply::Failure};
+
+/// File of a profile with the last receipt that its client has seen.
+const PIN: &str = "pin.json";
+
+/// Owner of a profile.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Owner {
+    /// The agent, which completes the profile on first use.
+    Agent,
+    /// The user, who has created it with `cgs login`.
+    User,
+}
+
+/// A check that the service has all that this agent has seen.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Pinned {
+    /// The last transaction that the check includes.
+    pub transaction: String,
+    /// Time of the check, in seconds since 1970.
+    pub at: i64,
+}
+
+/// A service that the agent knows: its profile, and the connection, which the first request opens. Opening checks that
+/// the service continues the pinned history.
+#[derive(Debug)]
+pub(crate) struct ServiceLink {
+    live: LiveService<ProfileOfAgent>,
+    /// The open service, and the same one without the identity of the agent, for requests with a token.
+    anonymous: Mutex<Option<(Arc<Service>, Arc<Service>)>>,
+}
+
+impl ServiceLink {
+    /// Uses an existing profile without sending anything.
+    ///
+    /// # Errors
+    /// Errors of the profile.
+    pub(crate) fn new(
+        profiles: &Profiles,
+        name: &str,
+        owner: Owner,
+        discovery: Option<Discovery>,
+    ) -> client::Result<Self> {
+        let live = LiveService::new(ProfileOfAgent {
+            url: profiles.load(name)?.url,
+            profiles: profiles.clone(),
+            name: name.to_owned(),
+            owner,
+            discovery,
+            pinned: Mutex::default(),
+        });
+        Ok(Self {
+            live,
+            anonymous: Mutex::default(),
+        })
+    }
+
+    /// Returns the address of the service.
+    pub(crate) fn url(&self) -> &str {
+        &self.live.source().url
+    }
+
+    /// Returns the discovery of the service certificate, if it has one.
+    pub(crate) fn discovery(&self) -> Option<&Discovery> {
+        self.live.source().discovery.as_ref()
+    }
+
+    /// Reads the present profile. Its certificate is a later one than the given one if the service was recovered.
+    pub(crate) fn profile(&self) -> client::Result<Profile> {
+        self.live.source().profile()
+    }
+
+    /// Returns the open service, unless it has lost transactions that it showed before.
+    pub(crate) async fn service(&self) -> Result<Arc<Service>, Failure> {
+        Ok(self.live.service().await?)
+    }
+
+    /// Sends a request, authenticated with the key of the member, or with a token. Repeats it as
+    /// [`LiveService::send`] does.
+    pub(crate) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Body,
+        token: Option<&str>,
+    ) -> Result<Answer, Failure> {
+        let request = |service: Arc<Service>| {
+            let method = method.clone();
+            let body = body.clone();
+            async move {
+                match token {
+                    Some(token) => {
+                        let anonymous = self.anonymous(&service)?;
+                        anonymous.connection().send_as(token, method, path, body).await
+                    }
+                    None => service.connection().send(method, path, body).await,
+                }
+            }
+        };
+        Ok(self.live.send(method == Method::GET, request).await?)
+    }
+
+    /// Reads with a request that changes nothing, whatever its method is. A node that does not answer is left for the next one.
+    pub(crate) async fn read(&self, method: Method, path: &str, token: Option<&str>) -> Result<Answer, Failure> {
+        let request = |service: Arc<Service>| {
+            let method = method.clone();
+            async move {
+                match token {
+                    Some(token) => {
+                        let anonymous = self.anonymous(&service)?;
+                        let connection = anonymous.connection();
+                        connection.send_repeatable_as(token, method, path, Body::Empty).await
+                    }
+                    None => service.connection().send_idempotent(method, path, Body::Empty).await,
+                }
+            }
+        };
+        Ok(self.live.send(true, request).await?)
+    }
+
+    /// Moves the pin to the last response.
+    ///
+    /// # Errors
+    /// 502 `ServiceRolledBack` if the service does not continue the pin.
+    pub(crate) async fn keep_pin(&self) -> Result<(), Failure> {
+        Ok(self.live.keep_pin().await?)
+    }
+
+    /// Returns the last successful check.
+    pub(crate) fn pinned(&self) -> Option<Pinned> {
+        self.live.source().pinned.lock().clone()
+    }
+
+    /// Returns the service without the identity of the agent.
+    fn anonymous(&self, service: &Arc<Service>) -> client::Result<Arc<Service>> {
+        let mut known = self.anonymous.lock();
+        if let Some((_, anonymous)) = known.as_ref().filter(|(of, _)| Arc::ptr_eq(of, service)) {
+            return Ok(anonymous.clone());
+        }
+        let anonymous = Arc::new(Service::without_pin(service.connection().without_identity()?));
+        *known = Some((service.clone(), anonymous.clone()));
+        Ok(anonymous)
+    }
+
+    /// Returns the service without the identity of the agent, whose key may need a person. It need not be open, and nothing is
+    /// checked: use this only for what the service tells everybody.
+    pub(crate) fn without_identity(&self) -> client::Result<Arc<Service>> {
+        if let Some(service) = self.live.opened() {
+            return self.anonymous(&service);
+        }
+        let nobody = Profile {
+            member_certificate_file: None,
+            member_key_file: None,
+            token_file: None,
+            ..self.profile()?
+        };
+        Ok(Arc::new(Service::without_pin(nobody.connection()?)))
+    }
+
+    /// Returns the service for typed calls with a token.
+    pub(crate) async fn service_as(&self, token: &str) -> Result<Arc<Service>, Failure> {
+        let service = self.service().await?;
+        let connection = service.connection().without_identity()?;
+        Ok(Arc::new(Service::without_pin(
+            connection.with_token(Token::from_text(token)?),
+        )))
+    }
+}
+
+/// A profile that an agent speaks for.
+#[derive(Debug)]
+struct ProfileOfAgent {
+    profiles: Profiles,
+    name: String,
+    url: String,
+    owner: Owner,
+    discovery: Option<Discovery>,
+    /// The last successful check.
+    pinned: Mutex<Option<Pinned>>,
+}
+
+impl ServiceSource for ProfileOfAgent {
+    type Error = ClientError;
+
+    async fn open(&self, _: Option<Arc<Service>>) -> client::Result<Service> {
+        let opened = self.open_pinned().await;
+        if let Err(why) = &opened {
+            tracing::warn!(url = self.url, %why, "the service is unavailable");
+        }
+        opened
+    }
+
+    async fn keep_pin(&self, service: &Service) -> client::Result<()> {
+        service.keep_pin().await?;
+        let pin: Option<Pin> = self.profiles.recall(&self.name, PIN).ok().flatten();
+        *self.pinned.lock() = pin.map(|pin| Pinned {
+            transaction: pin.transaction_id,
+            at: client::now(),
+        });
+        Ok(())
+    }
+}
+
+impl ProfileOfAgent {
+    fn profile(&self) -> client::Result<Profile> {
+        self.profiles.load(&self.name)
+    }
+
+    async fn open_pinned(&self) -> client::Result<Service> {
+        let is_new = self.owner == Owner::Agent && self.profiles.recall::<Value>(&self.name, PIN)?.is_none();
+        if is_new {
+            self.meet().await?;
+        }
+        let service = match self.open_profile().await {
+            Err(why @ ClientError::ServiceChanged { .. }) if is_new => {
+                let Some(discovery) = &self.discovery else {
+                    return Err(why);
+                };
+                let certificate = discovery
+                    .certificate()
+                    .await
+                    .map_err(|told| changed(&self.url, &told))?;
+                self.update(|profile| profile.service_certificate = certificate.to_pem())?;
+                self.open_profile().await?
+            }
+            service => service?,
+        };
+        for recovered in service.recovered() {
+            tracing::warn!(
+                url = self.url,
+                last_transaction = recovered.last_transaction_id,
+                opened_by = recovered.opened_by.join(", "),
+                "the service was recovered and has a new certificate"
+            );
+        }
+        self.keep_pin(&service).await?;
+        Ok(service)
+    }
+
+    /// Records the policy for the nodes of a service that this agent contacts for the first time.
+    async fn meet(&self) -> client::Result<()> {
+        let profile = self.profile()?;
+        if profile.nodes.is_some() {
+            return Ok(());
+        }
+        match trust_on_first_use(&profile.url, &profile.service()?).await {
+            // Opening the profile handles it.
+            Err(ClientError::ServiceChanged { .. }) | Ok(None) => Ok(()),
+            Ok(policy) => self.update(|profile| profile.nodes = policy),
+            Err(why) => Err(why),
+        }
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Profile)) -> client::Result<()> {
+        let mut profile = self.profile()?;
+        change(&mut profile);
+        self.profiles.save(&self.name, &profile)
+    }
+
+    /// Opens the profile on another thread: reading a key can block, for example in a token or a vault.
+    async fn open_profile(&self) -> client::Result<Service> {
+        let profiles = self.profiles.clone();
+        let name = self.name.clone();
+        let runtime = tokio::runtime::Handle::current();
+        let opening =
+            tokio::task::spawn_blocking(move || runtime.block_on(Service::open(&profiles, &name, PinPolicy::Enforce)));
+        let stopped = |why: tokio::task::JoinError| ClientError::Unreachable {
+            url: self.url.clone(),
+            why: why.to_string(),
+        };
+        opening.await.map_err(stopped)?
+    }
+}
+
+fn changed(url: &str, why: &Failure) -> ClientError {
+    ClientError::ServiceChanged {
+        url: url.to_owned(),
+        why: why.message(),
+    }
+}

@@ -1,0 +1,254 @@
+//! Encrypted files of results that the programs of the member have decrypted, piece by piece. The plain data are in the answers only.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use client::{CleanRoomResult, Service};
+use crypto::{Zeroizing, random_bytes, streaming_aead::Decryption};
+use supervisor::Mutex;
+use workflows::results::note_read;
+
+use crate::reply::Failure;
+
+/// Files that are open at the same time. Each has one piece in memory.
+const MAX_OPENINGS: usize = 32;
+
+/// Time after which a file is forgotten whose next piece has not come.
+const IDLE: Duration = Duration::from_secs(600);
+
+/// The open files, by their ids.
+#[derive(Debug, Default)]
+pub(crate) struct Openings(Mutex<BTreeMap<String, OpenFile>>);
+
+/// The encrypted file of a result, of which some pieces have come.
+pub(crate) struct OpenFile {
+    service: Arc<Service>,
+    contract: String,
+    result: CleanRoomResult,
+    /// `None` once the last piece has come.
+    decryption: Option<Decryption>,
+    /// Number of the next piece.
+    next: u64,
+    /// The piece before, in case its answer was lost.
+    latest: Zeroizing<Vec<u8>>,
+    used: Instant,
+}
+
+impl fmt::Debug for OpenFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OpenFile")
+            .field("contract", &self.contract)
+            .field("result", &self.result.id)
+            .field("next", &self.next)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Openings {
+    /// Forgets the files that nobody reads any more, with their keys.
+    pub(crate) fn forget_idle(&self) {
+        self.0.lock().retain(|_, file| file.used.elapsed() < IDLE);
+    }
+
+    /// Fails if too many files are open already.
+    ///
+    /// # Errors
+    /// 503 `TooManyRequests`.
+    pub(crate) fn check_room(&self) -> Result<(), Failure> {
+        self.forget_idle();
+        if self.0.lock().len() < MAX_OPENINGS {
+            return Ok(());
+        }
+        let message = format!(
+            "The result could not be opened, because {MAX_OPENINGS} result files are already being read. Try again \
+             shortly."
+        );
+        Err(Failure::new(503, "TooManyRequests", message).retry_after(1))
+    }
+
+    /// Adds a file, and returns its id, which nobody can guess.
+    ///
+    /// # Errors
+    /// As [`Self::check_room`]; 500 if the system has no random numbers.
+    pub(crate) fn add(&self, file: OpenFile) -> Result<String, Failure> {
+        self.check_room()?;
+        let id = random_bytes::<16>().map_err(client::ClientError::from)?;
+        let id = hex::encode(id);
+        self.0.lock().insert(id.clone(), file);
+        Ok(id)
+    }
+
+    /// Decrypts a piece. The last one is answered only if the file is what the clean room has announced.
+    ///
+    /// # Errors
+    /// 404 `OpeningNotFound`; 400 `ResultFileInvalid`, after which the file is not open any more.
+    pub(crate) fn decrypt(
+        &self,
+        id: &str,
+        number: u64,
+        piece: Vec<u8>,
+        is_last: bool,
+    ) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        // Other files are read meanwhile.
+        let mut file = self.0.lock().remove(id).ok_or_else(not_open)?;
+        let content = file.decrypt(number, Zeroizing::new(piece), is_last)?;
+        file.used = Instant::now();
+        self.0.lock().insert(id.to_owned(), file);
+        Ok(content)
+    }
+
+    /// Forgets a file that was read, or that nobody wants to read further.
+    pub(crate) fn close(&self, id: &str) {
+        self.0.lock().remove(id);
+    }
+}
+
+impl OpenFile {
+    /// Begins with the key of a result, whose description is known.
+    pub(crate) fn new(service: Arc<Service>, contract: String, result: CleanRoomResult, key: &[u8; 32]) -> Self {
+        Self {
+            service,
+            contract,
+            result,
+            decryption: Some(Decryption::new(key)),
+            next: 0,
+            latest: Zeroizing::default(),
+            used: Instant::now(),
+        }
+    }
+
+    fn decrypt(
+        &mut self,
+        number: u64,
+        piece: Zeroizing<Vec<u8>>,
+        is_last: bool,
+    ) -> Result<Zeroizing<Vec<u8>>, Failure> {
+        if number.checked_add(1) == Some(self.next) {
+            return Ok(self.latest.clone());
+        }
+        let decryption = self.decryption.as_mut().filter(|_| number == self.next);
+        let content = decryption.ok_or_else(not_open)?.open(piece, is_last);
+        let content = content.map_err(|_| self.other_file())?;
+        if is_last {
+            self.finish()?;
+        }
+        self.next += 1;
+        self.latest.clone_from(&content);
+        Ok(content)
+    }
+
+    /// Compares the whole file with the announcement, and notes that the member has read it.
+    fn finish(&mut self) -> Result<(), Failure> {
+        match self.decryption.take().map(Decryption::finish) {
+            Some(read) if note_read(&self.service, &self.contract, &self.result, &read)? => Ok(()),
+            _ => Err(self.other_file()),
+        }
+    }
+
+    fn other_file(&self) -> Failure {
+        let name = self.result.name.as_deref().unwrap_or(&self.result.id);
+        let message = format!(
+            "This file is damaged, incomplete or not the one that the clean room submitted as {name:?}. Discard any \
+             data that you read from it, and download the file again."
+        );
+        Failure::invalid("ResultFileInvalid", message)
+    }
+}
+
+fn not_open() -> Failure {
+    let message =
+        "The agent is no longer reading this file, or its pieces arrived out of order. Open the result again.";
+    Failure::new(404, "OpeningNotFound", message)
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{
+        Curve, SigningKey,
+        issue::{Validity, self_signed},
+        sha256,
+        streaming_aead::{PIECE, encrypt},
+    };
+    use serde_json::json;
+
+    use super::*;
+
+    const KEY: [u8; 32] = [7; 32];
+
+    /// Returns the pieces of the encrypted content, and a place with the opened file of the result that announced `announced`.
+    fn opened(content: &[u8], announced: &[u8]) -> (Vec<Vec<u8>>, Openings, String) {
+        let key = SigningKey::generate(Curve::P256).unwrap();
+        let validity = Validity {
+            from: client::now(),
+            days: 1,
+        };
+        let certificate = self_signed(&key, "service", &[], validity).unwrap();
+        let connection = client::Connection::new("https://service.example", certificate, None).unwrap();
+        let service = Arc::new(Service::without_pin(connection));
+        let listed = json!({"id": "r", "state": "Pending", "commitment": "ab", "needs": 1, "approvals": []});
+        let mut result: CleanRoomResult = serde_json::from_value(listed).unwrap();
+        let digest = hex::encode(sha256(announced));
+        let about = json!({"name": "weights", "digest": digest, "size": announced.len(), "summary": ""});
+        result.description = serde_json::from_value(about).unwrap();
+        let mut sealed = Vec::new();
+        encrypt(&KEY, content, &mut sealed).unwrap();
+        let openings = Openings::default();
+        let id = openings
+            .add(OpenFile::new(service, "trial".into(), result, &KEY))
+            .unwrap();
+        (sealed.chunks(PIECE).map(<[u8]>::to_vec).collect(), openings, id)
+    }
+
+    fn code(answer: Result<Zeroizing<Vec<u8>>, Failure>) -> String {
+        answer.unwrap_err().code().unwrap()
+    }
+
+    #[test]
+    fn a_file_is_decrypted_in_pieces_of_which_the_latest_can_be_repeated() {
+        let content = vec![1; PIECE + 10];
+        let (pieces, openings, id) = opened(&content, &content);
+        let ask = |number: usize| openings.decrypt(&id, number as u64, pieces[number].clone(), number == 1);
+        let first = ask(0).unwrap();
+        assert_eq!(ask(0).unwrap(), first);
+        let last = ask(1).unwrap();
+        assert_eq!(ask(1).unwrap(), last);
+        assert_eq!([&first[..], &last].concat(), content);
+        openings.close(&id);
+        assert_eq!(code(ask(1)), "OpeningNotFound");
+    }
+
+    #[test]
+    fn a_file_that_was_not_announced_does_not_end() {
+        let (pieces, openings, id) = opened(&vec![1; PIECE + 10], b"another");
+        assert!(openings.decrypt(&id, 0, pieces[0].clone(), false).is_ok());
+        assert_eq!(
+            code(openings.decrypt(&id, 1, pieces[1].clone(), true)),
+            "ResultFileInvalid"
+        );
+        assert_eq!(
+            code(openings.decrypt(&id, 1, pieces[1].clone(), true)),
+            "OpeningNotFound"
+        );
+    }
+
+    #[test]
+    fn files_are_bounded_and_the_next_one_waits() {
+        let (_, openings, id) = opened(b"", b"");
+        let file = |openings: &Openings| openings.0.lock().remove(&id).unwrap();
+        let open = file(&openings);
+        for number in 0..MAX_OPENINGS {
+            let copy = OpenFile::new(open.service.clone(), open.contract.clone(), open.result.clone(), &KEY);
+            openings.0.lock().insert(number.to_string(), copy);
+        }
+        assert_eq!(openings.add(open).unwrap_err().status(), 503);
+        openings.0.lock().values_mut().for_each(|file| {
+            file.used = Instant::now().checked_sub(IDLE).unwrap();
+        });
+        openings.forget_idle();
+        assert!(openings.0.lock().is_empty());
+    }
+}

@@ -1,0 +1,168 @@
+//! Confirms restarts of the service without a person, as long as nothing is missing.
+
+use std::time::Duration;
+
+use client::{ClientError, PinPolicy, Service, pin::Fork};
+use supervisor::Mutex;
+
+use crate::{
+    caller::Member,
+    link::ServiceLink,
+    metrics::{Confirmation, Metrics},
+    workspace::Workspace,
+};
+
+/// Time between two looks for a restart, at services whose members confirm it.
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+/// Most checks of the service that one restart causes besides the usual ones.
+const MAX_NOTICES: u32 = 3;
+const WITNESSED: &str = "witnessed";
+
+/// The restart that the agent has noticed last.
+#[derive(Debug, Default)]
+pub(crate) struct Restarts(Mutex<Restart>);
+
+#[derive(Debug, Default)]
+struct Restart {
+    nonce: String,
+    notices: u32,
+    is_asked: bool,
+}
+
+impl Restarts {
+    /// Returns whether a restart is a reason to check the service at once.
+    fn notice(&self, nonce: &str) -> bool {
+        self.with(nonce, |restart| {
+            restart.notices += 1;
+            restart.notices <= MAX_NOTICES
+        })
+    }
+
+    /// Returns whether the owner of a token may be asked for a signature: once for each restart.
+    fn may_ask(&self, nonce: &str) -> bool {
+        self.with(nonce, |restart| !std::mem::replace(&mut restart.is_asked, true))
+    }
+
+    fn with(&self, nonce: &str, change: impl FnOnce(&mut Restart) -> bool) -> bool {
+        let mut restart = self.0.lock();
+        if restart.nonce != nonce {
+            *restart = Restart {
+                nonce: nonce.to_owned(),
+                ..Restart::default()
+            };
+        }
+        change(&mut restart)
+    }
+}
+
+/// Confirms the last restart of the service if that is up to the member and the service has all that the agent has seen.
+/// Returns the problem if it has to be done by hand.
+///
+/// # Errors
+/// The difference, for a service that was rolled back.
+pub(crate) async fn confirm(
+    restarts: &Restarts,
+    metrics: &Metrics,
+    member: &Member,
+    service: &Service,
+) -> Result<Option<String>, Fork> {
+    let outcome = sign(restarts, member, service).await;
+    let (counted, problem) = match outcome {
+        Ok(None) => return Ok(None),
+        Ok(Some(Signed { transaction, awaited })) => {
+            tracing::info!(
+                transaction,
+                awaited,
+                "confirmed the service restart; no transactions are missing"
+            );
+            (Confirmation::Signed, None)
+        }
+        Err(ClientError::Forked { fork }) => {
+            metrics.count_confirmation(Confirmation::Refused);
+            return Err(fork);
+        }
+        Err(why @ ClientError::NothingSeen { .. }) => (Confirmation::Refused, Some(why.to_string())),
+        Err(why) => (
+            Confirmation::Failed,
+            Some(format!("the service restart was not confirmed: {why}")),
+        ),
+    };
+    metrics.count_confirmation(counted);
+    Ok(problem)
+}
+
+struct Signed {
+    transaction: String,
+    /// Number of members whose confirmations are missing.
+    awaited: usize,
+}
+
+async fn sign(restarts: &Restarts, member: &Member, service: &Service) -> client::Result<Option<Signed>> {
+    let Some(checked) = service.check_resume(PinPolicy::Enforce).await? else {
+        return Ok(None);
+    };
+    let statement = &checked.status.statement;
+    if member.has_token() && !restarts.may_ask(&statement.nonce) {
+        return Err(ClientError::NotYet {
+            what: "a signature from the hardware token (run `cgs member confirm-restart` to request it again)".into(),
+        });
+    }
+    let signatures = service.witness_resume(&checked).await?;
+    Ok(Some(Signed {
+        transaction: statement.transaction_id.clone(),
+        awaited: signatures.awaited.len(),
+    }))
+}
+
+/// Waits until the service was restarted and awaits the member. Asks without the key, which may need a touch for each
+/// connection. Never returns for a service whose members confirm no restarts.
+pub(crate) async fn awaited(restarts: &Restarts, workspace: &Workspace) {
+    let (Some(member), Some(link)) = (workspace.member(), &workspace.service) else {
+        return std::future::pending().await;
+    };
+    let mut is_witnessed = None;
+    loop {
+        tokio::time::sleep(LOOK_INTERVAL).await;
+        if is_witnessed.is_none() {
+            is_witnessed = mode(link).await.map(|mode| mode == WITNESSED);
+        }
+        match is_witnessed {
+            None => {}
+            Some(false) => return std::future::pending().await,
+            Some(true) => {
+                let status = async { link.without_identity()?.resume_status().await };
+                let awaited = status.await.ok().flatten().filter(|status| status.awaits(&member.id));
+                if awaited.is_some_and(|status| restarts.notice(&status.statement.nonce)) {
+                    return;
+                }
+            }
+        }
+    }
+}
+
+/// Returns the resume mode; `None` while the service does not answer.
+async fn mode(link: &ServiceLink) -> Option<String> {
+    let state = link.without_identity().ok()?.node_state().await.ok()?;
+    Some(state.resume.map_or_else(String::new, |resume| resume.mode))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_asked_once_for_each_restart() {
+        let restarts = Restarts::default();
+        assert_eq!(
+            ["a", "a", "a", "b", "b"].map(|nonce| restarts.may_ask(nonce)),
+            [true, false, false, true, false]
+        );
+    }
+
+    #[test]
+    fn a_restart_that_stays_unconfirmed_causes_few_checks() {
+        let restarts = Restarts::default();
+        let noticed = |nonce: &str| (0..10).filter(|_| restarts.notice(nonce)).count();
+        assert_eq!((noticed("a"), noticed("b")), (3, 3));
+    }
+}

@@ -1,0 +1,240 @@
+//! How the agent signs in at a mail server: with a password, or with an access token that Microsoft or Google issues (XOAUTH2).
+
+use std::{env, path::PathBuf};
+
+use crypto::{Certificate, RsaKey, Zeroizing};
+use serde::Deserialize;
+use signer::{AccessToken, Application, ApplicationCredential, ServiceAccount};
+use supervisor::Mutex;
+
+use super::{MailError, MailSettings, secret_in, text_in};
+use crate::{AgentError, reply::Result};
+
+/// The rights of an application that sends mails without a user ("Authenticate an IMAP, POP or SMTP connection using OAuth").
+const MICROSOFT_SCOPE: &str = "https://outlook.office365.com/.default";
+
+/// The scope for SMTP ("OAuth 2.0 Mechanism" of Gmail).
+const GOOGLE_SCOPE: &str = "https://mail.google.com/";
+
+/// Seconds before its end at which a token is replaced.
+const MARGIN: i64 = 300;
+
+/// `mail.microsoft`: an application of Microsoft Entra that may send from the mailbox, with a secret or a certificate.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MicrosoftApplication {
+    /// Id or domain of the tenant.
+    pub tenant: String,
+    /// Id of the application.
+    pub client_id: String,
+    /// File with the client secret.
+    pub client_secret_file: Option<PathBuf>,
+    /// Environment variable with the client secret.
+    pub client_secret_variable: Option<String>,
+    /// File with a certificate of the application, PEM.
+    pub certificate_file: Option<PathBuf>,
+    /// File with the RSA key of the certificate, PEM.
+    pub key_file: Option<PathBuf>,
+}
+
+/// `mail.google`: a service account of Google to which the rights of the mailbox were delegated.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GoogleAccount {
+    /// File with the key of the account, as Google makes it, JSON.
+    pub key_file: PathBuf,
+}
+
+/// Proof of the agent for a mail server.
+pub(super) enum Credential {
+    Password { user: String, password: Zeroizing<String> },
+    Token { user: String, token: Zeroizing<String> },
+}
+
+impl MicrosoftApplication {
+    /// Returns the files that it names.
+    pub(super) fn files(&mut self) -> impl Iterator<Item = &mut PathBuf> {
+        [
+            &mut self.client_secret_file,
+            &mut self.certificate_file,
+            &mut self.key_file,
+        ]
+        .into_iter()
+        .flatten()
+    }
+
+    fn check(&self) -> Result<(), (&'static str, &'static str)> {
+        let has_certificate = self.certificate_file.is_some();
+        if has_certificate != self.key_file.is_some() {
+            return Err((
+                "microsoft.certificate_file",
+                "requires key_file, which must contain the certificate's RSA key",
+            ));
+        }
+        let secrets = [
+            self.client_secret_file.is_some(),
+            self.client_secret_variable.is_some(),
+            has_certificate,
+        ];
+        if secrets.into_iter().filter(|is_there| *is_there).count() != 1 {
+            return Err((
+                "microsoft",
+                "requires exactly one of client_secret_file, client_secret_variable, or certificate_file with \
+                 key_file",
+            ));
+        }
+        Ok(())
+    }
+
+    fn open(&self) -> Result<Application> {
+        let credential = match (&self.certificate_file, &self.key_file) {
+            (Some(certificate), Some(key)) => {
+                let wrong = |file: &PathBuf, why: String| {
+                    AgentError::Setting(format!("mail.microsoft: {}: {why}", file.display()))
+                };
+                let text = text_in(certificate).map_err(|why| wrong(certificate, why))?;
+                let parsed = Certificate::from_pem(&text).map_err(|why| wrong(certificate, why.to_string()))?;
+                let text = text_in(key).map_err(|why| wrong(key, why))?;
+                let opened = RsaKey::from_pem(&text).map_err(|why| wrong(key, why.to_string()))?;
+                ApplicationCredential::Certificate(parsed, Box::new(opened))
+            }
+            _ => {
+                let secret = secret(
+                    "the client secret in mail.microsoft",
+                    self.client_secret_variable.as_deref(),
+                    self.client_secret_file.as_ref(),
+                )?;
+                ApplicationCredential::Secret(secret.unwrap_or_default())
+            }
+        };
+        let application = Application::new(self.tenant.clone(), self.client_id.clone(), credential);
+        application.map_err(|why| AgentError::Setting(why.to_string()))
+    }
+}
+
+impl GoogleAccount {
+    fn open(&self) -> Result<ServiceAccount> {
+        let wrong = |why: String| AgentError::Setting(format!("mail.google: {}: {why}", self.key_file.display()));
+        let text = text_in(&self.key_file).map_err(wrong)?;
+        ServiceAccount::from_json(&text).map_err(|why| wrong(why.to_string()))
+    }
+}
+
+impl MailSettings {
+    /// Returns the setting of the sign-in that is at fault, and the reason.
+    pub(super) fn check_sign_in(&self) -> Result<(), (&'static str, &'static str)> {
+        let has_password = self.password_file.is_some() || self.password_variable.is_some();
+        let has_tokens = self.microsoft.is_some() || self.google.is_some();
+        if self.microsoft.is_some() && self.google.is_some() || has_password && has_tokens {
+            return Err((
+                "user",
+                "can authenticate with only one of a password, microsoft or google: remove the others",
+            ));
+        }
+        if self.user.is_some() != has_password && !has_tokens {
+            return Err((
+                "user",
+                "must be set together with a password, from either password_file or password_variable",
+            ));
+        }
+        if self.password_file.is_some() && self.password_variable.is_some() {
+            return Err((
+                "password_variable",
+                "cannot be used together with password_file: remove one of them",
+            ));
+        }
+        self.microsoft.as_ref().map_or(Ok(()), MicrosoftApplication::check)
+    }
+
+    /// Reads all secrets, and sends nothing.
+    pub(super) fn check_secrets(&self) -> Result<()> {
+        if let Some(application) = &self.microsoft {
+            application.open()?;
+        }
+        if let Some(account) = &self.google {
+            account.open()?;
+        }
+        self.password().map(drop)
+    }
+
+    fn password(&self) -> Result<Option<Zeroizing<String>>> {
+        secret(
+            "the mail server password",
+            self.password_variable.as_deref(),
+            self.password_file.as_ref(),
+        )
+    }
+}
+
+/// Reads a secret from an environment variable or a file; `None` without both. `what` names it in errors.
+fn secret(what: &str, variable: Option<&str>, file: Option<&PathBuf>) -> Result<Option<Zeroizing<String>>> {
+    let missing = |why: String| AgentError::Setting(format!("{what}: {why}"));
+    let secret = match (variable, file) {
+        (Some(name), _) => {
+            let secret = env::var(name);
+            Zeroizing::new(secret.map_err(|_| missing(format!("the environment variable {name} is not set")))?)
+        }
+        (None, Some(file)) => secret_in(file).map_err(|why| missing(format!("{}: {why}", file.display())))?,
+        (None, None) => return Ok(None),
+    };
+    if secret.is_empty() {
+        return Err(missing("the value is empty".into()));
+    }
+    Ok(Some(secret))
+}
+
+/// The sign-in, which keeps an access token until shortly before its end.
+#[derive(Default)]
+pub(super) struct SignIn(Mutex<Option<AccessToken>>);
+
+impl std::fmt::Debug for SignIn {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SignIn(…)")
+    }
+}
+
+impl SignIn {
+    /// Returns what proves the agent to the server; `None` for one that asks nobody. `sender` is the address of the sender.
+    pub(super) async fn credential(
+        &self,
+        settings: &MailSettings,
+        sender: &str,
+    ) -> Result<Option<Credential>, MailError> {
+        let unusable = |why: AgentError| MailError::Unusable(why.to_string());
+        let user = settings.user.clone().unwrap_or_else(|| sender.to_owned());
+        if settings.microsoft.is_none() && settings.google.is_none() {
+            let password = settings.password().map_err(unusable)?;
+            return Ok(password.map(|password| Credential::Password { user, password }));
+        }
+        if let Some(token) = self.kept() {
+            return Ok(Some(Credential::Token { user, token }));
+        }
+        let issued = match (&settings.microsoft, &settings.google) {
+            (Some(application), _) => {
+                let application = application.open().map_err(unusable)?;
+                application.access_token(MICROSOFT_SCOPE).await
+            }
+            (None, Some(account)) => {
+                let account = account.open().map_err(unusable)?;
+                account.access_token(&user, GOOGLE_SCOPE).await
+            }
+            (None, None) => return Ok(None),
+        };
+        let issued = issued.map_err(|why| MailError::Unusable(format!("failed to obtain an access token: {why}")))?;
+        let token = issued.text.clone();
+        *self.0.lock() = Some(issued);
+        Ok(Some(Credential::Token { user, token }))
+    }
+
+    fn kept(&self) -> Option<Zeroizing<String>> {
+        let kept = self.0.lock();
+        let is_fresh =
+            |token: &&AccessToken| i64::try_from(token.expires).is_ok_and(|end| end > client::now() + MARGIN);
+        kept.as_ref().filter(is_fresh).map(|token| token.text.clone())
+    }
+
+    /// Forgets the access token.
+    pub(super) fn forget(&self) {
+        *self.0.lock() = None;
+    }
+}

@@ -1,0 +1,558 @@
+//! Tells people what awaits the member, and by when to answer: each item once, and once more before that day.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::{Duration, Instant},
+};
+
+use client::{InboxItem, Names, Service};
+use crypto::sha256_parts;
+use lettre::message::Mailbox;
+use serde_json::{Value, json};
+use supervisor::Mutex;
+use workflows::Phrase;
+
+use super::{
+    awaited::{Awaited, Report, Seen, key},
+    ends::ContractEnds,
+    mail::{Mail, MailError, secret_in},
+    news::Hearings,
+    records::{ItemRecords, WEBHOOK},
+    reminders::Reminders,
+    text::{Message, Notice, Told},
+    webhook::Webhook,
+};
+use crate::{AgentError, home::Home, metrics::Metrics, reply::Result};
+
+/// Most items in a message.
+const MAX_ITEMS: usize = 100;
+
+/// Pause after the first failure, which doubles with each further one.
+const MIN_PAUSE: Duration = Duration::from_secs(60);
+
+const MAX_PAUSE: Duration = Duration::from_secs(3600);
+
+const DAY: i64 = 86_400;
+
+/// Name for failures that concern all addresses.
+const MAIL_SERVER: &str = "mail server";
+
+impl Reminders {
+    /// Reads the files that the settings name, and signs in at the mail server. Returns what was found, a sentence each.
+    ///
+    /// # Errors
+    /// [`AgentError::Setting`]
+    pub async fn test(&self, is_offline: bool) -> Result<Vec<String>> {
+        let reminding = Reminding::new(self.clone(), None, None)?;
+        let mut found = Vec::new();
+        if let Some(webhook) = &reminding.webhook {
+            let receiver = webhook.format.in_words();
+            found.push(format!(
+                "the webhook URL is valid and uses the format for {receiver}; no message was sent"
+            ));
+        }
+        if let (Some(mail), false) = (&reminding.mail, is_offline) {
+            let server = self.mail.as_ref().map_or("", |mail| &mail.server);
+            match mail.test().await {
+                Ok(()) => found.push(format!("the mail server {server} accepted the agent's connection")),
+                Err(MailError::Refused(why) | MailError::Unusable(why)) => {
+                    return Err(AgentError::Setting(format!("mail server {server}: {why}")));
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// The requests of proposals in words, by their ids.
+type Requests = BTreeMap<String, Phrase>;
+
+/// What a receiver is told in one message.
+#[derive(Debug)]
+struct Outgoing<'a> {
+    id: String,
+    notices: Vec<Notice<'a>>,
+    told: Vec<Told<'a>>,
+    now: i64,
+}
+
+/// Time before which a receiver gets nothing, after a message or a failure.
+#[derive(Debug, Clone, Copy)]
+struct Pace {
+    until: Instant,
+    failures: u32,
+}
+
+/// The receivers, and what they have been told.
+#[derive(Debug)]
+pub(crate) struct Reminding {
+    answer_within: Option<i64>,
+    webhook: Option<Webhook>,
+    mail: Option<Mail>,
+    /// Address of the page, if other machines reach it.
+    page: Option<String>,
+    records: ItemRecords,
+    hearings: Hearings,
+    ends: ContractEnds,
+    paces: Mutex<HashMap<String, Pace>>,
+    min_pause: Duration,
+}
+
+impl Reminding {
+    /// Checks the settings, and sends nothing. `webhook` is a URL from the command line.
+    ///
+    /// # Errors
+    /// [`AgentError::Setting`]
+    pub(crate) fn new(settings: Reminders, webhook: Option<&str>, page: Option<String>) -> Result<Self> {
+        settings
+            .check()
+            .map_err(|(field, why)| AgentError::Setting(format!("{field} {why}")))?;
+        let webhook = match (webhook, &settings.webhook_file) {
+            (Some(_), Some(_)) => {
+                let why = "two webhooks are configured: one in webhook_file, and one in the environment or on the \
+                     command line";
+                return Err(AgentError::Setting(why.into()));
+            }
+            (Some(url), None) => Some(Webhook::new(url, settings.webhook_format)?),
+            (None, Some(file)) => {
+                let url = secret_in(file).map_err(|why| AgentError::Setting(format!("{}: {why}", file.display())))?;
+                Some(Webhook::new(&url, settings.webhook_format)?)
+            }
+            (None, None) if settings.webhook_format.is_some() => {
+                let why = "webhook_format requires a webhook: add webhook_file, or start the agent with --webhook";
+                return Err(AgentError::Setting(why.into()));
+            }
+            (None, None) => None,
+        };
+        Ok(Self {
+            answer_within: settings.answer_within_days.map(i64::from),
+            webhook,
+            mail: settings.mail.map(Mail::new).transpose()?,
+            page,
+            records: ItemRecords::default(),
+            hearings: Hearings::default(),
+            ends: ContractEnds::default(),
+            paces: Mutex::default(),
+            min_pause: MIN_PAUSE,
+        })
+    }
+
+    pub(super) fn has_receivers(&self) -> bool {
+        self.webhook.is_some() || self.mail.is_some()
+    }
+
+    /// Returns the end of the day by which to answer, in seconds since 1970.
+    pub(crate) fn answer_by(&self, url: &str, me: Option<&str>, item: &InboxItem) -> Option<i64> {
+        self.end_of(&key(url, me, item), item.since, Some(&item.id))
+    }
+
+    /// As [`Self::answer_by`], for what is remembered under `key` and waits since a time, if that is known. Nobody gets more time than the
+    /// contract has that a proposal is about.
+    fn end_of(&self, key: &str, since: Option<i64>, proposal: Option<&str>) -> Option<i64> {
+        let days = self.answer_within?;
+        let since = since.or_else(|| self.records.seen(key))?;
+        let end = (since.div_euclid(DAY) + days + 1) * DAY;
+        let of_contract = proposal.and_then(|proposal| self.ends.of(proposal));
+        Some(of_contract.map_or(end, |last| last.min(end)))
+    }
+
+    /// Reads by when the present items can be answered at all.
+    pub(super) async fn read_ends(&self, service: &Service, items: &[Awaited]) {
+        if self.answer_within.is_some() {
+            self.ends.read(service, items).await;
+        }
+    }
+
+    /// Returns the names of the receivers.
+    fn receivers(&self) -> impl Iterator<Item = &str> {
+        let addresses = self.mail.iter().flat_map(Mail::to).map(address);
+        self.webhook.iter().map(|_| WEBHOOK).chain(addresses)
+    }
+
+    /// Remembers new items, and forgets those that do not wait any more.
+    pub(super) fn note(&self, home: &Home, seen: &Seen, now: i64) {
+        if !self.has_receivers() && self.answer_within.is_none() {
+            return;
+        }
+        self.hearings.note(home, seen, self.receivers());
+        self.records.note(home, seen, now);
+    }
+
+    /// Tells each receiver what it does not know yet. A slow webhook keeps nothing from the mails.
+    pub(super) async fn tell(&self, home: &Home, metrics: &Metrics, seen: &Seen) {
+        let requests = self.requests(seen).await;
+        tokio::join!(
+            self.tell_webhook(home, metrics, seen, &requests),
+            self.tell_by_mail(home, metrics, seen, &requests),
+        );
+    }
+
+    /// Reads the proposals of which somebody is to hear now, each once for all receivers. One that cannot be read has its summary.
+    async fn requests(&self, seen: &Seen) -> Requests {
+        let now = client::now();
+        let is_ready = |receiver: &&str| {
+            let is_mail = *receiver != WEBHOOK;
+            self.is_ready(receiver) && (!is_mail || self.is_ready(MAIL_SERVER))
+        };
+        let mut proposals: BTreeSet<&str> = BTreeSet::new();
+        for receiver in self.receivers().filter(is_ready) {
+            let notices = self.due(seen, receiver, now);
+            proposals.extend(notices.iter().filter_map(|notice| notice.item.proposal()));
+            let reports = self.hearings.due(seen, receiver, now);
+            proposals.extend(reports.iter().filter_map(|report| report.proposal()));
+        }
+        let mut requests = Requests::new();
+        if proposals.is_empty() {
+            return requests;
+        }
+        let Ok(members) = seen.service.members().await else {
+            return requests;
+        };
+        let names = Names::new(&members);
+        for id in proposals {
+            if let Ok(actions) = seen.service.proposal_actions(id).await {
+                requests.insert(id.to_owned(), workflows::request(&actions, &names));
+            }
+        }
+        requests
+    }
+
+    async fn tell_webhook(&self, home: &Home, metrics: &Metrics, seen: &Seen, requests: &Requests) {
+        let Some(webhook) = &self.webhook else { return };
+        let Some(outgoing) = self.outgoing(seen, requests, WEBHOOK) else {
+            return;
+        };
+        let message = self.message(seen, &outgoing);
+        let is_accepted = webhook.send(&message, &outgoing.id, seen.me.as_deref()).await;
+        metrics.count_message(is_accepted);
+        if is_accepted {
+            self.succeeded(WEBHOOK, Duration::ZERO);
+            self.remember(home, seen, WEBHOOK, &outgoing);
+        } else {
+            self.failed(WEBHOOK);
+        }
+    }
+
+    /// Sends each address a mail of its own, so that one that is gone keeps nothing from the others.
+    async fn tell_by_mail(&self, home: &Home, metrics: &Metrics, seen: &Seen, requests: &Requests) {
+        let Some(mail) = &self.mail else { return };
+        for (at, to) in mail.to().iter().enumerate() {
+            let receiver = address(to);
+            if !self.is_ready(MAIL_SERVER) {
+                return;
+            }
+            let Some(outgoing) = self.outgoing(seen, requests, receiver) else {
+                continue;
+            };
+            let message = self.message(seen, &outgoing);
+            let sent = mail.send(to, &outgoing.id, message.subject(), message.for_mail()).await;
+            metrics.count_mail(sent.is_ok());
+            match sent {
+                Ok(()) => {
+                    self.succeeded(MAIL_SERVER, Duration::ZERO);
+                    self.succeeded(receiver, mail.pause());
+                    self.remember(home, seen, receiver, &outgoing);
+                }
+                Err(MailError::Refused(why)) => {
+                    let number = at + 1;
+                    tracing::warn!(%why, number, "the mail server rejected a message to a recipient in mail.to");
+                    self.failed(receiver);
+                }
+                Err(MailError::Unusable(why)) => {
+                    tracing::warn!(%why, "failed to send mail through the mail server");
+                    self.failed(MAIL_SERVER);
+                }
+            }
+        }
+    }
+
+    /// Returns what a receiver is to be told, unless it has to wait.
+    fn outgoing<'a>(&self, seen: &'a Seen, requests: &'a Requests, receiver: &str) -> Option<Outgoing<'a>> {
+        if !self.is_ready(receiver) {
+            return None;
+        }
+        let now = client::now();
+        let mut notices = self.due(seen, receiver, now);
+        let reports = self.hearings.due(seen, receiver, now);
+        if notices.is_empty() && reports.is_empty() {
+            return None;
+        }
+        let told = |report: &'a Report| Told {
+            report,
+            request: report.proposal().and_then(|id| requests.get(id)),
+        };
+        let told: Vec<Told<'a>> = reports.into_iter().take(MAX_ITEMS).map(told).collect();
+        for notice in &mut notices {
+            notice.request = notice.item.proposal().and_then(|id| requests.get(id));
+        }
+        let id = message_id(&self.records, seen, receiver, &notices, &told);
+        Some(Outgoing { id, notices, told, now })
+    }
+
+    fn message<'a>(&'a self, seen: &'a Seen, outgoing: &'a Outgoing<'a>) -> Message<'a> {
+        Message {
+            service: &seen.url,
+            page: self.page.as_deref(),
+            notices: &outgoing.notices,
+            told: &outgoing.told,
+            now: outgoing.now,
+        }
+    }
+
+    /// Remembers that a receiver has accepted a message.
+    fn remember(&self, home: &Home, seen: &Seen, receiver: &str, outgoing: &Outgoing<'_>) {
+        let reports = outgoing.told.iter().map(|told| told.report);
+        self.hearings.remember(home, seen, receiver, reports, outgoing.now);
+        let told = outgoing.notices.iter().map(|notice| {
+            // What is told late is not repeated at once.
+            let is_last = notice.is_again || notice.answer_by.is_some_and(|end| self.is_close(end, outgoing.now));
+            (seen.key(notice.item), if is_last { 2 } else { 1 })
+        });
+        self.records.remember(home, receiver, told);
+    }
+
+    /// Returns the items that a receiver has to hear of, for the first time or again.
+    fn due<'a>(&self, seen: &'a Seen, receiver: &str, now: i64) -> Vec<Notice<'a>> {
+        let notice = |item: &'a Awaited| {
+            let key = seen.key(item);
+            let answer_by = [self.end_of(&key, item.since(), item.proposal()), item.until()]
+                .into_iter()
+                .flatten()
+                .min();
+            let times = self.records.times(&key, receiver)?;
+            let is_due = match times {
+                0 => true,
+                1 => answer_by.is_some_and(|end| self.is_close(end, now)),
+                _ => false,
+            };
+            is_due.then_some(Notice {
+                item,
+                request: None,
+                answer_by,
+                is_again: times > 0,
+            })
+        };
+        seen.items.iter().filter_map(notice).take(MAX_ITEMS).collect()
+    }
+
+    /// Returns whether the day before the last one has begun; for requests of a day, the last one.
+    fn is_close(&self, end: i64, now: i64) -> bool {
+        let days = if self.answer_within == Some(1) { 1 } else { 2 };
+        now >= end - days * DAY
+    }
+
+    // The pace of messages. It begins anew with the agent: what was said is on the disk.
+
+    fn is_ready(&self, receiver: &str) -> bool {
+        let paces = self.paces.lock();
+        paces.get(receiver).is_none_or(|pace| pace.until <= Instant::now())
+    }
+
+    fn succeeded(&self, receiver: &str, pause: Duration) {
+        let mut paces = self.paces.lock();
+        let until = Instant::now() + pause;
+        paces.insert(receiver.to_owned(), Pace { until, failures: 0 });
+    }
+
+    fn failed(&self, receiver: &str) {
+        let mut paces = self.paces.lock();
+        let failures = paces.get(receiver).map_or(0, |pace| pace.failures);
+        let pause = (self.min_pause * (1 << failures.min(6))).min(MAX_PAUSE);
+        let pace = Pace {
+            until: Instant::now() + pause,
+            failures: failures + 1,
+        };
+        paces.insert(receiver.to_owned(), pace);
+    }
+}
+
+/// Returns the id of a message: the same one if it has to be sent again because nobody knows whether it was accepted. An item that
+/// comes back, such as a budget that is nearly spent again, gives it another id.
+fn message_id(records: &ItemRecords, seen: &Seen, receiver: &str, due: &[Notice<'_>], told: &[Told<'_>]) -> String {
+    let items = due.iter().map(|notice| {
+        let key = seen.key(notice.item);
+        let since = records.seen(&key);
+        json!([key, since, notice.is_again])
+    });
+    let events = told.iter().map(|told| told.report.id());
+    let text = json!([receiver, items.chain(events).collect::<Value>()]).to_string();
+    let digest = sha256_parts(&[text.as_bytes()]);
+    hex::encode(digest.get(..16).unwrap_or_default())
+}
+
+/// Returns the name of an address among the receivers.
+fn address(to: &Mailbox) -> &str {
+    to.email.as_ref()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use client::Connection;
+    use crypto::{
+        Curve, SigningKey,
+        issue::{Validity, self_signed},
+    };
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::watcher::{awaited::HeldSignature, mail_server::MailServer};
+
+    const URL: &str = "https://service.example";
+
+    fn release() -> Awaited {
+        let item = json!({"kind": "software", "id": "vantage", "contract": "trial", "summary": "version 5 of vantage"});
+        Awaited::Item(serde_json::from_value(item).unwrap())
+    }
+
+    /// Returns an inbox with one item. Nobody answers for its service.
+    fn seen(item: Awaited) -> Seen {
+        let key = SigningKey::generate(Curve::P256).unwrap();
+        let validity = Validity {
+            from: client::now(),
+            days: 1,
+        };
+        let certificate = self_signed(&key, "CN=service", &[], validity).unwrap();
+        let connection = Connection::new("https://127.0.0.1:1", certificate, None).unwrap();
+        Seen {
+            url: URL.into(),
+            me: None,
+            service: Arc::new(Service::without_pin(connection)),
+            items: vec![item],
+            from: 0,
+            reports: Vec::new(),
+        }
+    }
+
+    #[tokio::test]
+    async fn people_hear_again_of_a_second_signature_before_its_request_ends() {
+        let since = 20_000 * DAY + 3600;
+        let until = since + 14 * DAY;
+        let seen = seen(Awaited::Signature(HeldSignature {
+            id: "4f".into(),
+            summary: "a vote (yes)".into(),
+            by_name: "lea".into(),
+            since,
+            until,
+            page: "https://desk.ada.example/desk/requests/4f".into(),
+        }));
+        let directory = tempfile::tempdir().unwrap();
+        let home = Home::open(directory.path().to_path_buf()).unwrap();
+        let reminding = Reminding::new(Reminders::default(), Some("https://chat.example/hook"), None).unwrap();
+        reminding.note(&home, &seen, since);
+        for (now, is_again) in [
+            (since, Some(false)),
+            (since + DAY, None),
+            (until - 2 * DAY, Some(true)),
+            (until - 1, None),
+        ] {
+            let notices = reminding.due(&seen, WEBHOOK, now);
+            let told: Vec<_> = notices
+                .iter()
+                .map(|notice| (notice.is_again, notice.answer_by))
+                .collect();
+            let expected: Vec<_> = is_again.map(|is_again| (is_again, Some(until))).into_iter().collect();
+            assert_eq!(told, expected, "{now}");
+            let id = String::new();
+            reminding.remember(
+                &home,
+                &seen,
+                WEBHOOK,
+                &Outgoing {
+                    id,
+                    notices,
+                    told: Vec::new(),
+                    now,
+                },
+            );
+        }
+    }
+
+    #[test]
+    fn news_are_told_once_and_those_of_a_draft_at_most_hourly() {
+        let directory = tempfile::tempdir().unwrap();
+        let home = Home::open(directory.path().to_path_buf()).unwrap();
+        let seen_with = |event: &str| {
+            let news = json!({"kind": "draft", "contract": "study", "event": event});
+            Seen {
+                from: 10,
+                reports: vec![Report::News(serde_json::from_value(news).unwrap())],
+                ..seen(release())
+            }
+        };
+        let told = |hearings: &Hearings, event: &str, now: i64| {
+            let seen = seen_with(event);
+            hearings.note(&home, &seen, std::iter::once(WEBHOOK));
+            let due = hearings.due(&seen, WEBHOOK, now);
+            let count = due.len();
+            hearings.remember(&home, &seen, WEBHOOK, due.into_iter(), now);
+            count
+        };
+        let hearings = Hearings::default();
+        assert_eq!(told(&hearings, "2.10", DAY), 0, "it was there before the agent");
+        assert_eq!(told(&hearings, "2.11", DAY), 1);
+        assert_eq!(told(&hearings, "2.12", DAY + 60), 0, "people save often");
+        let after_a_restart = Hearings::default();
+        assert_eq!(told(&after_a_restart, "2.11", DAY + 3600), 0);
+        assert_eq!(told(&after_a_restart, "2.12", DAY + 3600), 1);
+    }
+
+    #[test]
+    fn a_message_about_an_item_that_comes_back_has_another_id() {
+        let seen = seen(release());
+        let item = &seen.items[0];
+        let id = |since: i64| {
+            let directory = tempfile::tempdir().unwrap();
+            let home = Home::open(directory.path().to_path_buf()).unwrap();
+            let records = ItemRecords::default();
+            records.note(&home, &seen, since);
+            let notice = Notice {
+                item,
+                request: None,
+                answer_by: None,
+                is_again: false,
+            };
+            message_id(&records, &seen, "lea@ada.example", &[notice], &[])
+        };
+        assert_eq!(id(1), id(1));
+        assert_ne!(id(1), id(2));
+    }
+
+    #[tokio::test]
+    async fn a_slow_webhook_keeps_nothing_from_the_mails() {
+        let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let webhook = format!("http://{}/", silent.local_addr().unwrap());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let post = MailServer::default();
+        let server = post.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                server.speak(stream, false, true).await.unwrap();
+            }
+        });
+        let mail = json!({"server": "127.0.0.1", "security": "none", "port": port, "from": "cgs@ada.example", "to": ["lea@ada.example"]});
+        let settings = serde_json::from_value(json!({ "mail": mail })).unwrap();
+        let reminding = Reminding::new(settings, Some(&webhook), None).unwrap();
+
+        let seen = seen(release());
+        let directory = tempfile::tempdir().unwrap();
+        let home = Home::open(directory.path().to_path_buf()).unwrap();
+        let metrics = Metrics::default();
+        reminding.note(&home, &seen, client::now());
+        let mailed = async {
+            while post.state().mails.is_empty() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let first = async {
+            tokio::select! {
+                () = reminding.tell(&home, &metrics, &seen) => "the webhook has answered",
+                () = mailed => "a mail has arrived",
+            }
+        };
+        let first = tokio::time::timeout(Duration::from_secs(5), first).await;
+        assert_eq!(first, Ok("a mail has arrived"));
+    }
+}

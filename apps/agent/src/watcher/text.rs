@@ -1,0 +1,568 @@
+//! The words of messages about what awaits the member. Chats and mail programs interpret what they show, and names in it are
+//! chosen by other members, so those must not become links, mentions or markup.
+
+use client::{InboxKind, News, NewsKind};
+use serde_json::{Value, json};
+use time::OffsetDateTime;
+use workflows::{Part, Phrase};
+
+use super::awaited::{Awaited, Report};
+use crate::pages::{item_page, news_page};
+
+/// Most items that a chat lists, and most news.
+const MAX_IN_CHAT: usize = 10;
+
+/// Most characters of a text that another member has chosen.
+const MAX_NAME_CHARS: usize = 80;
+
+/// Punctuation that means nothing to a chat.
+const HARMLESS: &str = " -,;()+=%?'";
+
+/// An item that a message is about.
+#[derive(Debug)]
+pub(super) struct Notice<'a> {
+    pub(super) item: &'a Awaited,
+    /// Request of a proposal.
+    pub(super) request: Option<&'a Phrase>,
+    /// End of the day by which to answer, in seconds since 1970.
+    pub(super) answer_by: Option<i64>,
+    /// Whether an earlier message was about it.
+    pub(super) is_again: bool,
+}
+
+/// A report that a message has beside the items.
+#[derive(Debug)]
+pub(super) struct Told<'a> {
+    pub(super) report: &'a Report,
+    /// Request of a decided proposal.
+    pub(super) request: Option<&'a Phrase>,
+}
+
+/// A message about items and news of one service.
+#[derive(Debug)]
+pub(super) struct Message<'a> {
+    pub(super) service: &'a str,
+    /// Address of the page that shows the items.
+    pub(super) page: Option<&'a str>,
+    pub(super) notices: &'a [Notice<'a>],
+    pub(super) told: &'a [Told<'a>],
+    /// The time, in seconds since 1970.
+    pub(super) now: i64,
+}
+
+/// What a message says of one thing, with the address of the page that has more.
+#[derive(Debug)]
+pub(super) struct Line {
+    pub(super) text: String,
+    pub(super) page: Option<String>,
+}
+
+impl Message<'_> {
+    /// Returns the subject of a mail. It has no text of a member.
+    pub(super) fn subject(&self) -> String {
+        if let ([], [one]) = (self.notices, self.told) {
+            return in_general(one.report).to_owned();
+        }
+        let first = self.notices.iter().filter_map(|notice| notice.answer_by).min();
+        let until = match first {
+            Some(end) if end > self.now => format!(" by {}", last_day(end)),
+            Some(end) => format!(" (overdue since {})", last_day(end)),
+            None => String::new(),
+        };
+        self.headline() + &until
+    }
+
+    /// Returns the text for a chat, which lists the first items and news.
+    pub(super) fn for_chat(&self) -> String {
+        self.text(MAX_IN_CHAT, false)
+    }
+
+    /// Returns the text of a mail, with the address of each item.
+    pub(super) fn for_mail(&self) -> String {
+        self.text(usize::MAX, true) + "\n"
+    }
+
+    /// Returns the document for a webhook. The texts in it are those of members, except in `text`, which chats show.
+    pub(super) fn for_webhook(&self, id: &str, member: Option<&str>) -> Value {
+        let described = self.notices.iter().map(|notice| {
+            let mut described = notice.item.describe();
+            if let Some(members) = described.as_object_mut() {
+                members.extend(self.page_of(notice.item).map(|page| ("page".to_owned(), page.into())));
+                members.extend(notice.answer_by.map(|end| ("answerBy".to_owned(), end.into())));
+                if notice.is_again {
+                    members.insert("reminder".into(), true.into());
+                }
+            }
+            described
+        });
+        let described: Vec<Value> = described.collect();
+        let mut document = json!({
+            "id": id, "text": self.for_chat(), "service": self.service, "memberId": member, "items": described,
+        });
+        let news = self.told.iter().map(|told| {
+            let mut described = told.report.describe();
+            if let (Some(members), Some(page)) = (described.as_object_mut(), self.page_of_report(told.report)) {
+                members.insert("page".into(), page.into());
+            }
+            described
+        });
+        let news: Vec<Value> = news.collect();
+        if let Some(members) = document.as_object_mut().filter(|_| !news.is_empty()) {
+            members.insert("news".into(), news.into());
+        }
+        document
+    }
+
+    /// Returns the first lines about items.
+    pub(super) fn items(&self, most: usize) -> Vec<Line> {
+        let line = |notice: &Notice<'_>| Line {
+            text: self.line(notice),
+            page: self.page_of(notice.item),
+        };
+        let lines = self.notices.iter().map(line);
+        with_rest(lines, self.notices.len(), most)
+    }
+
+    /// Returns the first lines about reports.
+    pub(super) fn reports(&self, most: usize) -> Vec<Line> {
+        let line = |told: &Told<'_>| Line {
+            text: report_line(told),
+            page: self.page_of_report(told.report),
+        };
+        with_rest(self.told.iter().map(line), self.told.len(), most)
+    }
+
+    /// Returns the first line, with the name of the service.
+    pub(super) fn title(&self) -> String {
+        let service = self.service.strip_prefix("https://").unwrap_or(self.service);
+        format!("{} at {service}", self.headline())
+    }
+
+    /// Returns the address to open: the page of the only thing that the message is about, or the inbox.
+    pub(super) fn next_page(&self) -> Option<String> {
+        let only = match (self.notices, self.told) {
+            ([one], []) => self.page_of(one.item),
+            ([], [one]) => self.page_of_report(one.report),
+            _ => None,
+        };
+        only.or_else(|| self.page.map(str::to_owned))
+    }
+
+    fn text(&self, most: usize, has_addresses: bool) -> String {
+        let is_about_one = self.notices.len() + self.told.len() == 1;
+        let write = |lines: Vec<Line>| {
+            let mut text = String::new();
+            for Line { text: line, page } in lines {
+                text += &format!("\n• {line}");
+                // The address of the only one ends the message.
+                if let Some(page) = page.filter(|_| has_addresses && !is_about_one) {
+                    text += &format!("\n  {page}");
+                }
+            }
+            text
+        };
+        let mut text = self.title() + ":" + &write(self.items(most));
+        if !self.notices.is_empty() && !self.told.is_empty() {
+            text += "\nOther updates:";
+        }
+        text += &write(self.reports(most));
+        let them = if is_about_one { "it" } else { "them" };
+        match self.next_page() {
+            Some(page) if self.notices.is_empty() => text + &format!("\nView {them} here: {page}"),
+            Some(page) => text + &format!("\nReview {them} and respond here: {page}"),
+            None if self.notices.is_empty() => text + "\nFor details, run: cgs ui",
+            None => text + "\nTo view your inbox, run: cgs inbox",
+        }
+    }
+
+    /// Returns the address of a page, if other machines reach the pages.
+    fn address(&self, path: &str) -> Option<String> {
+        let inbox = self.page?;
+        Some(inbox.strip_suffix("/ui").unwrap_or(inbox).to_owned() + path)
+    }
+
+    fn page_of(&self, item: &Awaited) -> Option<String> {
+        match item {
+            Awaited::Item(item) => self.address(&item_page(item)),
+            Awaited::Signature(one) => Some(one.page.clone()),
+        }
+    }
+
+    fn page_of_report(&self, report: &Report) -> Option<String> {
+        match report {
+            Report::News(news) => self.address(&news_page(news)),
+            Report::Ended(one) => Some(one.page.clone()),
+        }
+    }
+
+    fn headline(&self) -> String {
+        let count = self.notices.len();
+        let again = self.notices.iter().filter(|notice| notice.is_again).count();
+        let items = if count == 1 { "item" } else { "items" };
+        let awaits = if count == 1 { "awaits" } else { "await" };
+        match again {
+            _ if count == 0 && self.told.len() == 1 => "1 update".to_owned(),
+            _ if count == 0 => format!("{} updates", self.told.len()),
+            0 => format!("{count} new {items} {awaits} your decision"),
+            _ if again == count => format!("{count} {items} still {awaits} your decision"),
+            _ => format!("{count} {items} {awaits} your decision"),
+        }
+    }
+
+    fn line(&self, notice: &Notice<'_>) -> String {
+        let mut line = match (notice.item, notice.request) {
+            // It names the contract.
+            (Awaited::Item(item), Some(request)) => format!("{}: {}", kind_in_words(item.kind), harmless(request)),
+            (Awaited::Signature(one), _) => format!("second signature: {}", without_markup(&one.summary)),
+            (Awaited::Item(item), None) => {
+                let contract = item.contract.as_deref().map(without_markup);
+                let contract = contract.map(|contract| format!(", contract {contract}"));
+                format!(
+                    "{}: {}{}",
+                    kind_in_words(item.kind),
+                    without_markup(&item.summary),
+                    contract.unwrap_or_default()
+                )
+            }
+        };
+        let by = match notice.item {
+            Awaited::Item(item) => item.by_name.as_ref().or(item.by.as_ref()),
+            Awaited::Signature(one) => Some(&one.by_name),
+        };
+        if let Some(by) = by {
+            line += &format!(", by {}", without_markup(by));
+        }
+        match notice.answer_by {
+            Some(end) if end > self.now => line += &format!("; respond by {}", last_day(end)),
+            Some(end) => line += &format!("; your response was due on {}", last_day(end)),
+            None => {}
+        }
+        line
+    }
+}
+
+/// Returns the first lines, and the number of the others.
+fn with_rest(lines: impl Iterator<Item = Line>, count: usize, most: usize) -> Vec<Line> {
+    let mut first: Vec<Line> = lines.take(most).collect();
+    if let Some(more) = count.checked_sub(most).filter(|more| *more > 0) {
+        first.push(Line {
+            text: format!("and {more} more"),
+            page: None,
+        });
+    }
+    first
+}
+
+/// Describes a report. A line begins with words of this program: chats could take the beginning of a name for a list.
+fn report_line(told: &Told<'_>) -> String {
+    match told.report {
+        Report::News(news) => news_line(news, told.request),
+        Report::Ended(one) => {
+            let how = match &one.declined_by_name {
+                Some(colleague) => format!("declined by {}", without_markup(colleague)),
+                None => "closed without a second signature".to_owned(),
+            };
+            let summary = without_markup(&one.summary);
+            format!("{how}: {summary}, requested by {}", without_markup(&one.asked_by_name))
+        }
+    }
+}
+
+fn news_line(news: &News, request: Option<&Phrase>) -> String {
+    let News {
+        kind,
+        contract,
+        document,
+        by,
+        by_name,
+        ends,
+        ..
+    } = news;
+    let contract = contract.as_deref().map(without_markup).unwrap_or_default();
+    let by = by_name.as_ref().or(by.as_ref());
+    let by = by.map(|by| format!(", by {}", without_markup(by))).unwrap_or_default();
+    match kind {
+        NewsKind::Draft => format!("new version of the draft {contract}{by}"),
+        NewsKind::Document => {
+            let document = document.as_deref().map(without_markup).unwrap_or_default();
+            format!("document for {contract}: {document}{by}")
+        }
+        NewsKind::Comment => format!("comment on the draft {contract}{by}"),
+        NewsKind::Ending => {
+            let day = ends.map(last_day).unwrap_or_default();
+            format!("contract {contract} expires on {day}")
+        }
+        NewsKind::Accepted => {
+            format!("contract {contract} has been agreed: you can print or save the signed copy from the contract page")
+        }
+        _ => decision_line(news, request),
+    }
+}
+
+/// Describes the decision on a proposal of the member.
+fn decision_line(news: &News, request: Option<&Phrase>) -> String {
+    let state = news.state.as_deref().unwrap_or("Decided").to_lowercase();
+    let state = without_markup(&state);
+    match request {
+        Some(request) => format!("{state}: your request to {}", harmless(request)),
+        None => {
+            let summary = news.summary.as_deref().map(without_markup).unwrap_or_default();
+            format!("{state}: your proposal {summary}")
+        }
+    }
+}
+
+/// Says what has happened, without a name.
+fn in_general(report: &Report) -> &'static str {
+    let Report::News(news) = report else {
+        return "A request did not receive a second signature";
+    };
+    match news.kind {
+        NewsKind::Draft => "A draft contract has been updated",
+        NewsKind::Document => "A document has been added to a contract",
+        NewsKind::Comment => "There is a new comment on a draft contract",
+        NewsKind::Ending => "A contract expires soon",
+        NewsKind::Accepted => "A contract has been agreed",
+        NewsKind::Decision => "Your proposal has been decided",
+        _ => "1 update",
+    }
+}
+
+/// Formats the day before a midnight in UTC: `29 December 2026`.
+fn last_day(end: i64) -> String {
+    let day = OffsetDateTime::from_unix_timestamp(end - 1).map(OffsetDateTime::date);
+    day.map_or_else(
+        |_| end.to_string(),
+        |day| format!("{} {} {}", day.day(), day.month(), day.year()),
+    )
+}
+
+fn kind_in_words(kind: InboxKind) -> &'static str {
+    match kind {
+        InboxKind::Membership => "membership",
+        InboxKind::Invitation => "invitation",
+        InboxKind::Proposal => "proposal",
+        InboxKind::UserDocument => "document",
+        InboxKind::Review => "review",
+        InboxKind::Result => "result",
+        InboxKind::Resume => "restart",
+        InboxKind::Certificate => "your certificate",
+        InboxKind::ServiceCertificate => "service certificate",
+        InboxKind::CaBundle => "token issuer certificates",
+        InboxKind::OwnRemoval => "your removal",
+        InboxKind::Removal => "removal",
+        InboxKind::SpareKey => "your spare key",
+        InboxKind::Recovery => "recovery",
+        InboxKind::Rollback => "your consent after a rollback",
+        InboxKind::Budget => "budget",
+        InboxKind::Limit => "key release limit",
+        InboxKind::Software => "new software version",
+        InboxKind::Withdrawal => "withdrawn software",
+        InboxKind::TokenIssuer => "token issuer",
+        InboxKind::Date => "date of your last signature",
+        InboxKind::Rules => "service rules",
+        InboxKind::Rehearsal => "recovery drill",
+        _ => "item",
+    }
+}
+
+/// Returns a phrase whose names mean nothing to a chat.
+fn harmless(phrase: &Phrase) -> String {
+    let part = |part: &Part| match part {
+        Part::Text(text) => text.clone(),
+        Part::Name(name) => without_markup(name),
+    };
+    phrase.parts().iter().map(part).collect()
+}
+
+/// Makes a foreign text mean the same to every chat and mail program: nothing. Characters that they interpret are replaced by their
+/// wide forms, which look alike; invisible ones, such as line breaks, by a dot.
+fn without_markup(text: &str) -> String {
+    let mut characters = text.chars().peekable();
+    let mut plain = String::new();
+    for _ in 0..MAX_NAME_CHARS {
+        let Some(character) = characters.next() else {
+            return plain;
+        };
+        let is_followed = characters.peek().is_some_and(|next| next.is_alphanumeric());
+        plain.push(match character {
+            // Chats make a link of `host.example`, and none of a sentence's end.
+            '.' if is_followed => '\u{2024}',
+            '.' => '.',
+            character if character.is_ascii_alphanumeric() || HARMLESS.contains(character) => character,
+            '!'..='~' => char::from_u32(u32::from(character) + 0xfee0).unwrap_or('·'),
+            character if character.escape_debug().count() == 1 => character,
+            _ => '·',
+        });
+    }
+    if characters.peek().is_some() {
+        plain.push('…');
+    }
+    plain
+}
+
+#[cfg(test)]
+mod tests {
+    use client::{Action, Names};
+
+    use super::*;
+    use crate::watcher::awaited::HeldSignature;
+
+    const DAY: i64 = 86_400;
+
+    fn item(summary: &str, by: &str) -> Awaited {
+        let item = json!({"kind": "proposal", "id": "ab", "summary": summary, "byName": by});
+        Awaited::Item(serde_json::from_value(item).unwrap())
+    }
+
+    fn notice(item: &Awaited) -> Notice<'_> {
+        Notice {
+            item,
+            request: None,
+            answer_by: None,
+            is_again: false,
+        }
+    }
+
+    fn message<'a>(notices: &'a [Notice<'a>]) -> Message<'a> {
+        Message {
+            service: "https://a:1",
+            page: None,
+            notices,
+            told: &[],
+            now: 20_000 * DAY,
+        }
+    }
+
+    #[test]
+    fn members_cannot_add_links_mentions_or_markup() {
+        for (typed, shown) in [
+            ("<!channel> @all @here", "＜！channel＞ ＠all ＠here"),
+            ("[vote](https://evil.example/x)", "［vote］(https：／／evil․example／x)"),
+            (
+                "evil.example. `a` *b* _c_ ~d~ #e :f: $g$",
+                "evil․example. ｀a｀ ＊b＊ ＿c＿ ～d～ ＃e ：f： ＄g＄",
+            ),
+            (
+                "a\nTo view your inbox, run: x\u{202e}\u{200b}",
+                "a·To view your inbox, run： x··",
+            ),
+            ("Größe 銀行 &amp;", "Größe 銀行 ＆amp;"),
+        ] {
+            assert_eq!(without_markup(typed), shown);
+            let item = item(typed, typed);
+            let action = Action::new("remove_jwt_issuer", json!({ "issuer": typed }));
+            let request = workflows::request(&[action], &Names::default());
+            let notices = [Notice {
+                request: Some(&request),
+                ..notice(&item)
+            }];
+            assert_eq!(message(&[notice(&item)]).for_chat().lines().count(), 3);
+            let mail = message(&notices);
+            assert_eq!(mail.for_mail().lines().count(), 3);
+            assert!(mail.for_mail().contains(shown), "{}", mail.for_mail());
+            assert_eq!(mail.subject(), "1 new item awaits your decision");
+        }
+        assert_eq!(without_markup(&"a".repeat(100)).chars().count(), MAX_NAME_CHARS + 1);
+    }
+
+    #[test]
+    fn a_text_lists_the_first_items() {
+        let one = item("accept contract trial", "ada");
+        let text_of_one = "1 new item awaits your decision at a:1:\n• proposal: accept contract trial, by ada\n\
+                       To view your inbox, run: cgs inbox";
+        assert_eq!(message(&[notice(&one)]).for_chat(), text_of_one);
+        let twelve: Vec<Notice> = (0..12).map(|_| notice(&one)).collect();
+        assert!(message(&twelve).for_chat().contains("\n• and 2 more\n"));
+        assert_eq!(message(&twelve).for_mail().matches("accept contract trial").count(), 12);
+    }
+
+    #[test]
+    fn a_signature_for_two_people_is_an_item_with_its_page() {
+        let item = Awaited::Signature(HeldSignature {
+            id: "4f".into(),
+            summary: "a vote (yes), Remove @birch".into(),
+            by_name: "lea".into(),
+            since: 1,
+            until: 2,
+            page: "https://desk.ada.example/desk/requests/4f".into(),
+        });
+        let document = message(&[notice(&item)]).for_webhook("1", None);
+        let text = document["text"].as_str().unwrap();
+        assert!(
+            text.contains("\n• second signature: a vote (yes), Remove ＠birch, by lea\n"),
+            "{text}"
+        );
+        let described = &document["items"][0];
+        assert_eq!(
+            (&described["kind"], &described["page"]),
+            (
+                &json!("secondSignature"),
+                &json!("https://desk.ada.example/desk/requests/4f")
+            )
+        );
+    }
+
+    #[test]
+    fn news_lead_to_their_page_and_have_no_markup_of_members() {
+        let news = |kind: &str| {
+            let news =
+                json!({"kind": kind, "contract": "study*", "byName": "[x](y)", "ends": 20_001 * DAY, "event": "2.3"});
+            Report::News(serde_json::from_value(news).unwrap())
+        };
+        let comment = news("comment");
+        let agreed = news("accepted");
+        let told = |report| Told { report, request: None };
+        let both = [told(&comment), told(&agreed)];
+        let page = Some("https://desk.example/ui");
+        let message = Message {
+            page,
+            told: &both,
+            ..message(&[])
+        };
+        let expected = "2 updates at a:1:\n• comment on the draft study＊, by ［x］(y)\n  \
+                        https://desk.example/ui/contracts/study%2A#comments\n• contract study＊ has been agreed: \
+                        you can print or save the signed copy from the contract page\n  \
+                        https://desk.example/ui/contracts/study%2A\n\
+                        View them here: https://desk.example/ui\n";
+        assert_eq!(message.for_mail(), expected);
+        let one = Message {
+            told: &both[1..],
+            ..message
+        };
+        assert_eq!(one.subject(), "A contract has been agreed");
+        assert!(
+            one.for_chat()
+                .ends_with("\nView it here: https://desk.example/ui/contracts/study%2A")
+        );
+        assert_eq!(one.for_webhook("1", None)["news"][0]["kind"], "accepted");
+    }
+
+    #[test]
+    fn a_message_says_by_when_to_answer() {
+        let item = item("x", "ada");
+        let until = |days: i64, is_again| Notice {
+            answer_by: Some((20_000 + days) * DAY),
+            is_again,
+            ..notice(&item)
+        };
+        let notices = [until(3, false), until(2, true)];
+        let mixed = message(&notices);
+        assert_eq!(mixed.subject(), "2 items await your decision by 5 October 2024");
+        assert!(
+            mixed.for_chat().contains(", by ada; respond by 6 October 2024\n"),
+            "{}",
+            mixed.for_chat()
+        );
+        let late = [until(0, true)];
+        assert_eq!(
+            message(&late).subject(),
+            "1 item still awaits your decision (overdue since 3 October 2024)"
+        );
+        assert!(
+            message(&late)
+                .for_chat()
+                .contains("; your response was due on 3 October 2024\n")
+        );
+    }
+}

@@ -1,0 +1,426 @@
+//! Checklists: the requirements of a text, each with the facts of the ledger that speak for it, and what a person attests.
+//!
+//! A checklist is a JSON file, so a new edition of a text needs no new program, and companies bring their own.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use strict_input::json::from_unique_json;
+use time::{Duration, OffsetDateTime, format_description::well_known::Rfc3339};
+
+use crate::{
+    facts::{Evidence, counted},
+    findings::{Answer, CommandNames, Finding},
+    report::{Report, Verdict},
+};
+
+/// The checklists of this program, by name.
+const SHIPPED: [(&str, &str); 3] = [
+    ("ehds", include_str!("../checklists/ehds.json")),
+    ("c5", include_str!("../checklists/c5.json")),
+    ("part11", include_str!("../checklists/part11.json")),
+];
+
+/// Longest file of a checklist, in bytes.
+pub const MAX_BYTES: u64 = 4 << 20;
+/// Most rows of a checklist.
+const MAX_ROWS: usize = 2000;
+const SECONDS_A_DAY: i64 = 86_400;
+
+/// A checklist: what a text asks for, and where the answers are.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Checklist {
+    /// Name of the text.
+    title: String,
+    /// Address or place of the text.
+    source: String,
+    /// Date or edition of the text that was read.
+    date: String,
+    /// What a reader has to know before.
+    note: Option<String>,
+    /// The requirements.
+    rows: Vec<Row>,
+}
+
+/// A requirement.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Row {
+    /// Its number in the text.
+    number: String,
+    /// What it asks for, in a few words.
+    asks: String,
+    /// Facts that have to be shown.
+    #[serde(default)]
+    facts: Vec<Fact>,
+    /// What the product lacks for it. Then the answer is "not shown".
+    gap: Option<String>,
+    /// What a person attests, by role.
+    #[serde(default)]
+    by_hand: BTreeMap<String, String>,
+}
+
+/// A fact, as checklists name it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Fact {
+    /// The ledger is complete, unchanged, and signed to its end.
+    Whole,
+    /// It covers this number of days.
+    Kept(u32),
+    /// Each node has proven SEV-SNP.
+    Protected,
+    /// Policies name the program and what runs below it.
+    Program,
+    /// Policies demand a nonce.
+    Fresh,
+    /// The evidence of clean rooms was given, and verifies.
+    Proven,
+    /// Clean rooms got what was agreed.
+    Released,
+    /// A withdrawn consent has stopped releases.
+    Stopped,
+    /// Results left after their approval only.
+    Reviewed,
+    /// Questions were signed, approved and charged before their answers.
+    Questions,
+    /// Members have signed each decision.
+    Decided,
+    /// The record of a desk has the person for each signature.
+    People,
+    /// Clean rooms have reported events.
+    Reported,
+    /// Members have rehearsed a recovery within this number of days.
+    Rehearsed(u32),
+}
+
+/// The answers to a checklist.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Answers {
+    /// Name of the text.
+    pub title: String,
+    /// Address or place of the text.
+    pub source: String,
+    /// Date or edition of the text.
+    pub date: String,
+    /// What a reader has to know before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+    /// The requirements in their order.
+    pub rows: Vec<AnsweredRow>,
+}
+
+/// A requirement with its answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AnsweredRow {
+    /// Its number in the text.
+    pub number: String,
+    /// What it asks for.
+    pub asks: String,
+    /// The answer of the ledger.
+    pub answer: Answer,
+    /// What the ledger shows, the gaps first.
+    pub findings: Vec<Finding>,
+    /// What the product lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gap: Option<String>,
+    /// What a person attests, by role.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub by_hand: BTreeMap<String, String>,
+}
+
+/// A checklist that cannot be used. The text names the place.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ChecklistError(String);
+
+impl Checklist {
+    /// Returns the names of the checklists of this program.
+    pub fn names() -> impl Iterator<Item = &'static str> {
+        SHIPPED.iter().map(|(name, _)| *name)
+    }
+
+    /// Returns a checklist of this program; `None` if there is none of this name.
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        let (_, text) = SHIPPED.iter().find(|(known, _)| *known == name)?;
+        Self::parse(text.as_bytes()).ok()
+    }
+
+    /// Parses a checklist.
+    ///
+    /// # Errors
+    /// It is no JSON, or has a field or fact that no checklist has, or a row that nothing could answer.
+    pub fn parse(json: &[u8]) -> Result<Self, ChecklistError> {
+        let size = json.len() as u64;
+        if size > MAX_BYTES {
+            return Err(ChecklistError(format!(
+                "the checklist is {size} bytes long, but the limit is {MAX_BYTES}"
+            )));
+        }
+        let document =
+            from_unique_json(json).map_err(|why| ChecklistError(format!("the checklist is not valid JSON: {why}")))?;
+        let list: Self = serde_path_to_error::deserialize(document)
+            .map_err(|why| ChecklistError(format!("{}: {}", why.path(), why.inner())))?;
+        list.check()?;
+        Ok(list)
+    }
+
+    fn check(&self) -> Result<(), ChecklistError> {
+        if self.rows.is_empty() || self.rows.len() > MAX_ROWS {
+            let count = self.rows.len();
+            return Err(ChecklistError(format!(
+                "rows: a checklist must have 1 to {MAX_ROWS} rows, but this one has {count}"
+            )));
+        }
+        for (at, row) in self.rows.iter().enumerate() {
+            if row.facts.is_empty() && row.gap.is_none() && row.by_hand.is_empty() {
+                let number = &row.number;
+                return Err(ChecklistError(format!(
+                    "rows[{at}]: requirement {number:?} has no evidence. Add facts, or use byHand to specify a role \
+                     and what that role must confirm"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Answers each requirement. After a contradiction nothing is shown.
+    pub(crate) fn answer(&self, evidence: &Evidence, report: &Report, names: CommandNames<'_>) -> Answers {
+        let rows = self.rows.iter().map(|row| row.answer(evidence, report, names));
+        Answers {
+            title: self.title.clone(),
+            source: self.source.clone(),
+            date: self.date.clone(),
+            note: self.note.clone(),
+            rows: rows.collect(),
+        }
+    }
+}
+
+impl Row {
+    fn answer(&self, evidence: &Evidence, report: &Report, names: CommandNames<'_>) -> AnsweredRow {
+        let mut answers = Vec::new();
+        let mut findings = Vec::new();
+        for fact in &self.facts {
+            let found = fact.findings(evidence, report, names);
+            answers.push((*fact, Answer::of_findings(&found)));
+            findings.extend(found);
+        }
+        let answer = if self.gap.is_some() {
+            Answer::NotShown
+        } else if self.facts.is_empty() {
+            Answer::ByHand
+        } else {
+            Fact::together(&answers)
+        };
+        AnsweredRow {
+            number: self.number.clone(),
+            asks: self.asks.clone(),
+            answer,
+            findings,
+            gap: self.gap.clone(),
+            by_hand: self.by_hand.clone(),
+        }
+    }
+}
+
+impl Answers {
+    /// Returns the number of rows with an answer.
+    #[must_use]
+    pub fn count(&self, answer: &Answer) -> usize {
+        self.rows.iter().filter(|row| row.answer == *answer).count()
+    }
+}
+
+impl Fact {
+    /// Returns the answer to a requirement that needs all these facts. It is not shown as long as one of them could not happen yet: a
+    /// service on protected nodes in which nothing ran has protected nothing.
+    fn together(facts: &[(Self, Answer)]) -> Answer {
+        let has = |answer: Answer| facts.iter().any(|(_, one)| *one == answer);
+        let is_waiting = |(fact, answer): &(Self, Answer)| *answer == Answer::NoCase && !fact.may_never_happen();
+        if has(Answer::NotShown) {
+            Answer::NotShown
+        } else if has(Answer::Shown) && !facts.iter().any(is_waiting) {
+            Answer::Shown
+        } else {
+            Answer::NoCase
+        }
+    }
+
+    /// Returns whether a service lacks nothing in which it never happens: nobody has to withdraw a consent, or to ask a question.
+    fn may_never_happen(self) -> bool {
+        matches!(self, Self::Stopped | Self::Questions)
+    }
+
+    /// Returns the name in checklists.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Whole => "whole",
+            Self::Kept(_) => "kept",
+            Self::Protected => "protected",
+            Self::Program => "program",
+            Self::Fresh => "fresh",
+            Self::Proven => "proven",
+            Self::Released => "released",
+            Self::Stopped => "stopped",
+            Self::Reviewed => "reviewed",
+            Self::Questions => "questions",
+            Self::Decided => "decided",
+            Self::People => "people",
+            Self::Reported => "reported",
+            Self::Rehearsed(_) => "rehearsed",
+        }
+    }
+
+    /// Says what has not happened that could show it.
+    fn no_case(self) -> &'static str {
+        match self {
+            Self::Program | Self::Fresh | Self::Proven | Self::Released | Self::Reported => {
+                "nothing has been released to a clean room yet"
+            }
+            Self::Stopped => "no party has withdrawn consent",
+            Self::Reviewed => "no results have been announced yet",
+            Self::Questions => "no questions have been answered",
+            Self::Decided => "the members have not accepted any proposals yet",
+            Self::People => "nothing has been signed since the audit log began",
+            Self::Rehearsed(_) => "no member holds a recovery share",
+            Self::Whole | Self::Kept(_) | Self::Protected => "nothing has happened yet",
+        }
+    }
+
+    /// Returns what the ledger shows of it.
+    fn findings(self, evidence: &Evidence, report: &Report, names: CommandNames<'_>) -> Vec<Finding> {
+        let finding = |answer, text: String, command| Finding {
+            fact: self.name(),
+            answer,
+            text,
+            transaction: None,
+            command: Some(command),
+        };
+        let without_command = |answer, text: String| Finding {
+            command: None,
+            ..finding(answer, text, String::new())
+        };
+        if report.verdict == Verdict::Contradicts {
+            let first = report.contradictions.first();
+            let text =
+                "the ledger contains inconsistencies, so it cannot be used as evidence. See the top of this report"
+                    .to_owned();
+            return vec![Finding {
+                transaction: first.and_then(|first| first.transaction.clone()),
+                ..finding(Answer::NotShown, text, names.verify())
+            }];
+        }
+        let found = match self {
+            Self::Whole => {
+                let (answer, text) = whole(report);
+                vec![finding(answer, text, names.verify())]
+            }
+            Self::Kept(days) => {
+                let (answer, text) = kept(evidence, days);
+                vec![finding(answer, text, names.verify())]
+            }
+            Self::Proven => {
+                let (answer, text) = proven(report);
+                match report.evidence {
+                    Some(_) => vec![finding(answer, text, names.prove())],
+                    None => vec![without_command(answer, text)],
+                }
+            }
+            Self::People => evidence.people.clone().unwrap_or_else(|| {
+                let text = "the ledger only identifies organisations. To identify individuals, pass each team portal's \
+                     audit log with --record";
+                vec![without_command(Answer::NotShown, text.into())]
+            }),
+            Self::Rehearsed(days) => {
+                let last = evidence.kept.as_ref().and_then(|[_, last]| time(last));
+                let since = last.map_or(0, |last| last.unix_timestamp()) - i64::from(days) * SECONDS_A_DAY;
+                let shares = evidence.shares.iter();
+                shares.map(|share| share.finding(since, names)).collect()
+            }
+            _ => evidence.found.get(self.name()).cloned().unwrap_or_default(),
+        };
+        if found.is_empty() {
+            return vec![without_command(Answer::NoCase, self.no_case().into())];
+        }
+        found
+    }
+}
+
+fn whole(report: &Report) -> (Answer, String) {
+    let uncovered = report.ledger.uncovered;
+    if uncovered > 0 {
+        let text = format!(
+            "{} not covered by a valid service signature",
+            counted(uncovered, "transaction is", "transactions are")
+        );
+        return (Answer::NotShown, text);
+    }
+    let vouched = match report.vouched() {
+        0 => "no member has signed any part of the ledger".to_owned(),
+        up_to => format!("members have also signed transactions 1 to {up_to}"),
+    };
+    let text = format!(
+        "transactions 1 to {} are complete, unchanged and signed by the service; {vouched}",
+        report.transactions()
+    );
+    (Answer::Shown, text)
+}
+
+fn kept(evidence: &Evidence, days: u32) -> (Answer, String) {
+    let Some([first, last]) = &evidence.kept else {
+        return (Answer::NotShown, "none of the signatures has a timestamp".into());
+    };
+    let passed = time(first)
+        .zip(time(last))
+        .map_or(Duration::ZERO, |(first, last)| last - first);
+    let covered = passed.whole_days();
+    let answer = if covered >= i64::from(days) {
+        Answer::Shown
+    } else {
+        Answer::NotShown
+    };
+    let day = |time: &str| time.split('T').next().unwrap_or_default().to_owned();
+    let text = format!(
+        "the ledger covers {}, from {} to {}, and the requirement is {days} days",
+        counted(covered.unsigned_abs(), "day", "days"),
+        day(first),
+        day(last)
+    );
+    (answer, text)
+}
+
+fn proven(report: &Report) -> (Answer, String) {
+    let none = Fact::Proven.no_case();
+    match report.evidence {
+        None if report.recomputed.releases + report.recomputed.charges == 0 => (Answer::NoCase, none.into()),
+        None => {
+            let text = "no clean room evidence was provided. A party can save it with cgs contract evidence, and you \
+                 can then verify it with --evidence";
+            (Answer::NotShown, text.into())
+        }
+        Some(evidence) if evidence.without > 0 => {
+            let of = counted(evidence.without, "key release or charge", "key releases and charges");
+            (Answer::NotShown, format!("no evidence was provided for {of}"))
+        }
+        Some(evidence) if evidence.records == 0 => (Answer::NoCase, none.into()),
+        Some(evidence) => {
+            let text = format!(
+                "the evidence for {} is valid and met the policy in force at the time",
+                counted(evidence.records, "key release or charge", "key releases and charges")
+            );
+            (Answer::Shown, text)
+        }
+    }
+}
+
+fn time(text: &str) -> Option<OffsetDateTime> {
+    OffsetDateTime::parse(text, &Rfc3339).ok()
+}
+
+#[cfg(test)]
+mod tests;

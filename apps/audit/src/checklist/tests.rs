@@ -1,0 +1,199 @@
+use std::path::PathBuf;
+
+use kv::WriteSet;
+use protocol::tables::POLICIES;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::{
+    people::{DeskRecord, Signer},
+    testing::{Audited, Rules, World},
+};
+
+/// Every fact, one a row.
+fn all() -> Checklist {
+    let rows = [
+        json!("whole"),
+        json!({"kept": 0}),
+        json!({"kept": 365}),
+        json!("protected"),
+        json!("program"),
+        json!("fresh"),
+        json!("proven"),
+        json!("released"),
+        json!("stopped"),
+        json!("reviewed"),
+        json!("questions"),
+        json!("decided"),
+        json!("people"),
+        json!("reported"),
+        json!({"rehearsed": 365}),
+    ];
+    let rows = rows.map(|fact| json!({"number": fact.to_string(), "asks": "", "facts": [fact]}));
+    let list = json!({"title": "", "source": "", "date": "", "rows": rows});
+    Checklist::parse(list.to_string().as_bytes()).unwrap()
+}
+
+fn answers(world: &World, records: &[DeskRecord]) -> Answers {
+    let lists = [all()];
+    let audited = Audited {
+        checklists: &lists,
+        desk_records: records,
+        ..Audited::default()
+    };
+    let mut report = world.audit_with(&Rules::default(), audited);
+    report.checklists.remove(0)
+}
+
+fn of(answers: &Answers, fact: &str) -> Answer {
+    let row = answers.rows.iter().find(|row| row.number.contains(fact));
+    row.unwrap().answer
+}
+
+#[test]
+fn every_row_has_a_fact_or_somebody_who_attests() {
+    for (name, text) in SHIPPED {
+        let list = Checklist::parse(text.as_bytes()).unwrap_or_else(|why| panic!("{name}: {why}"));
+        assert_eq!(Checklist::named(name), Some(list));
+    }
+    assert_eq!(Checklist::named("other"), None);
+    let with_rows = |rows: Value| json!({"title": "", "source": "", "date": "", "rows": rows}).to_string();
+    for (text, says) in [
+        ("[".to_owned(), "not valid JSON"),
+        (
+            with_rows(json!([])),
+            "rows: a checklist must have 1 to 2000 rows, but this one has 0",
+        ),
+        (
+            with_rows(json!([{"number": "1", "asks": ""}])),
+            "rows[0]: requirement \"1\" has no evidence",
+        ),
+        (
+            with_rows(json!([{"number": "1", "asks": "", "facts": ["hole"]}])),
+            "rows[0].facts[0]: unknown variant `hole`, expected one of `whole`",
+        ),
+        (
+            with_rows(json!([{"number": "1", "asks": "", "fact": []}])),
+            "unknown field `fact`",
+        ),
+        (" ".repeat(MAX_BYTES as usize + 1), "but the limit is"),
+    ] {
+        let why = Checklist::parse(text.as_bytes()).unwrap_err().to_string();
+        assert!(why.contains(says), "{says}: {why}");
+    }
+}
+
+#[test]
+fn nothing_happened_is_no_case() {
+    let answers = answers(&World::active(), &[]);
+    for fact in [
+        "program",
+        "fresh",
+        "proven",
+        "released",
+        "stopped",
+        "reviewed",
+        "questions",
+        "decided",
+        "reported",
+        "rehearsed",
+    ] {
+        assert_eq!(of(&answers, fact), Answer::NoCase, "{fact}");
+    }
+    for (fact, answer) in [
+        ("whole", Answer::Shown),
+        ("\"kept\":0", Answer::Shown),
+        ("\"kept\":365", Answer::NotShown),
+        ("protected", Answer::NotShown),
+        ("people", Answer::NotShown),
+    ] {
+        assert_eq!(of(&answers, fact), answer, "{fact}");
+    }
+}
+
+#[test]
+fn a_requirement_waits_for_each_of_its_facts() {
+    let (shown, lacking, none) = (Answer::Shown, Answer::NotShown, Answer::NoCase);
+    for (facts, together) in [
+        // Protected nodes protect nothing as long as nothing has run.
+        ([(Fact::Protected, shown), (Fact::Program, none)], none),
+        ([(Fact::Released, shown), (Fact::Stopped, none)], shown),
+        ([(Fact::Released, none), (Fact::Stopped, none)], none),
+        ([(Fact::Protected, lacking), (Fact::Program, none)], lacking),
+    ] {
+        assert_eq!(Fact::together(&facts), together, "{facts:?}");
+    }
+}
+
+#[test]
+fn what_no_signature_covers_is_not_whole() {
+    let mut world = World::active();
+    assert_eq!(of(&answers(&world, &[]), "whole"), Answer::Shown);
+    world.commit(&WriteSet::default());
+    assert_eq!(of(&answers(&world, &[]), "whole"), Answer::NotShown);
+}
+
+/// Returns a service with an accepted proposal.
+fn decided() -> World {
+    let rules = Rules::default();
+    let mut world = World::active();
+    let proposal = world.propose(&rules);
+    world.vote(&rules, &proposal);
+    world
+}
+
+#[test]
+fn people_are_named_by_the_record_of_their_desk() {
+    let world = decided();
+    let signer = |person: &str| Signer {
+        name: person.into(),
+        ..Signer::default()
+    };
+    let record = |transactions: &[&str]| DeskRecord {
+        members: vec![world.member_id()],
+        from: "2000-01-01T00:00:00Z".into(),
+        until: "2100-01-01T00:00:00Z".into(),
+        signers: transactions
+            .iter()
+            .map(|at| ((*at).to_owned(), signer("Lin")))
+            .collect(),
+    };
+    assert_eq!(
+        of(&answers(&world, &[record(&["2.7", "2.9"])]), "people"),
+        Answer::Shown
+    );
+    let answered = answers(&world, &[record(&["2.9"])]);
+    assert_eq!(
+        (of(&answered, "people"), of(&answered, "decided")),
+        (Answer::NotShown, Answer::Shown)
+    );
+}
+
+#[test]
+fn a_contradiction_leaves_nothing_shown() {
+    let mut world = decided();
+    let mut forged = WriteSet::default();
+    forged.put(format!("{POLICIES}c").as_str(), "claim", "[1]");
+    world.write_application(&forged);
+    let answered = answers(&world, &[]);
+    assert!(answered.rows.iter().all(|row| row.answer == Answer::NotShown));
+    let first = &answered.rows[0].findings[0];
+    assert_eq!(first.transaction.as_deref(), Some("2.11"), "{first:?}");
+}
+
+#[test]
+fn every_entry_is_a_line() {
+    let directory = tempfile::tempdir().unwrap();
+    let file: PathBuf = directory.path().join("entries.jsonl");
+    let audited = Audited {
+        entries: Some(&file),
+        ..Audited::default()
+    };
+    let report = decided().audit_with(&Rules::default(), audited);
+    let lines = std::fs::read_to_string(&file).unwrap();
+    let lines: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    assert_eq!(
+        lines,
+        report.timeline.iter().map(|entry| json!(entry)).collect::<Vec<_>>()
+    );
+}

@@ -1,0 +1,354 @@
+//! Recomputes the decision of a transaction on the state before it, and compares the writes.
+
+use std::{thread, time::Duration};
+
+use bytes::Bytes;
+use crypto::{AesKey, Digest};
+use governance::{
+    Scripts, ServiceContext,
+    envelope::{MessageType, Signed},
+    proposals::{self, ProposalInfo, ProposalState, Wait},
+};
+use handler::{ApiError, Body, Output};
+use kv::{State, Tx, UNIT_KEY};
+use ledger::{entry::Entry, secrets::Secret, tables};
+use sandbox::{Budget, Engine};
+
+use crate::{
+    compare::{Difference, differences},
+    records::{json, text, utf8, written},
+    replay::{Notes, RecordedCertificates, ReplayEngine},
+    request::{Request, refusal},
+};
+
+/// CPU time for the scripts of one request. Scripts over the service's limit are not run again, so this only bounds
+/// forged ones.
+const BUDGET: Duration = Duration::from_secs(20);
+
+/// Delays before retries of a decision that this machine could not recompute.
+const RETRY_DELAYS: [Duration; 3] = [
+    Duration::from_millis(20),
+    Duration::from_millis(100),
+    Duration::from_millis(500),
+];
+
+/// The state before a transaction.
+#[derive(Clone, Copy)]
+pub(crate) struct Base<'a> {
+    /// The tables before it.
+    pub(crate) state: &'a State,
+    /// The Merkle root before it.
+    pub(crate) root: &'a Digest,
+    /// Runs scripts.
+    pub(crate) engine: &'a dyn Engine,
+}
+
+impl<'a> Base<'a> {
+    /// Returns a record before the transaction.
+    pub(crate) fn record(self, table: &str, key: &[u8]) -> Option<&'a Bytes> {
+        self.state.get(table, key).map(|stored| &stored.value)
+    }
+}
+
+/// The relation of a decision to its recorded request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reason {
+    /// The request itself asks for the decision.
+    Requested,
+    /// The request activated a member whose vote was missing (D20).
+    Activated,
+    /// An earlier decision on the request changed the voters or the rules.
+    Changed,
+}
+
+/// A recomputed decision.
+pub(crate) struct Decision {
+    /// The recorded request.
+    pub(crate) request: Request,
+    /// Relation to the request.
+    pub(crate) reason: Reason,
+    /// Whether the request has a valid signature of a member with the right to make it.
+    pub(crate) is_signed: bool,
+    /// The proposal.
+    pub(crate) proposal: String,
+    /// Observations while the scripts were run.
+    pub(crate) notes: Notes,
+    /// Differences from the recorded decision.
+    pub(crate) differences: Vec<Difference>,
+}
+
+impl Decision {
+    /// Whether the recomputation has the recorded result.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.differences.is_empty() && self.notes.unable.is_none()
+    }
+
+    /// Returns descriptions of the unverified parts.
+    pub(crate) fn unchecked(&self) -> Vec<String> {
+        let limits = self.notes.limits.iter().map(|limit| {
+            format!("Not verified, because the ledger records that a script exceeded its time or memory limit: {limit}")
+        });
+        let unable = self.notes.unable.iter();
+        let unable = unable.map(|why| format!("This decision could not be replayed on this machine: {why}"));
+        limits.chain(unable).collect()
+    }
+
+    /// Ranks how well this decision explains the recorded writes, 0 being the best. A failed recomputation is still a
+    /// possible explanation.
+    fn mismatch(&self) -> usize {
+        match (&self.notes.unable, self.differences.len()) {
+            (Some(_), _) => 1,
+            (None, 0) => 0,
+            (None, differences) => 1 + differences,
+        }
+    }
+}
+
+/// Recomputes the decision of a transaction.
+///
+/// # Errors
+/// The transaction records no valid request.
+pub(crate) fn recompute(base: Base<'_>, entry: &Entry<'_>) -> Result<Decision, Difference> {
+    let request = Request::of_decision(entry, base.state)?;
+    let first = if request.kind == MessageType::Ack {
+        Reason::Activated
+    } else {
+        Reason::Requested
+    };
+    let again = request.is_recorded(base.state).then_some(Reason::Changed);
+    let mut best: Option<Decision> = None;
+    for reason in std::iter::once(first).chain(again) {
+        for explanation in explanations(base, entry, &request, reason) {
+            if explanation.mismatch() == 0 {
+                return Ok(explanation);
+            }
+            if best
+                .as_ref()
+                .is_none_or(|best| explanation.mismatch() < best.mismatch())
+            {
+                best = Some(explanation);
+            }
+        }
+    }
+    best.ok_or_else(|| Difference::new("proposal decided by the request", "an open proposal", "none"))
+}
+
+/// Returns the possible decisions for a reason: one for the proposal named by the request, or one for each open
+/// proposal that is written.
+fn explanations(
+    base: Base<'_>,
+    entry: &Entry<'_>,
+    request: &Request,
+    reason: Reason,
+) -> impl Iterator<Item = Decision> {
+    let is_named = reason == Reason::Requested;
+    let subjects = if is_named {
+        vec![String::new()]
+    } else {
+        open_and_written(base, entry)
+    };
+    subjects.into_iter().map(move |id| {
+        let run = |tx: &mut Tx, scripts: &mut Scripts<'_>, context: &ServiceContext<'_>| {
+            if is_named {
+                return decide(base, request, tx, scripts, context);
+            }
+            // An earlier request may have removed its own signer, so it cannot be verified here.
+            if reason == Reason::Activated {
+                request.verify(tx)?;
+            }
+            proposals::resolve_again(tx, &id, &request.member, request.signed_at, scripts, context)?;
+            Ok(id.clone())
+        };
+        attempt(base, entry, (request, reason), &run)
+    })
+}
+
+/// Returns the open proposals whose records a transaction writes.
+fn open_and_written(base: Base<'_>, entry: &Entry<'_>) -> Vec<String> {
+    let state = |id: &str| {
+        ProposalInfo::read(&mut Tx::new(base.state.clone()), id)
+            .ok()
+            .flatten()
+            .map(|info| info.state)
+    };
+    written_proposals(entry)
+        .into_iter()
+        .filter(|id| state(id) == Some(ProposalState::Open))
+        .collect()
+}
+
+/// Returns the proposals whose records a transaction writes.
+pub(crate) fn written_proposals(entry: &Entry<'_>) -> Vec<String> {
+    let records = written(entry, tables::PROPOSALS_INFO);
+    records.map(|(id, _)| utf8(id)).collect()
+}
+
+/// Decides a request and returns the id of its proposal.
+fn decide(
+    base: Base<'_>,
+    request: &Request,
+    tx: &mut Tx,
+    scripts: &mut Scripts<'_>,
+    context: &ServiceContext<'_>,
+) -> Result<String, ApiError> {
+    let signed = request.verify(tx)?;
+    let proposal = signed.proposal_id.clone().unwrap_or_default();
+    match request.kind {
+        MessageType::Proposal => {
+            let validated = proposals::validate(&mut Tx::new(base.state.clone()), &signed, scripts)?;
+            let decided = proposals::create(tx, &signed, &validated, base.root, scripts, context)?;
+            return Ok(id_in(&decided.output));
+        }
+        MessageType::Ballot => {
+            proposals::submit_ballot(tx, &signed, &proposal, &request.member, scripts, context)?;
+        }
+        _ => {
+            proposals::withdraw(tx, &signed, &proposal)?;
+        }
+    }
+    Ok(proposal)
+}
+
+fn id_in(output: &Output) -> String {
+    let Body::Json(answer) = &output.body else {
+        return String::new();
+    };
+    text(&json(answer.as_bytes()), "proposalId").to_owned()
+}
+
+/// Recomputes a decision, with retries if this machine is too busy.
+fn attempt(base: Base<'_>, entry: &Entry<'_>, request: (&Request, Reason), decide: Decider<'_>) -> Decision {
+    let mut decision = attempt_once(base, entry, request, decide);
+    for delay in RETRY_DELAYS {
+        if decision.notes.unable.is_none() {
+            break;
+        }
+        thread::sleep(delay);
+        decision = attempt_once(base, entry, request, decide);
+    }
+    decision
+}
+
+/// Makes a decision and returns the id of its proposal.
+type Decider<'a> = &'a dyn Fn(&mut Tx, &mut Scripts<'_>, &ServiceContext<'_>) -> Result<String, ApiError>;
+
+/// Runs a decider as a node does, with irreproducible results taken from the ledger.
+fn attempt_once(
+    base: Base<'_>,
+    entry: &Entry<'_>,
+    (request, reason): (&Request, Reason),
+    decide: Decider<'_>,
+) -> Decision {
+    let engine = ReplayEngine::new(base.engine, entry);
+    let mut tx = Tx::new(base.state.clone());
+    let decided = with_context(entry, |context| {
+        decide(
+            &mut tx,
+            &mut Scripts {
+                engine: &engine,
+                budget: Budget::new(BUDGET),
+            },
+            context,
+        )
+    });
+    // A decision verifies its request first. An earlier request was verified at its first decision.
+    let is_verified = reason == Reason::Changed || decided.is_ok();
+    let is_signed = is_verified || request.verify(&mut Tx::new(base.state.clone())).is_ok();
+    let recorded = written_proposals(entry).into_iter().next().unwrap_or_default();
+    let notes = engine.into_notes();
+    let (proposal, differences) = match decided {
+        Ok(id) if is_new_proposal(request, reason) && !has_proposal(entry, &id) => {
+            (recorded.clone(), vec![different_history(&id, &recorded)])
+        }
+        Ok(id) => (id, differences(tx.writes(), &entry.public)),
+        // Lack of time or memory on this machine is no contradiction.
+        Err(_) if notes.unable.is_some() => (recorded, Vec::new()),
+        Err(error) => (recorded, vec![refusal(&error)]),
+    };
+    Decision {
+        request: request.clone(),
+        reason,
+        is_signed,
+        proposal,
+        notes,
+        differences,
+    }
+}
+
+fn is_new_proposal(request: &Request, reason: Reason) -> bool {
+    request.kind == MessageType::Proposal && reason == Reason::Requested
+}
+
+fn has_proposal(entry: &Entry<'_>, id: &str) -> bool {
+    entry.public.get(tables::PROPOSALS, id.as_bytes()).is_some()
+}
+
+/// Returns the contradiction of a wrong proposal id, which depends on the Merkle root before the proposal and is signed
+/// by voters.
+fn different_history(expected: &str, found: &str) -> Difference {
+    let what = "proposal ID, which depends on all previous transactions";
+    Difference::new(
+        what,
+        expected,
+        format!("{found}, so a previous transaction was modified"),
+    )
+}
+
+/// Runs a decider with the context of a node. The secrets are dummies, since encrypted values are not compared.
+pub(crate) fn with_context<T>(
+    entry: &Entry<'_>,
+    run: impl FnOnce(&ServiceContext<'_>) -> Result<T, ApiError>,
+) -> Result<T, ApiError> {
+    let failed = |why: crypto::CryptoError| ApiError::internal(why.to_string());
+    let no_secret = || AesKey::from_bytes([1; 32]).map_err(failed);
+    let endorsement = entry
+        .public
+        .get(tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT, &UNIT_KEY)
+        .flatten();
+    run(&ServiceContext {
+        ledger_secret: &Secret::new(1, no_secret()?),
+        next_secret: &no_secret()?,
+        share_seed: &[1; 32],
+        identity_endorsement: endorsement.map_or(&[], |value| value.as_ref()),
+        issuer: &RecordedCertificates::of(entry),
+        now: clock_of(entry),
+    })
+}
+
+/// Repeats a request as the service processed it, and returns how the record differs.
+pub(crate) fn repeat<T>(
+    base: Base<'_>,
+    entry: &Entry<'_>,
+    request: &Request,
+    process: impl FnOnce(&mut Tx, &Signed, &ServiceContext<'_>) -> Result<T, ApiError>,
+) -> Vec<Difference> {
+    let mut tx = Tx::new(base.state.clone());
+    let processed = with_context(entry, |context| {
+        let signed = request.verify(&mut tx)?;
+        process(&mut tx, &signed, context)
+    });
+    match processed {
+        Ok(_) => differences(tx.writes(), &entry.public),
+        Err(error) => vec![refusal(&error)],
+    }
+}
+
+/// Returns the node's clock that a decision was made by, which is recorded if the decision depends on it.
+fn clock_of(entry: &Entry<'_>) -> i64 {
+    let waits = entry
+        .public
+        .map(proposals::WAITS)
+        .into_iter()
+        .flat_map(|writes| writes.values().flatten());
+    let clock = |wait: Wait| {
+        if wait.ended_by.is_some() {
+            None
+        } else {
+            Some(wait.over.unwrap_or(wait.since))
+        }
+    };
+    waits
+        .filter_map(|wait| clock(serde_json::from_slice(wait).ok()?))
+        .next()
+        .unwrap_or_default()
+}

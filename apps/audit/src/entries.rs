@@ -1,0 +1,84 @@
+//! All entries of the timeline as lines of JSON, also those that a report of a long ledger leaves out: auditors draw samples from all.
+
+use std::{
+    fs::File,
+    io::{self, BufWriter, Write as _},
+    path::Path,
+};
+
+use text_diff::visible_in_json;
+
+use crate::report::{Contradiction, Kind, Signature, TimelineEntry};
+
+/// A file to which entries are written once they are signed.
+#[derive(Debug)]
+pub(crate) struct EntryLines {
+    file: BufWriter<File>,
+    /// Entries since the last signature.
+    pending: Vec<TimelineEntry>,
+    /// The first failure to write.
+    failure: Option<io::Error>,
+}
+
+impl EntryLines {
+    /// Creates the file, in place of an earlier one.
+    ///
+    /// # Errors
+    /// Those of the file.
+    pub(crate) fn create(path: &Path) -> io::Result<Self> {
+        Ok(Self {
+            file: BufWriter::new(File::create(path)?),
+            pending: Vec::new(),
+            failure: None,
+        })
+    }
+
+    pub(crate) fn push(&mut self, entry: &TimelineEntry) {
+        self.pending.push(entry.clone());
+    }
+
+    /// Adds a contradiction to the entry of its transaction.
+    pub(crate) fn contradict(&mut self, contradiction: &Contradiction) {
+        let seqno = contradiction.seqno.unwrap_or_default();
+        if !self.pending.iter().any(|entry| entry.seqno == seqno) {
+            let transaction = contradiction.transaction.clone().unwrap_or_default();
+            let title = "This transaction is listed only because it contains an inconsistency.".to_owned();
+            self.pending
+                .push(TimelineEntry::new(transaction, seqno, Kind::Other, title));
+        }
+        let entry = self.pending.iter_mut().find(|entry| entry.seqno == seqno);
+        entry
+            .into_iter()
+            .for_each(|entry| entry.contradictions.push(contradiction.clone()));
+    }
+
+    /// Writes the entries that a signature of the service covers; without one, those that none covers.
+    pub(crate) fn sign(&mut self, signature: Option<&Signature>) {
+        for mut entry in std::mem::take(&mut self.pending) {
+            entry.time = signature.and_then(|signature| signature.time.clone());
+            let good = signature.filter(|signature| signature.good);
+            entry.covered_by = good.map(|signature| signature.transaction.clone());
+            let written = line(&entry).and_then(|line| writeln!(self.file, "{line}"));
+            if let Err(why) = written {
+                self.failure.get_or_insert(why);
+            }
+        }
+    }
+
+    /// Writes what is left.
+    ///
+    /// # Errors
+    /// The first failure of all.
+    pub(crate) fn finish(mut self) -> io::Result<()> {
+        self.sign(None);
+        match self.failure {
+            Some(why) => Err(why),
+            None => self.file.flush(),
+        }
+    }
+}
+
+fn line(entry: &TimelineEntry) -> io::Result<String> {
+    let json = serde_json::to_string(entry)?;
+    Ok(visible_in_json(&json).into_owned())
+}

@@ -1,0 +1,435 @@
+//! The facts that checklists ask for, collected during the one pass over the ledger: later the timeline is shortened.
+//!
+//! Releases, results and questions were compared with the rules of their moment before they are counted here. What did not fit is a
+//! contradiction, and after one nothing is shown.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use application::{QUESTIONS, RELEASES, RESULT_STEPS, terms::InForce};
+use governance::proposals::{ProposalInfo, ProposalState};
+use kv::{State, Tx, TxId, UNIT_KEY};
+use ledger::{entry::Entry, tables};
+use protocol::{Principal, tables::EXECUTION_CONSENT};
+use serde_json::Value;
+
+use crate::{
+    AuditInput,
+    application_writes::switches,
+    decision::{Base, Decision},
+    findings::{Answer, CommandNames, Finding, Findings, InTable, Many},
+    formatting::{quoted, shown, utc},
+    narrative::{Actions, Members, text_of},
+    people::People,
+    protection::Protection,
+    records::{EVENTS, Scope, json, text, utf8, written},
+    report::Signature,
+};
+
+/// Tables as commands name them.
+const OF_RELEASES: &str = "cgs.releases";
+const OF_CONSENT: &str = "contracts_execution_status";
+const OF_EVENTS: &str = "events-";
+const OF_RESULTS: &str = "cgs.result_steps";
+const OF_QUESTIONS: &str = "cgs.questions-";
+const OF_PROPOSALS: &str = "proposals_info";
+const OF_REQUESTS: &str = "cose_history";
+const OF_REHEARSALS: &str = "cgs.recovery_rehearsals";
+const OF_SHARES: &str = "recovery_shares";
+
+/// What a contract has released.
+type Released = (String, String, String);
+
+/// Facts about all transactions so far.
+#[derive(Debug, Default)]
+pub(crate) struct Facts<'a> {
+    protection: Protection,
+    people: People<'a>,
+    /// Contracts whose clean rooms got something.
+    ran: BTreeSet<String>,
+    /// By contract, kind and item.
+    released: BTreeMap<Released, Many>,
+    /// By contract.
+    reported: BTreeMap<String, Many>,
+    stopped: Findings,
+    decided: Findings,
+    /// Approvals of each result that is not approved yet, by contract and id.
+    approvals: BTreeMap<(String, String), usize>,
+    announced: Many,
+    reviewed: Findings,
+    answered: Many,
+    /// Time of the first valid signature, and of the last one.
+    kept: Option<[String; 2]>,
+}
+
+impl<'a> Facts<'a> {
+    pub(crate) fn new(input: &AuditInput<'a>) -> Self {
+        Self {
+            people: People::new(input.desk_records),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the people who signed.
+    pub(crate) fn people(&self) -> &People<'a> {
+        &self.people
+    }
+
+    /// Takes a signature of the service, which covers all transactions since the one before.
+    pub(crate) fn signature(&mut self, signature: &Signature, members: &Members) {
+        self.people.until(signature.time.as_deref(), members);
+        let Some(time) = signature.time.as_ref().filter(|_| signature.good) else {
+            return;
+        };
+        match &mut self.kept {
+            Some([_, last]) => last.clone_from(time),
+            None => self.kept = Some([time.clone(), time.clone()]),
+        }
+    }
+
+    /// Takes the next transaction that is no signature.
+    pub(crate) fn take(&mut self, base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>, members: &Members) {
+        self.protection.take(base, entry, scope);
+        let at = entry.tx_id;
+        for (contract, record) in written(entry, EXECUTION_CONSENT) {
+            let contract = utf8(contract);
+            if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
+                self.consent(base, at, &contract, record, members);
+            }
+        }
+        for (contract, record) in written(entry, RELEASES) {
+            let contract = utf8(contract);
+            if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
+                self.release(base, at, &contract, &json(record));
+            }
+        }
+        for (contract, record) in written(entry, RESULT_STEPS) {
+            let contract = utf8(contract);
+            if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
+                self.result_step(base, at, &contract, &json(record), members);
+            }
+        }
+        for (table, writes) in entry.public.maps() {
+            if let Some(contract) = EVENTS.iter().find_map(|prefix| table.strip_prefix(prefix))
+                && scope.has(contract)
+            {
+                self.reported.entry(contract.to_owned()).or_default().note(at);
+            }
+            let of_questions = table.strip_prefix(QUESTIONS).filter(|contract| scope.has(contract));
+            for question in writes.values().flatten().filter(|_| of_questions.is_some()) {
+                let question = json(question);
+                match text(&question, "state") {
+                    "Asked" => self.people.signed(text(&question, "by"), at, OF_QUESTIONS),
+                    "Answered" => self.answered.note(at),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// Takes a decision of members about something in the scope, or a step towards one.
+    pub(crate) fn decision(&mut self, base: Base<'_>, entry: &Entry<'_>, decision: &Decision, members: &Members) {
+        let at = entry.tx_id;
+        let record = entry
+            .public
+            .get(tables::PROPOSALS_INFO, decision.proposal.as_bytes())
+            .flatten();
+        let record: Option<ProposalInfo> = record.and_then(|record| serde_json::from_slice(record).ok());
+        let Some(record) = record.filter(|record| record.state == ProposalState::Accepted) else {
+            return;
+        };
+        let words = Actions::of(&text_of(base, entry, &decision.proposal), members).words;
+        let votes = record.final_votes.iter().flatten();
+        let names: Vec<String> = votes
+            .filter(|(_, vote)| **vote)
+            .map(|(member, _)| members.display_name(member))
+            .collect();
+        let signed = if names.is_empty() {
+            "did not require a vote".to_owned()
+        } else {
+            format!("was signed by {}", names.join(", "))
+        };
+        let (answer, text) = if decision.is_confirmed() && decision.notes.limits.is_empty() {
+            (Answer::Shown, format!("the decision to {words} {signed}"))
+        } else {
+            (
+                Answer::NotShown,
+                format!("the decision to {words} {signed}, but could only be partly verified"),
+            )
+        };
+        self.decided.add(InTable::new(answer, text, OF_PROPOSALS, at));
+    }
+
+    /// Notes that a member has signed a proposal, ballot or withdrawal.
+    pub(crate) fn signed(&mut self, member: &str, at: TxId) {
+        self.people.signed(member, at, OF_REQUESTS);
+    }
+
+    fn consent(&mut self, base: Base<'_>, at: TxId, contract: &str, record: &[u8], members: &Members) {
+        let before = base.record(EXECUTION_CONSENT, contract.as_bytes());
+        let before = before.map_or_else(Vec::new, |record| switches(record));
+        for switch in switches(record) {
+            let part = |at: usize| switch.get(at).and_then(Value::as_str).unwrap_or_default();
+            if part(1) == "disabled" && !before.contains(&switch) {
+                let who = members.display_name(part(0));
+                let text = format!(
+                    "{who} withdrew its consent to {}, and nothing was released until every party had consented again",
+                    quoted(contract)
+                );
+                self.stopped.add(InTable::new(Answer::Shown, text, OF_CONSENT, at));
+            }
+            if !before.contains(&switch) {
+                self.people.signed(part(0), at, OF_CONSENT);
+            }
+        }
+    }
+
+    fn release(&mut self, base: Base<'_>, at: TxId, contract: &str, record: &Value) {
+        let is_first = self.ran.insert(contract.to_owned());
+        if is_first && terms_of(base.state, contract).is_some_and(|terms| terms.terms.results.is_none()) {
+            let text = format!(
+                "the terms of {} do not require results to be reviewed",
+                quoted(contract)
+            );
+            self.reviewed.add(InTable::new(Answer::NotShown, text, OF_RELEASES, at));
+        }
+        let kind = text(record, "kind");
+        // Others have a new name each time.
+        let item = if ["secret", "document"].contains(&kind) {
+            text(record, "item")
+        } else {
+            ""
+        };
+        let released = [contract, kind, item].map(str::to_owned).into();
+        self.released.entry(released).or_default().note(at);
+    }
+
+    /// Counts approvals, and finds recipients who have seen a result before.
+    fn result_step(&mut self, base: Base<'_>, at: TxId, contract: &str, record: &Value, members: &Members) {
+        let result = (contract.to_owned(), text(record, "resultId").to_owned());
+        let by = record
+            .get("by")
+            .and_then(|by| Principal::from_record(by, "id", "idType"));
+        match text(record, "step") {
+            "announced" => self.announced.note(at),
+            step @ ("approved" | "rejected") => {
+                if let Some(by) = &by {
+                    self.people.signed(&by.id, at, OF_RESULTS);
+                }
+                if step == "approved" && text(record, "state") == "Pending" {
+                    *self.approvals.entry(result).or_default() += 1;
+                } else {
+                    self.approvals.remove(&result);
+                }
+            }
+            "opened" | "reviewed" if text(record, "state") == "Pending" => {
+                let terms = terms_of(base.state, contract).and_then(|terms| terms.terms.results);
+                let (Some(terms), Some(by)) = (terms, by) else { return };
+                let approvals = self.approvals.get(&result).copied().unwrap_or_default();
+                if terms.recipients.contains(&by) && approvals + 1 < terms.needed() {
+                    let text = format!(
+                        "{} is a recipient of result {} under {}, and could have opened it before the other \
+                         reviewers approved it",
+                        members.display_name(&by.id),
+                        quoted(&result.1),
+                        quoted(contract)
+                    );
+                    self.reviewed.add(InTable::new(Answer::NotShown, text, OF_RESULTS, at));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Ends the pass. `state` is that after all transactions.
+    pub(crate) fn into_evidence(self, state: &State, members: &Members, names: CommandNames<'_>) -> Evidence {
+        let released = released(&self.released, members);
+        let reported = reported(&self.released, &self.reported);
+        let mut reviewed = self.reviewed;
+        let announced = self.announced;
+        if announced.count > 0 {
+            let text = format!(
+                "{} announced, and recipients had no access before approval",
+                counted(announced.count, "result was", "results were")
+            );
+            reviewed.add(InTable::many(Answer::Shown, text, OF_RESULTS, announced));
+        }
+        let mut questions = Findings::default();
+        let answered = self.answered;
+        if answered.count > 0 {
+            let text = format!(
+                "{} answered. Each was signed by the requester, used an approved analysis and was charged before any \
+                 rows were read",
+                counted(answered.count, "question was", "questions were")
+            );
+            questions.add(InTable::many(Answer::Shown, text, OF_QUESTIONS, answered));
+        }
+        let mut found = BTreeMap::new();
+        let protection = self.protection;
+        for (fact, findings) in [
+            ("protected", protection.protected),
+            ("program", protection.program),
+            ("fresh", protection.fresh),
+            ("released", released),
+            ("reported", reported),
+            ("stopped", self.stopped),
+            ("reviewed", reviewed),
+            ("decided", self.decided),
+            ("questions", questions),
+        ] {
+            found.insert(fact, findings.into_findings(fact, names));
+        }
+        let people = self.people.into_findings(members);
+        let people = people.map(|people| people.into_findings("people", names));
+        Evidence {
+            found,
+            people,
+            kept: self.kept,
+            shares: shares(state, members),
+        }
+    }
+}
+
+/// What the ledger has shown.
+#[derive(Debug, Default)]
+pub(crate) struct Evidence {
+    /// Findings by the name of the fact.
+    pub(crate) found: BTreeMap<&'static str, Vec<Finding>>,
+    /// Findings about people; `None` without the record of a desk.
+    pub(crate) people: Option<Vec<Finding>>,
+    /// Times of the first and the last valid signature, RFC 3339.
+    pub(crate) kept: Option<[String; 2]>,
+    /// The members with a recovery share.
+    pub(crate) shares: Vec<Share>,
+}
+
+/// A member with a recovery share.
+#[derive(Debug)]
+pub(crate) struct Share {
+    /// Name of the member.
+    who: String,
+    /// Time of its last rehearsal with its present key, with the transaction.
+    rehearsed: Option<(i64, TxId)>,
+    /// The transaction that issued the share.
+    issued: TxId,
+}
+
+impl Share {
+    /// Returns whether the member has rehearsed a recovery since a time, in seconds since 1970.
+    pub(crate) fn finding(&self, since: i64, names: CommandNames<'_>) -> Finding {
+        let who = &self.who;
+        let one = match self.rehearsed {
+            Some((time, at)) => {
+                let date = utc(time).map(|time| shown(&time)).unwrap_or_default();
+                let answer = if time >= since { Answer::Shown } else { Answer::NotShown };
+                let text = format!("{who} last proved on {date} that it can decrypt its recovery share");
+                InTable::new(answer, text, OF_REHEARSALS, at)
+            }
+            None => {
+                let text = format!("{who} has never proved that its current key can decrypt its recovery share");
+                InTable::new(Answer::NotShown, text, OF_SHARES, self.issued)
+            }
+        };
+        one.finding("rehearsed", names)
+    }
+}
+
+fn shares(state: &State, members: &Members) -> Vec<Share> {
+    let Some(issued) = state.get(tables::RECOVERY_SHARES, &UNIT_KEY) else {
+        return Vec::new();
+    };
+    let record = json(&issued.value);
+    let holders = record.get("encrypted_shares").and_then(Value::as_object);
+    let share = |member: &String| {
+        let rehearsal = governance::recovery::valid_rehearsal(&mut Tx::new(state.clone()), member);
+        let record = state.get(governance::recovery::REHEARSALS, member.as_bytes());
+        Share {
+            who: members.display_name(member),
+            rehearsed: rehearsal
+                .ok()
+                .flatten()
+                .zip(record)
+                .map(|(one, record)| (one.at, record.written)),
+            issued: issued.written,
+        }
+    };
+    holders
+        .into_iter()
+        .flat_map(|holders| holders.keys())
+        .map(share)
+        .collect()
+}
+
+fn terms_of(state: &State, contract: &str) -> Option<InForce> {
+    InForce::read(&mut Tx::new(state.clone()), contract).ok()
+}
+
+/// Says what each contract has released: keys and documents by their names, and the rest in one sentence.
+fn released(released: &BTreeMap<Released, Many>, members: &Members) -> Findings {
+    const ALLOWED: &str = "as permitted by the policy, consent and terms in force at the time";
+    let mut findings = Findings::default();
+    let mut others: BTreeMap<&String, Many> = BTreeMap::new();
+    for ((contract, kind, item), many) in released {
+        let what = match (kind.as_str(), item.split_once('_')) {
+            ("secret", Some((owner, name))) => {
+                format!("the key {} from {}", quoted(name), members.display_name(owner))
+            }
+            ("secret" | "document", _) => format!("the {kind} {}", quoted(item)),
+            _ => {
+                others.entry(contract).or_default().add(*many);
+                continue;
+            }
+        };
+        let often = match many.count {
+            1 => "once".to_owned(),
+            count => format!("{count} times"),
+        };
+        let text = format!(
+            "clean rooms under {} received {what} {often}, {ALLOWED}",
+            quoted(contract)
+        );
+        findings.add(InTable::many(Answer::Shown, text, OF_RELEASES, *many));
+    }
+    for (contract, many) in others {
+        let text = format!(
+            "clean rooms under {} received {} containing no data, such as tokens and consent checks, {ALLOWED}",
+            quoted(contract),
+            counted(many.count, "release", "releases")
+        );
+        findings.add(InTable::many(Answer::Shown, text, OF_RELEASES, many));
+    }
+    findings
+}
+
+/// Says which contracts have released something, and what their clean rooms have reported.
+fn reported(released: &BTreeMap<Released, Many>, reported: &BTreeMap<String, Many>) -> Findings {
+    let mut findings = Findings::default();
+    let mut seen = BTreeSet::new();
+    for ((contract, ..), first) in released {
+        if !seen.insert(contract) {
+            continue;
+        }
+        let name = quoted(contract);
+        findings.add(match reported.get(contract).copied() {
+            Some(many) => {
+                let text = format!(
+                    "clean rooms under {name} reported {}",
+                    counted(many.count, "event", "events")
+                );
+                InTable::many(Answer::Shown, text, OF_EVENTS, many)
+            }
+            None => {
+                let text = format!("clean rooms under {name} received key releases but reported no events");
+                InTable::new(Answer::NotShown, text, OF_RELEASES, first.first)
+            }
+        });
+    }
+    findings
+}
+
+/// Returns a number with its noun.
+pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
+    format!("{count} {}", if count == 1 { one } else { many })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,128 @@
+//! The first page of a report, for a reader who has to know what was agreed: the text, its terms in words, and who signed what and when.
+
+use client::{Names, Terms};
+use workflows::Phrase;
+
+use crate::{
+    formatting::{in_words, short_id},
+    narrative::SIGNED_AT,
+    people::PERSON,
+    report::{ContractSummary, Fact, Kind, Member, Report, TimelineEntry},
+};
+
+/// Longest name that is shown, in characters.
+const MAX_NAME_CHARS: usize = 40;
+
+/// A signature under the contract.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Signed {
+    /// Name of the member, with the beginning of its id.
+    pub(crate) name: String,
+    pub(crate) approved: bool,
+    /// Person who has signed for the member, if the record of its desk was given.
+    pub(crate) person: Option<String>,
+    /// Time by the clock of the signer; `None` if the report leaves it out.
+    pub(crate) time: Option<String>,
+    pub(crate) reason: Option<String>,
+}
+
+/// Returns the signatures under a contract, in the order of the ledger.
+pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<Signed> {
+    let fact = |entry: &TimelineEntry, name: &str| {
+        let found = entry.facts.iter().find(|fact| fact.name == name);
+        found.map(|fact| fact.value.clone())
+    };
+    let is_on_it = |entry: &&TimelineEntry| entry.kind == Kind::Vote && fact(entry, "Proposal") == contract.proposal;
+    let signed = |vote: &Fact| {
+        let mut votes = report.timeline.iter().filter(is_on_it);
+        let entry = votes.find(|entry| entry.title.starts_with(&vote.name));
+        let fact = |name: &str| entry.and_then(|entry| fact(entry, name));
+        let signed = Signed {
+            name: vote.name.clone(),
+            approved: vote.value == "for",
+            person: fact(PERSON),
+            time: fact(SIGNED_AT),
+            reason: fact("Reason"),
+        };
+        // Those that a long report leaves out come last.
+        (entry.map_or(u64::MAX, |entry| entry.seqno), signed)
+    };
+    let mut all: Vec<(u64, Signed)> = contract.votes.iter().map(signed).collect();
+    all.sort_by_key(|(seqno, _)| *seqno);
+    all.into_iter().map(|(_, signed)| signed).collect()
+}
+
+/// Returns the terms of a contract, in the words of the page.
+pub(crate) fn terms(report: &Report, contract: &ContractSummary) -> Vec<Fact> {
+    let text = contract.terms.as_deref().unwrap_or("{}");
+    let Ok(terms) = serde_json::from_str::<Terms>(text) else {
+        return vec![Fact::new("Terms", text)];
+    };
+    facts(&terms, &report.members)
+}
+
+fn facts(terms: &Terms, members: &[Member]) -> Vec<Fact> {
+    let names = members.iter().map(|member| (member.id.clone(), name(member)));
+    let names = Names::chosen(names.collect());
+    let facts = workflows::terms::facts(terms, None, &names).into_iter();
+    let fact = facts.map(|fact| {
+        let sentences: Vec<String> = fact.phrases.into_iter().map(sentence).collect();
+        // Terms of a later version are shown as they are, not left out.
+        Fact::new(&fact.label, fact.value.unwrap_or_else(|| sentences.join(" ")))
+    });
+    fact.collect()
+}
+
+/// Returns the name of a member with the beginning of its id, which nobody can choose.
+fn name(member: &Member) -> String {
+    let short = short_id(&member.id);
+    let Some(name) = &member.name else { return short };
+    let beginning: String = name.chars().take(MAX_NAME_CHARS).collect();
+    let more = if beginning.len() < name.len() { "…" } else { "" };
+    format!("{beginning}{more} ({short})")
+}
+
+/// Returns a phrase as a sentence.
+fn sentence(phrase: Phrase) -> String {
+    in_words(&phrase.capitalized()) + "."
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn terms_are_words() {
+        let member = |id: &str, name: &str| Member {
+            id: id.repeat(64),
+            name: Some(name.into()),
+            status: "Active".into(),
+            since: "2.1".into(),
+            witness: None,
+        };
+        let members = [member("a", "Ada Hospital"), member("b", "Birch")];
+        let [ada, birch] = ["a", "b"].map(|id| id.repeat(64));
+        let terms = json!({
+            "parties": [ada, birch], "validUntil": "2027-07-01T00:00:00Z", "moon": {"full": true},
+            "limits": [{"kind": "secret", "item": format!("{ada}_vitals"), "most": 2}],
+            "budgets": [{"name": "privacy", "most": 8000, "owners": [birch], "onlyApproved": true}],
+        });
+        let facts = facts(&serde_json::from_value(terms).unwrap(), &members);
+        let said: Vec<String> = facts
+            .iter()
+            .map(|fact| format!("{}: {}", fact.name, fact.value))
+            .collect();
+        let expected = [
+            "Parties: “Ada Hospital (aaaaaaaaaaaa)” and “Birch (bbbbbbbbbbbb)” (only the parties vote, and any party \
+             can stop the contract).",
+            "End: The last day is 30 June 2027; the contract expires at midnight UTC, after which clean rooms no \
+             longer receive keys.",
+            "Release limits: 2 releases of secret “vitals” of “Ada Hospital (aaaaaaaaaaaa)”.",
+            "Budgets: “privacy”: 8.000; protects “Birch (bbbbbbbbbbbb)”; only approved analyses.",
+            "moon: {\"full\":true}",
+        ];
+        assert_eq!(said, expected);
+    }
+}

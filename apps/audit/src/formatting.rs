@@ -1,0 +1,172 @@
+//! Formats values as text for the report.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+use workflows::{Part, Phrase};
+
+/// Maximum size of a value in a sentence or comparison.
+const MAX_VALUE: usize = 600;
+
+/// Maximum size of a text of its own. Long contracts and constitutions are shorter.
+const MAX_TEXT: usize = 256 << 10;
+
+/// Time limit for computing the differences of two drafts, of which a ledger may contain thousands.
+const DIFF_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// Number of digits of an id after a name. Names need not be unique.
+pub(crate) const ID_DIGITS: usize = 12;
+
+/// Maximum size of each text of a long timeline.
+const MAX_EXCERPT: usize = 2000;
+
+/// Formats a time as RFC 3339 in UTC; `None` for years beyond four digits.
+pub(crate) fn utc(seconds: i64) -> Option<String> {
+    OffsetDateTime::from_unix_timestamp(seconds).ok()?.format(&Rfc3339).ok()
+}
+
+/// Converts an RFC 3339 time to the form `2026-11-30 00:53:20 UTC`.
+pub(crate) fn shown(time: &str) -> String {
+    time.replace('T', " ").replace('Z', " UTC")
+}
+
+/// Truncates a long value.
+pub(crate) fn shortened(text: &str) -> String {
+    cut(text, MAX_VALUE)
+}
+
+/// Truncates a text of a long timeline.
+pub(crate) fn excerpt(text: &str) -> String {
+    match text.get(..text.floor_char_boundary(MAX_EXCERPT)) {
+        Some(begin) if begin.len() < text.len() => format!("{begin}… (the rest is in the ledger)"),
+        _ => text.to_owned(),
+    }
+}
+
+/// Formats a document: text unchanged, anything else as indented JSON.
+pub(crate) fn readable(value: &Value) -> String {
+    cut(&text_diff::lines(value), MAX_TEXT)
+}
+
+/// Returns the line-by-line changes between two versions of a document.
+pub(crate) fn changed(before: &Value, after: &Value) -> String {
+    match text_diff::changes_within(DIFF_TIMEOUT, Some(before), Some(after)) {
+        same if same.is_empty() => "no changes".into(),
+        changes => cut(&changes, MAX_TEXT),
+    }
+}
+
+/// Formats a record as [`readable()`].
+pub(crate) fn readable_bytes(bytes: &[u8]) -> String {
+    match serde_json::from_slice(bytes) {
+        Ok(value) => readable(&value),
+        Err(_) => cut(&String::from_utf8_lossy(bytes), MAX_TEXT),
+    }
+}
+
+/// Formats a phrase. Names are in quotation marks, so that one with a comma is not taken for two members.
+pub(crate) fn in_words(phrase: &Phrase) -> String {
+    let part = |part: &Part| match part {
+        Part::Text(text) => text.clone(),
+        Part::Name(name) => quoted(name),
+    };
+    phrase.parts().iter().map(part).collect()
+}
+
+/// Quotes a text of a participant for use in a sentence. Replaces its quotation marks; otherwise a member named `a” and
+/// “b` would appear to be two.
+pub(crate) fn quoted(text: &str) -> String {
+    quoted_up_to(text, 100)
+}
+
+/// As [`quoted`], with at most this number of bytes.
+pub(crate) fn quoted_up_to(text: &str, most: usize) -> String {
+    let mut line = String::new();
+    for c in text.chars() {
+        match c {
+            c if c.is_control() => line.push(' '),
+            // Two apostrophes in a row would look like a quotation mark.
+            c if is_quotation_mark(c) => line.extend((!line.ends_with(APOSTROPHE)).then_some(APOSTROPHE)),
+            c => line.push(c),
+        }
+    }
+    format!("“{}”", cut(&line, most))
+}
+
+/// Shortens an id for use in a sentence. Quotes an invalid one as [`quoted`].
+pub(crate) fn short_id(id: &str) -> String {
+    let short = id.get(..ID_DIGITS).unwrap_or(id);
+    if short.bytes().all(|digit| digit.is_ascii_hexdigit() || digit == b'-') {
+        short.to_owned()
+    } else {
+        quoted(short)
+    }
+}
+
+fn cut(text: &str, most: usize) -> String {
+    match text.get(..text.floor_char_boundary(most)) {
+        Some(begin) if begin.len() < text.len() => format!("{begin}… ({} bytes in total)", text.len()),
+        _ => text.to_owned(),
+    }
+}
+
+const APOSTROPHE: char = '’';
+
+/// Whether a character is a quotation mark in any language (Unicode `Quotation_Mark`), or looks like one: primes,
+/// accents, ornaments.
+fn is_quotation_mark(c: char) -> bool {
+    matches!(
+        c,
+        '"' | '\'' | '`' | '«' | '»' | '¨' | '´' | '‹' | '›'
+        | '\u{2b9}'..='\u{2bf}' | '\u{2c8}' | '\u{2ca}' | '\u{2cb}' | '\u{2dd}' | '\u{2ee}' | '\u{2f4}'..='\u{2f6}'
+        | '\u{55a}' | '\u{5f3}' | '\u{5f4}' | '\u{2018}'..='\u{201f}' | '\u{2032}'..='\u{2037}' | '\u{2057}'
+        | '\u{275b}'..='\u{2760}' | '\u{276e}' | '\u{276f}' | '\u{2e42}' | '\u{3003}' | '\u{300c}'..='\u{300f}'
+        | '\u{301d}'..='\u{301f}' | '\u{fe41}'..='\u{fe44}' | '\u{ff02}' | '\u{ff07}' | '\u{ff40}' | '\u{ff62}' | '\u{ff63}'
+        | '\u{1f676}'..='\u{1f678}'
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_texts_are_truncated_visibly() {
+        assert_eq!(shortened("short"), "short");
+        let long = shortened(&"ö".repeat(500));
+        assert!(long.ends_with("ö… (1000 bytes in total)"), "{long}");
+        assert_eq!(quoted("a\nb"), "“a b”");
+    }
+
+    #[test]
+    fn documents_are_described_line_by_line() {
+        let proposal = br#"{"actions":[{"args":{"contract":{"data":"one\ntwo\n"}}}]}"#;
+        assert!(readable_bytes(proposal).contains("\"data\": |\n            | one\n            | two\n"));
+        let [before, after] = ["one\ntwo\n", "one\n2\n"].map(Value::from);
+        assert!(changed(&before, &after).ends_with(" one\n-two\n+2\n"));
+        assert_eq!(changed(&before, &before), "no changes");
+    }
+
+    #[test]
+    fn names_cannot_forge_quotation_marks() {
+        for (name, shown) in [
+            ("Ada” (0123456789ab) and “Bob", "“Ada’ (0123456789ab) and ’Bob”"),
+            ("Ada\" and \"Bob", "“Ada’ and ’Bob”"),
+            ("Ada'' and ``Bob", "“Ada’ and ’Bob”"),
+            ("Ada„ʺ″» and «‹Bob", "“Ada’ and ’Bob”"),
+            ("O’Brien", "“O’Brien”"),
+        ] {
+            assert_eq!(quoted(name), shown);
+        }
+        assert_eq!(short_id("0123456789abcdef"), "0123456789ab");
+        assert_eq!(short_id("Ada and Bob, with others"), "“Ada and Bob,”");
+    }
+
+    #[test]
+    fn times_are_shown_in_utc() {
+        assert_eq!(utc(1_796_000_000).as_deref(), Some("2026-11-30T00:53:20Z"));
+        assert_eq!(utc(i64::MAX), None);
+        assert_eq!(shown("2026-11-30T00:53:20Z"), "2026-11-30 00:53:20 UTC");
+    }
+}

@@ -1,0 +1,383 @@
+//! Describes decisions, and names their actions and members.
+
+use std::collections::BTreeMap;
+
+use client::Action;
+use governance::{
+    envelope::MessageType,
+    proposals::{ProposalInfo, ProposalState, ScriptFailure},
+    recovery,
+};
+use kv::{TxId, WriteSet};
+use ledger::{entry::Entry, tables};
+use serde_json::Value;
+
+use crate::{
+    compare::key_text,
+    decision::{Base, Decision, Reason},
+    formatting::{ID_DIGITS, in_words, quoted, quoted_up_to, readable_bytes, short_id, shown, utc},
+    records::{json, text, utf8},
+    report::{Detail, Fact, Kind, Member, Witness},
+    request::Request,
+    timeline::Description,
+};
+
+/// Maximum number of listed changes of a proposal.
+const MAX_CHANGES: usize = 30;
+
+/// Longest reason of a ballot that the service accepts, in bytes.
+const MAX_REASON: usize = 4000;
+
+/// Label of the time at which a member has signed, by the clock of the signer.
+pub(crate) const SIGNED_AT: &str = "Signed (signer’s clock)";
+
+/// Tables that the service writes with every decision.
+const WITH_DECISIONS: [&str; 7] = [
+    tables::COSE_HISTORY,
+    tables::COSE_RECENT_PROPOSALS,
+    tables::PROPOSALS,
+    tables::PROPOSALS_INFO,
+    recovery::REQUESTS,
+    recovery::SHARE_DIGESTS,
+    recovery::SHARE_PROOFS,
+];
+
+/// Returns the text of a proposal, from the transaction or the state before it.
+pub(crate) fn text_of(base: Base<'_>, entry: &Entry<'_>, proposal: &str) -> Vec<u8> {
+    let here = entry.public.get(tables::PROPOSALS, proposal.as_bytes()).flatten();
+    here.or_else(|| base.record(tables::PROPOSALS, proposal.as_bytes()))
+        .map(|text| text.to_vec())
+        .unwrap_or_default()
+}
+
+pub(crate) fn decision(base: Base<'_>, entry: &Entry<'_>, decision: &Decision, members: &Members) -> Description {
+    let text = text_of(base, entry, &decision.proposal);
+    let actions = Actions::of(&text, members).words;
+    let record = entry
+        .public
+        .get(tables::PROPOSALS_INFO, decision.proposal.as_bytes())
+        .flatten();
+    let record: Option<ProposalInfo> = record.and_then(|record| serde_json::from_slice(record).ok());
+    let (kind, title) = headline(base, decision, &actions, members);
+    let state = record.as_ref().map_or(ProposalState::Open, |record| record.state);
+    let mut description = Description::new(kind, format!("{title}{}", outcome(state)));
+    description.fact("Proposal", decision.proposal.clone());
+    description.facts.extend(signed_at(&decision.request));
+    let reason = decision.request.reason().filter(|_| kind == Kind::Vote);
+    description
+        .facts
+        .extend(reason.map(|reason| Fact::new("Reason", quoted_up_to(&reason, MAX_REASON))));
+    if let Some(record) = record.as_ref().filter(|record| record.state != ProposalState::Open) {
+        description.facts.extend(votes(record, members));
+        description.facts.extend(changes(entry));
+    }
+    if kind == Kind::Proposal {
+        description.details.push(Detail::new("Proposal", readable_bytes(&text)));
+    }
+    if let Some(ballot) = record
+        .as_ref()
+        .and_then(|record| record.ballots.get(&decision.request.member))
+        && kind == Kind::Vote
+    {
+        description
+            .details
+            .push(Detail::new("Ballot (a script that returns the vote)", ballot.clone()));
+    }
+    description.checked = checked(decision, kind);
+    description.unchecked = decision.unchecked();
+    description.differences.clone_from(&decision.differences);
+    description
+}
+
+pub(crate) fn signed_at(request: &Request) -> Option<Fact> {
+    utc(request.signed_at).map(|time| Fact::new(SIGNED_AT, shown(&time)))
+}
+
+fn headline(base: Base<'_>, decision: &Decision, actions: &str, members: &Members) -> (Kind, String) {
+    let who = members.display_name(&decision.request.member);
+    if decision.reason == Reason::Changed {
+        let after = earlier_request(base, &decision.request, members);
+        return (
+            Kind::Proposal,
+            format!("The proposal to {actions} was re-evaluated after {who} {after}."),
+        );
+    }
+    match decision.request.kind {
+        MessageType::Proposal => (Kind::Proposal, format!("{who} proposed to {actions}.")),
+        MessageType::Ballot => {
+            let said = match decision.notes.votes.get(&decision.request.member) {
+                _ if decision.notes.unable.is_some() => "voted on",
+                Some(Some(true)) => "voted for",
+                Some(Some(false)) => "voted against",
+                _ => "submitted a ballot without a valid vote on",
+            };
+            (Kind::Vote, format!("{who} {said} the proposal to {actions}."))
+        }
+        MessageType::Withdrawal => (Kind::Withdrawal, format!("{who} withdrew the proposal to {actions}.")),
+        _ => {
+            let why = format!("because {who} became an active member");
+            (
+                Kind::Proposal,
+                format!("The proposal to {actions} was re-evaluated {why}."),
+            )
+        }
+    }
+}
+
+/// Describes an earlier recorded request.
+fn earlier_request(base: Base<'_>, request: &Request, members: &Members) -> String {
+    let named = || {
+        let text = base.record(tables::PROPOSALS, request.proposal()?.as_bytes())?;
+        Some(Actions::of(text, members).words)
+    };
+    let named = || named().unwrap_or_else(|| "perform actions that could not be read".into());
+    match request.kind {
+        MessageType::Proposal => format!("proposed to {}", Actions::of(&request.payload(), members).words),
+        MessageType::Ballot => format!("voted on the proposal to {}", named()),
+        MessageType::Withdrawal => format!("withdrew the proposal to {}", named()),
+        _ => "acknowledged the service state".into(),
+    }
+}
+
+fn outcome(state: ProposalState) -> &'static str {
+    match state {
+        ProposalState::Accepted => " As a result, the proposal was accepted.",
+        ProposalState::Rejected => " As a result, the proposal was rejected.",
+        ProposalState::Failed => " The proposal was accepted, but could not be applied.",
+        ProposalState::Open | ProposalState::Withdrawn | ProposalState::Dropped => "",
+    }
+}
+
+fn votes(record: &ProposalInfo, members: &Members) -> Vec<Fact> {
+    let all = record.final_votes.iter().flatten();
+    let side = |wanted: bool| {
+        let names = all
+            .clone()
+            .filter(|(_, vote)| **vote == wanted)
+            .map(|(id, _)| members.display_name(id));
+        names.collect::<Vec<_>>().join(", ")
+    };
+    let failures = record.vote_failures.iter().flatten();
+    let without =
+        |(id, failure): (&String, &ScriptFailure)| format!("{}: {}", members.display_name(id), quoted(&failure.reason));
+    let facts = [
+        ("Votes for", side(true)),
+        ("Votes against", side(false)),
+        ("Invalid ballots", failures.map(without).collect::<Vec<_>>().join("; ")),
+        (
+            "Failure",
+            record
+                .failure
+                .as_ref()
+                .map(|failure| failure.reason.clone())
+                .unwrap_or_default(),
+        ),
+    ];
+    facts
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| Fact::new(name, value))
+        .collect()
+}
+
+/// Lists the records that a proposal changed.
+fn changes(entry: &Entry<'_>) -> Option<Fact> {
+    let tables = entry
+        .public
+        .maps()
+        .filter(|(name, _)| !WITH_DECISIONS.contains(name) && !name.contains(".internal."));
+    let changed: Vec<String> = tables
+        .flat_map(|(name, writes)| writes.keys().map(move |key| (name, key)))
+        .map(|(name, key)| match name.trim_start_matches("public:ccf.gov.") {
+            name if key.as_ref() == kv::UNIT_KEY => name.to_owned(),
+            name => format!("{name} {}", key_text(key)),
+        })
+        .collect();
+    let more = changed.len().saturating_sub(MAX_CHANGES);
+    let mut listed = changed.into_iter().take(MAX_CHANGES).collect::<Vec<_>>().join(", ");
+    if more > 0 {
+        listed = format!("{listed} and {more} more");
+    }
+    (!listed.is_empty()).then(|| Fact::new("Changed records", listed))
+}
+
+fn checked(decision: &Decision, kind: Kind) -> Vec<String> {
+    let mut checked = Vec::new();
+    if decision.reason == Reason::Changed {
+        checked.push(
+            "This decision follows from a previous request, which was verified in its own transaction.".to_owned(),
+        );
+    } else if decision.is_signed {
+        checked.push("The request is signed with the certificate that the member held at that time.".to_owned());
+    }
+    // With a recorded limit failure, only the consequences of that failure are confirmed.
+    if decision.is_confirmed() && decision.notes.limits.is_empty() {
+        checked.push(match kind {
+            Kind::Withdrawal => "The proposal was withdrawn by its proposer.".into(),
+            _ => "Replaying the decision under the constitution in force at that time produced the same outcome and \
+                 the same changes."
+                .into(),
+        });
+    }
+    checked
+}
+
+/// Description of a proposal's actions, and the contracts that they concern.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub(crate) struct Actions {
+    /// `agree on the contract “trial” and open the service`
+    pub(crate) words: String,
+    /// The contract of each action; `None` for actions that concern the whole consortium.
+    pub(crate) contracts: Vec<Option<String>>,
+}
+
+impl Actions {
+    /// Parses the text of a proposal.
+    pub(crate) fn of(proposal: &[u8], members: &Members) -> Self {
+        let proposal: Value = serde_json::from_slice(proposal).unwrap_or_default();
+        let actions = proposal.get("actions").and_then(Value::as_array);
+        let actions: Vec<Action> = actions.into_iter().flatten().map(action).collect();
+        if actions.is_empty() {
+            return Self {
+                words: "perform actions that could not be read".into(),
+                contracts: Vec::new(),
+            };
+        }
+        let request = workflows::request_with(&actions, &|id| members.plain_name(id));
+        Self {
+            words: in_words(&request),
+            contracts: actions
+                .iter()
+                .map(|action| contract(action).map(str::to_owned))
+                .collect(),
+        }
+    }
+}
+
+/// Parses an action. A custom constitution may accept any form.
+fn action(action: &Value) -> Action {
+    Action {
+        name: text(action, "name").to_owned(),
+        args: action.get("args").cloned(),
+    }
+}
+
+/// Returns the contract that an action names, also one of a custom constitution.
+fn contract(action: &Action) -> Option<&str> {
+    let args = action.args.as_ref()?;
+    args.get("contractId")
+        .or_else(|| args.get("document")?.get("contractId"))?
+        .as_str()
+}
+
+/// All current and former members.
+#[derive(Debug, Default)]
+pub(crate) struct Members {
+    members: BTreeMap<String, Member>,
+    /// Ids in order of joining.
+    order: Vec<String>,
+}
+
+impl Members {
+    /// Updates the members from the writes of a transaction.
+    pub(crate) fn update(&mut self, tx_id: TxId, writes: &WriteSet) {
+        for (id, value) in writes.map(tables::MEMBERS_INFO).into_iter().flatten() {
+            let id = utf8(id);
+            let member = self.members.entry(id.clone()).or_insert_with(|| {
+                self.order.push(id.clone());
+                Member {
+                    id,
+                    name: None,
+                    status: String::new(),
+                    since: tx_id.to_string(),
+                    witness: None,
+                }
+            });
+            match value {
+                Some(value) => {
+                    let record = json(value);
+                    text(&record, "status").clone_into(&mut member.status);
+                    member.name = name(&record);
+                }
+                None => member.status = "Removed".into(),
+            }
+        }
+    }
+
+    /// Returns whether somebody is or was a member.
+    pub(crate) fn has(&self, id: &str) -> bool {
+        self.members.contains_key(id)
+    }
+
+    /// Records that a signature of a member covers the Merkle root of all transactions up to `up_to`.
+    pub(crate) fn witness(&mut self, id: &str, up_to: u64, by: TxId) {
+        let Some(member) = self.members.get_mut(id) else { return };
+        if member.witness.as_ref().is_none_or(|witness| witness.up_to < up_to) {
+            member.witness = Some(Witness {
+                up_to,
+                by: by.to_string(),
+            });
+        }
+    }
+
+    /// Returns name and short id of a member, for use in a sentence.
+    pub(crate) fn display_name(&self, id: &str) -> String {
+        let short = short_id(id);
+        match self.members.get(id).and_then(|member| member.name.as_deref()) {
+            Some(name) => format!("{} ({short})", quoted(name)),
+            None => short,
+        }
+    }
+
+    /// Returns name and short id of a member without quotation marks.
+    pub(crate) fn plain_name(&self, id: &str) -> String {
+        let short = id.get(..ID_DIGITS).unwrap_or(id);
+        match self.members.get(id).and_then(|member| member.name.as_deref()) {
+            Some(name) => format!("{name} ({short})"),
+            None => short.to_owned(),
+        }
+    }
+
+    /// Returns the members in order of joining.
+    pub(crate) fn into_members(mut self) -> Vec<Member> {
+        self.order.iter().filter_map(|id| self.members.remove(id)).collect()
+    }
+}
+
+fn name(record: &Value) -> Option<String> {
+    protocol::given_name(record.get("member_data")?).map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn actions_are_described_in_a_sentence() {
+        let actions = |text: &str| Actions::of(text.as_bytes(), &Members::default());
+        let one = actions(r#"{"actions":[{"name":"set_contract","args":{"contractId":"t","contract":{}}}]}"#);
+        assert_eq!(
+            (one.words.as_str(), one.contracts),
+            ("agree on the contract “t”", vec![Some("t".into())])
+        );
+        let two = actions(
+            r#"{"actions":[{"name":"set_member","args":{"member_data":{"identifier":"ada"}}},{"name":"x_y"}]}"#,
+        );
+        assert_eq!(
+            (two.words.as_str(), two.contracts),
+            ("admit the member “ada” and run the action “x_y”", vec![None, None])
+        );
+        let removal = r#"{"actions":[{"name":"remove_member","args":{"member_id":"0123456789abcdef"}}]}"#;
+        assert_eq!(actions(removal).words, "remove the member “0123456789ab”");
+        assert_eq!(actions("no").words, "perform actions that could not be read");
+    }
+
+    #[test]
+    fn names_of_actions_cannot_forge_quotation_marks() {
+        let named = r#"{"actions":[{"name":"open the service”, and “Bob” agreed, to “x"}]}"#;
+        assert_eq!(
+            Actions::of(named.as_bytes(), &Members::default()).words,
+            "run the action “open the service’, and ’Bob’ agreed, to ’x”"
+        );
+    }
+}

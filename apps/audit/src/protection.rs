@@ -1,0 +1,226 @@
+//! Facts about protection: the processors of nodes, and what the policies demand under which clean rooms got something.
+
+use std::collections::BTreeSet;
+
+use application::{CHARGES, RELEASES, attested::release};
+use attestation::{Bound, EvidenceKind, Trail, Verifier};
+use kv::Tx;
+use ledger::{entry::Entry, tables};
+use protocol::tables::POLICIES;
+use serde_json::{Map, Value, json};
+use workflows::policy_lint;
+
+use crate::{
+    decision::Base,
+    findings::{Answer, Findings, InTable},
+    formatting::{quoted, short_id},
+    records::{Scope, json, text, utf8, written},
+};
+
+/// Certificate chains and endorsements that are kept while nodes are verified.
+const CACHED: usize = 16;
+
+/// Format of the evidence of nodes on SEV-SNP.
+const SEV_SNP: &str = "AMD_SEV_SNP_v1";
+
+/// Tables as commands name them.
+const NODES: &str = "nodes.info";
+const RELEASED: &str = "cgs.releases";
+const OF_POLICIES: &str = "policies.cleanroom";
+
+/// Findings about nodes and policies.
+#[derive(Debug)]
+pub(crate) struct Protection {
+    verifier: Verifier,
+    /// Ids of the nodes that were ever trusted.
+    nodes: BTreeSet<String>,
+    /// Contract, name and version of each policy under which something was released, and whether the earlier rules applied.
+    policies: BTreeSet<([String; 3], bool)>,
+    /// `protected`
+    pub(crate) protected: Findings,
+    /// `program`
+    pub(crate) program: Findings,
+    /// `fresh`
+    pub(crate) fresh: Findings,
+}
+
+impl Default for Protection {
+    fn default() -> Self {
+        Self {
+            verifier: Verifier::new(CACHED),
+            nodes: BTreeSet::new(),
+            policies: BTreeSet::new(),
+            protected: Findings::default(),
+            program: Findings::default(),
+            fresh: Findings::default(),
+        }
+    }
+}
+
+impl Protection {
+    /// Takes the next transaction.
+    pub(crate) fn take(&mut self, base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>) {
+        for (id, record) in written(entry, tables::NODES_INFO) {
+            let record = record.as_ref().map(|record| json(record)).unwrap_or_default();
+            let id = utf8(id);
+            if text(&record, "status") == "Trusted" && self.nodes.insert(id.clone()) {
+                self.node(&id, &record, entry);
+            }
+        }
+        for table in [RELEASES, CHARGES] {
+            for (contract, record) in written(entry, table) {
+                let contract = utf8(contract);
+                if let Some(record) = record.as_ref().filter(|_| scope.has(&contract)) {
+                    self.used(base, entry, &contract, &json(record));
+                }
+            }
+        }
+    }
+
+    fn node(&mut self, id: &str, record: &Value, entry: &Entry<'_>) {
+        let node = format!("node {}", short_id(id));
+        let (answer, text) = match self.processor(id, record) {
+            None => (Answer::NotShown, format!("{node} runs on a machine without a TEE")),
+            Some(Ok(())) => (
+                Answer::Shown,
+                format!(
+                    "{node} has attested that it runs on SEV-SNP. This does not prove which software it runs, \
+                     because a launch measurement only covers cgs in a measured image or an endorsed utility VM"
+                ),
+            ),
+            Some(Err(why)) => (
+                Answer::NotShown,
+                format!("{node} claims to run on SEV-SNP, but its evidence does not prove this: {why}"),
+            ),
+        };
+        self.protected.add(InTable::new(answer, text, NODES, entry.tx_id));
+    }
+
+    /// Verifies the evidence of a node, which binds its key. Returns `None` if it has none.
+    fn processor(&mut self, id: &str, record: &Value) -> Option<Result<(), String>> {
+        let quote = record.get("quote_info");
+        let quote = quote.filter(|quote| text(quote, "format") == SEV_SNP)?;
+        let evidence = json!({
+            "evidence": text(quote, "quote"),
+            "endorsements": text(quote, "endorsements"),
+            "uvm_endorsements": text(quote, "uvm_endorsements"),
+            "endorsed_tcb": text(quote, "endorsed_tcb"),
+        });
+        let parsed = EvidenceKind::of_unnamed().parse(evidence);
+        let proven = parsed.and_then(|parsed| parsed.verify(&mut self.verifier, &mut Trail::default()));
+        Some(match proven.map(|proven| proven.bound) {
+            // The id of a node is the digest of its key, with which the report data begin.
+            Ok(Bound::ReportData(digits)) if digits.get(..64) == Some(id) => Ok(()),
+            Ok(_) => Err("the evidence binds a different key".into()),
+            Err(why) => Err(why.to_string()),
+        })
+    }
+
+    /// Looks at the policy of a release or charge when it is used for the first time.
+    fn used(&mut self, base: Base<'_>, entry: &Entry<'_>, contract: &str, record: &Value) {
+        let name = text(record, "policy");
+        let used = [contract, name, text(record, "policyVersion")].map(str::to_owned);
+        if !self.policies.insert((used, release::is_under_earlier_rules(record))) {
+            return;
+        }
+        let found = release::policy_of(&mut Tx::new(base.state.clone()), contract, record);
+        // What does not fit is a contradiction of its own.
+        let Ok(Some((kind, policy))) = found else { return };
+        let whose = if name == "contract" {
+            format!("the policy of {}", quoted(contract))
+        } else {
+            format!("policy {} of {}", quoted(name), quoted(contract))
+        };
+        let table = format!("{POLICIES}{contract}");
+        let voted = policy
+            .keys()
+            .find_map(|claim| base.state.get(&table, claim.as_bytes()))
+            .filter(|_| name == "contract");
+        let (table, at) = match voted {
+            Some(voted) => (OF_POLICIES, voted.written),
+            None => (RELEASED, entry.tx_id),
+        };
+        let gaps = gaps(&policy);
+        let (answer, text) = if gaps.is_empty() {
+            let text = format!(
+                "{whose} identifies the workload and the software beneath it, and rejects evidence from machines \
+                     in debug mode"
+            );
+            (Answer::Shown, text)
+        } else {
+            (Answer::NotShown, format!("{whose}: {}", gaps.join("; ")))
+        };
+        self.program.add(InTable::new(answer, text, table, at));
+        let (answer, text) = if demands_nonce(kind, &policy) {
+            (
+                Answer::Shown,
+                format!("{whose} requires fresh evidence for the request"),
+            )
+        } else {
+            (
+                Answer::NotShown,
+                format!("{whose} does not require a nonce, so evidence can be replayed"),
+            )
+        };
+        self.fresh.add(InTable::new(answer, text, table, at));
+    }
+}
+
+/// Returns why others than the agreed programs meet a policy, each as a sentence.
+fn gaps(policy: &Map<String, Value>) -> Vec<String> {
+    let machine = policy_lint::unendorsed_machine(policy).map(str::to_owned);
+    policy_lint::check_policy(policy).into_iter().chain(machine).collect()
+}
+
+/// Returns whether only evidence that binds a nonce of the service meets a policy.
+fn demands_nonce(kind: &EvidenceKind, policy: &Map<String, Value>) -> bool {
+    let fresh = kind.with_nonce(&attestation::Claims::new());
+    fresh.keys().any(|claim| policy.contains_key(claim))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::findings::CommandNames;
+
+    fn answers(findings: Findings) -> Vec<Answer> {
+        let findings = findings.into_findings("protected", CommandNames::default());
+        findings.into_iter().map(|one| one.answer).collect()
+    }
+
+    #[test]
+    fn a_node_proves_its_processor_for_its_own_key() {
+        let evidence = std::fs::read("../../tests/data/attestation/caci/encryption/attestation.json").unwrap();
+        let parsed = EvidenceKind::parse_any(&evidence).unwrap();
+        let of_request = parsed.to_json();
+        let proven = parsed.verify(&mut Verifier::new(0), &mut Trail::default()).unwrap();
+        let Bound::ReportData(digits) = proven.bound else {
+            panic!("no report data")
+        };
+        let record = |format: &str| {
+            let quote = json!({"format": format, "quote": of_request["evidence"],
+                "endorsements": of_request["endorsements"], "uvm_endorsements": of_request["uvm_endorsements"],
+                "endorsed_tcb": of_request["endorsed_tcb"]});
+            json!({ "quote_info": quote })
+        };
+        let mut protection = Protection::default();
+        let genuine = record(SEV_SNP);
+        assert_eq!(protection.processor(&digits[..64], &genuine), Some(Ok(())));
+        assert!(protection.processor(&"ab".repeat(32), &genuine).unwrap().is_err());
+        assert_eq!(protection.processor(&digits[..64], &record("Insecure_Virtual")), None);
+        assert!(answers(protection.protected).is_empty());
+    }
+
+    #[test]
+    fn a_policy_names_the_program_and_the_machine_below_it() {
+        let policy = |policy: Value| policy.as_object().unwrap().clone();
+        let whole = policy(json!({
+            "x-ms-sevsnpvm-hostdata": ["ab".repeat(32)], "uvm_endorsements-did": ["did:x509:0"],
+            "container-nonce-bound": [true],
+        }));
+        let container = EvidenceKind::of_unnamed();
+        assert_eq!((gaps(&whole), demands_nonce(container, &whole)), (Vec::new(), true));
+        let open = policy(json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]}));
+        assert_eq!((gaps(&open).len(), demands_nonce(container, &open)), (1, false));
+    }
+}

@@ -1,0 +1,250 @@
+//! Replays irreproducible results from the ledger: scripts that exceeded a time or memory limit (D39, D41), and
+//! certificates, which contain random values.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+};
+
+use crate::records::{utf8, written};
+
+use bytes::Bytes;
+use crypto::{Certificate, certificates_from_pem, issue::Validity};
+use governance::{
+    Issuer, StandIn,
+    proposals::{ProposalInfo, ProposalState, ScriptFailure},
+};
+use handler::is_truthy;
+use ledger::{ballots, entry::Entry, tables};
+use sandbox::{Budget, Call, Engine, ScriptError, ScriptOutcome, Tables};
+use serde_json::Value;
+
+const APPLY_FAILED: &str = "Failed to apply(): ";
+const CRASHED: &str = "the script ended its interpreter: ";
+
+/// Observations while the scripts of a decision were run.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Notes {
+    /// Votes by member; `None` for a failed ballot.
+    pub(crate) votes: BTreeMap<String, Option<bool>>,
+    /// Scripts that were not run again, with their recorded limits.
+    pub(crate) limits: Vec<String>,
+    /// The reason why this machine could not run a script.
+    pub(crate) unable: Option<String>,
+}
+
+/// Runs scripts, except those with a recorded limit failure, which it replays.
+pub(crate) struct ReplayEngine<'a> {
+    engine: &'a dyn Engine,
+    /// The transaction, for which scripts run one after the other. Those of a member may run for several decisions at once.
+    caller: String,
+    /// Records after the decision, by proposal id.
+    proposals: BTreeMap<String, ProposalInfo>,
+    notes: Mutex<Notes>,
+}
+
+impl<'a> ReplayEngine<'a> {
+    pub(crate) fn new(engine: &'a dyn Engine, entry: &Entry<'_>) -> Self {
+        let written = written(entry, tables::PROPOSALS_INFO);
+        let record =
+            |(id, value): (&Bytes, &Option<Bytes>)| Some((utf8(id), serde_json::from_slice(value.as_ref()?).ok()?));
+        Self {
+            engine,
+            caller: entry.tx_id.to_string(),
+            proposals: written.filter_map(record).collect(),
+            notes: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn into_notes(self) -> Notes {
+        let mut notes = self.notes.into_inner().unwrap_or_else(PoisonError::into_inner);
+        for record in self.proposals.values() {
+            for (member, ballot) in &record.ballots {
+                // The usual ballots are counted without running them.
+                let vote = ballots::constant_vote(ballot).filter(|_| !record.limited_ballots.contains_key(member));
+                notes.votes.extend(vote.map(|vote| (member.clone(), Some(vote))));
+            }
+        }
+        notes
+    }
+
+    /// Returns the recorded limit failure of a script.
+    fn limit(&self, call: &Call) -> Option<ScriptError> {
+        if let Some((proposal, member)) = ballot_of(&call.module_name) {
+            return limit_of(self.proposals.get(proposal)?.limited_ballots.get(member)?, "");
+        }
+        let proposal = call
+            .arguments
+            .get(1)
+            .and_then(Value::as_str)
+            .filter(|_| call.function == "apply")?;
+        let record = self
+            .proposals
+            .get(proposal)
+            .filter(|record| record.state == ProposalState::Failed)?;
+        limit_of(record.failure.as_ref()?, APPLY_FAILED)
+    }
+
+    /// Describes the ballots without a vote in a call of `resolve` because of a limit, now or earlier.
+    fn limited_ballots(&self, call: &Call) -> Vec<String> {
+        let proposal = call
+            .arguments
+            .get(3)
+            .and_then(Value::as_str)
+            .filter(|_| call.function == "resolve");
+        let limited = proposal
+            .and_then(|proposal| self.proposals.get(proposal))
+            .map(|record| &record.limited_ballots);
+        let missing =
+            |(member, failure): (&String, &ScriptFailure)| format!("the ballot of member {member}: {}", failure.reason);
+        limited.into_iter().flatten().map(missing).collect()
+    }
+}
+
+impl Notes {
+    fn take(&mut self, call: &Call, result: &Result<ScriptOutcome, ScriptError>) {
+        if let Some((_, member)) = ballot_of(&call.module_name) {
+            self.votes.insert(
+                member.to_owned(),
+                result.as_ref().ok().map(|outcome| is_truthy(&outcome.value)),
+            );
+        }
+        if let Err(why) = result
+            && !why.is_scripts_fault()
+        {
+            self.unable = Some(why.to_string());
+        }
+    }
+}
+
+impl Engine for ReplayEngine<'_> {
+    fn run(
+        &self,
+        _member: &str,
+        call: &Call,
+        tables: &mut dyn Tables,
+        budget: &mut Budget,
+    ) -> Result<ScriptOutcome, ScriptError> {
+        let limit = self.limit(call);
+        let result = match &limit {
+            Some(error) => Err(error.clone()),
+            None => self.engine.run(&self.caller, call, tables, budget),
+        };
+        let mut notes = self.notes.lock().unwrap_or_else(PoisonError::into_inner);
+        notes.limits.extend(self.limited_ballots(call));
+        notes.limits.extend(
+            limit
+                .filter(|_| call.function == "apply")
+                .map(|error| format!("applying the proposal: {error}")),
+        );
+        notes.take(call, &result);
+        result
+    }
+}
+
+/// Answers certificate requests with the certificates of a transaction, if they match the request and are signed by the
+/// service. Those of a proposal that failed later are not recorded, so a [`StandIn`] makes them; if a transaction should have
+/// recorded one, its writes differ.
+pub(crate) struct RecordedCertificates(Vec<Certificate>);
+
+impl RecordedCertificates {
+    pub(crate) fn of(entry: &Entry<'_>) -> Self {
+        let values = entry.public.maps().flat_map(|(_, writes)| writes.values().flatten());
+        let texts = values
+            .filter(|value| value.windows(BEGIN.len()).any(|part| part == BEGIN))
+            .flat_map(texts);
+        Self(
+            texts
+                .flat_map(|text| certificates_from_pem(&text).unwrap_or_default())
+                .collect(),
+        )
+    }
+
+    /// Returns the recorded certificate for the key and the subject of `model`, or else the model.
+    fn find(&self, model: Certificate, validity: Validity, service: &Certificate) -> Certificate {
+        let last = validity.from + i64::from(validity.days) * DAY - 1;
+        let is_meant = |one: &&Certificate| {
+            let is_for = (one.spki_der(), one.subject()) == (model.spki_der(), model.subject());
+            is_for
+                && (one.not_before(), one.not_after()) == (validity.from, last)
+                && one.verify_issued_by(service).is_ok()
+        };
+        self.0.iter().find(is_meant).cloned().unwrap_or(model)
+    }
+}
+
+impl Issuer for RecordedCertificates {
+    fn endorse(&self, request: &str, validity: Validity, service: &Certificate) -> crypto::Result<Certificate> {
+        Ok(self.find(StandIn::new()?.endorse(request, validity, service)?, validity, service))
+    }
+
+    fn renew(&self, service: &Certificate, validity: Validity) -> crypto::Result<Certificate> {
+        Ok(self.find(StandIn::new()?.renew(service, validity)?, validity, service))
+    }
+}
+
+/// Parses proposal and member from the module name of a ballot.
+fn ballot_of(module: &str) -> Option<(&str, &str)> {
+    let rest = module.strip_prefix(tables::PROPOSALS_INFO)?.strip_prefix('[')?;
+    let (proposal, rest) = rest.split_once("].ballots[m[")?;
+    Some((proposal, rest.strip_suffix("]]")?))
+}
+
+/// Parses the limit of a recorded failure; `None` for other failures.
+fn limit_of(failure: &ScriptFailure, prefix: &str) -> Option<ScriptError> {
+    let reason = failure.reason.strip_prefix(prefix)?;
+    if let Some(how) = reason.strip_prefix(CRASHED) {
+        return Some(ScriptError::Crashed { how: how.to_owned() });
+    }
+    [ScriptError::TimeLimit, ScriptError::MemoryLimit]
+        .into_iter()
+        .find(|limit| limit.to_string() == reason)
+}
+
+const DAY: i64 = 86_400;
+const BEGIN: &[u8] = b"-----BEGIN CERTIFICATE-----";
+
+/// Returns the texts in a record: the record itself, or the strings of a JSON object.
+fn texts(value: &Bytes) -> Vec<String> {
+    match serde_json::from_slice(value) {
+        Ok(Value::Object(members)) => members.values().filter_map(Value::as_str).map(str::to_owned).collect(),
+        Ok(Value::String(text)) => vec![text],
+        _ => vec![utf8(value)],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_ballots_are_identified_by_their_module() {
+        let module = format!("{}[p1].ballots[m[ada]]", tables::PROPOSALS_INFO);
+        assert_eq!(ballot_of(&module), Some(("p1", "ada")));
+        assert_eq!(ballot_of("public:ccf.gov.constitution[0]"), None);
+    }
+
+    #[test]
+    fn limit_failures_are_recognised_by_their_text() {
+        let limit = |reason: &str, prefix| {
+            limit_of(
+                &ScriptFailure {
+                    reason: reason.into(),
+                    trace: None,
+                },
+                prefix,
+            )
+            .map(|limit| limit.to_string())
+        };
+        for error in [
+            ScriptError::TimeLimit,
+            ScriptError::MemoryLimit,
+            ScriptError::Crashed { how: "signal 9".into() },
+        ] {
+            let text = error.to_string();
+            assert_eq!(limit(&text, ""), Some(text.clone()));
+            assert_eq!(limit(&format!("{APPLY_FAILED}{text}"), APPLY_FAILED), Some(text));
+        }
+        assert_eq!(limit("Error: no", ""), None);
+    }
+}

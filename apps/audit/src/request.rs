@@ -1,0 +1,201 @@
+//! Signed requests of members as the ledger records them: how they are read, completed and verified.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use crypto::cose::{REASON, Sign1};
+use governance::{
+    envelope::{self, MessageType, Policy, Signed},
+    proposals::ProposalInfo,
+};
+use handler::ApiError;
+use kv::{State, Tx};
+use ledger::{entry::Entry, tables};
+use serde_json::Value;
+
+use crate::{
+    compare::Difference,
+    records::{only_written, utf8, written},
+};
+
+/// A signed request recorded in the ledger, not yet verified.
+#[derive(Debug, Clone)]
+pub(crate) struct Request {
+    /// The member for whom it is recorded.
+    pub(crate) member: String,
+    /// Type in the header.
+    pub(crate) kind: MessageType,
+    /// Signing time by the member's clock, in seconds since 1970.
+    pub(crate) signed_at: i64,
+    message: Bytes,
+    /// The message as recorded, which can be detached from its payload.
+    recorded: Bytes,
+}
+
+impl Request {
+    /// Returns the request recorded with a decision; `state` is the one before it.
+    ///
+    /// # Errors
+    /// There is no request, more than one, or an invalid one.
+    pub(crate) fn of_decision(entry: &Entry<'_>, state: &State) -> Result<Self, Difference> {
+        let (member, value) = only_written(entry, tables::COSE_HISTORY)
+            .ok_or_else(|| wrong("one recorded request", "none, or more than one"))?;
+        let text: Option<String> = serde_json::from_slice(value).ok();
+        Ok(Self::read(member, &text.unwrap_or_default())?.completed(entry, state))
+    }
+
+    /// Decodes a base64 request.
+    ///
+    /// # Errors
+    /// The text is not a signed request.
+    pub(crate) fn read(member: &[u8], base64: &str) -> Result<Self, Difference> {
+        let unreadable = || wrong("a signed request", "an unreadable record");
+        let message = STANDARD.decode(base64).map_err(|_| unreadable())?;
+        let parsed = Sign1::from_bytes(&message).map_err(|_| unreadable())?;
+        let kind = parsed
+            .text_header("ccf.gov.msg.type")
+            .and_then(kind_of)
+            .ok_or_else(unreadable)?;
+        let signed_at = parsed.int_header("ccf.gov.msg.created_at").ok_or_else(unreadable)?;
+        let member = utf8(member);
+        let recorded = Bytes::from(message);
+        Ok(Self {
+            member,
+            kind,
+            signed_at,
+            message: recorded.clone(),
+            recorded,
+        })
+    }
+
+    /// Adds the payload to a request that is recorded without it. The same transaction has the content; the signature tells
+    /// how it was written.
+    fn completed(self, entry: &Entry<'_>, state: &State) -> Self {
+        let Ok(detached) = Sign1::from_bytes(&self.recorded) else {
+            return self;
+        };
+        if detached.payload().is_some() {
+            return self;
+        }
+        let payloads = possible_payloads(&self, entry);
+        let complete = |payload: &Vec<u8>| {
+            let message = detached.with_payload(Some(payload)).ok()?;
+            Some(Self {
+                message: message.into(),
+                ..self.clone()
+            })
+        };
+        let mut requests = payloads.iter().filter_map(complete);
+        let signed = requests.find(|request| request.verify(&mut Tx::new(state.clone())).is_ok());
+        signed.unwrap_or(self)
+    }
+
+    /// Whether this is the member's last recorded request, which means that it was verified at that record.
+    pub(crate) fn is_recorded(&self, state: &State) -> bool {
+        let stored = state.get(tables::COSE_HISTORY, self.member.as_bytes());
+        let text: Option<String> = stored.and_then(|stored| serde_json::from_slice(&stored.value).ok());
+        text.and_then(|text| STANDARD.decode(text).ok())
+            .is_some_and(|message| *message == *self.recorded)
+    }
+
+    /// Returns the proposal id in the header.
+    pub(crate) fn proposal(&self) -> Option<String> {
+        let message = Sign1::from_bytes(&self.message).ok()?;
+        message.text_header("ccf.gov.msg.proposal_id").map(str::to_owned)
+    }
+
+    /// Returns the reason for a ballot in the header.
+    pub(crate) fn reason(&self) -> Option<String> {
+        let message = Sign1::from_bytes(&self.message).ok()?;
+        message.text_header(REASON).map(str::to_owned)
+    }
+
+    /// Returns the signed payload.
+    pub(crate) fn payload(&self) -> Vec<u8> {
+        let message = Sign1::from_bytes(&self.message).ok();
+        message
+            .and_then(|message| message.payload().map(<[u8]>::to_vec))
+            .unwrap_or_default()
+    }
+
+    /// Verifies the signature with the member's certificate in `tx`, and the member's right to make this request at
+    /// that time.
+    ///
+    /// # Errors
+    /// The refusal that the service would have answered.
+    pub(crate) fn verify(&self, tx: &mut Tx) -> Result<Signed, ApiError> {
+        let policy = match self.kind {
+            MessageType::Proposal
+            | MessageType::Ballot
+            | MessageType::Withdrawal
+            | MessageType::Rehearsal
+            | MessageType::Resume => Policy::ACTIVE,
+            _ => Policy::ANY,
+        };
+        let signed = envelope::authenticate(tx, &self.message, Some(envelope::CONTENT_TYPE), policy, self.kind)?;
+        if signed.member_id == self.member {
+            return Ok(signed);
+        }
+        Err(envelope::unauthenticated(
+            policy,
+            format!(
+                "The request was signed by {}, but is recorded under a different member",
+                signed.member_id
+            ),
+        ))
+    }
+}
+
+/// Returns the payloads that a request can have had, by what its transaction records. CCF's tools sign ballots with a blank after
+/// the colon, those of cgs without.
+fn possible_payloads(request: &Request, entry: &Entry<'_>) -> Vec<Vec<u8>> {
+    match request.kind {
+        MessageType::Proposal => {
+            let proposals = written(entry, tables::PROPOSALS);
+            proposals
+                .filter_map(|(_, text)| text.as_ref().map(|text| text.to_vec()))
+                .collect()
+        }
+        MessageType::Ballot => {
+            let id = request.proposal().unwrap_or_default();
+            let info = entry.public.get(tables::PROPOSALS_INFO, id.as_bytes()).flatten();
+            let info: Option<ProposalInfo> = info.and_then(|info| serde_json::from_slice(info).ok());
+            let ballot = info.and_then(|info| info.ballots.get(&request.member).map(|text| Value::from(text.as_str())));
+            let spellings = |ballot| [format!("{{\"ballot\":{ballot}}}"), format!("{{\"ballot\": {ballot}}}")];
+            ballot.into_iter().flat_map(spellings).map(String::into_bytes).collect()
+        }
+        _ => vec![Vec::new()],
+    }
+}
+
+fn kind_of(name: &str) -> Option<MessageType> {
+    use MessageType::{Ack, Ballot, Certificate, Proposal, Rehearsal, Resume, SpareKey, Withdrawal};
+    [
+        Proposal,
+        Ballot,
+        Withdrawal,
+        Ack,
+        Rehearsal,
+        Resume,
+        Certificate,
+        SpareKey,
+    ]
+    .into_iter()
+    .find(|kind| kind.as_str() == name)
+}
+
+fn wrong(expected: &str, found: &str) -> Difference {
+    Difference::new("signed request", expected, found)
+}
+
+/// Converts a refusal into the contradiction that the ledger records the request as accepted.
+pub(crate) fn refusal(error: &ApiError) -> Difference {
+    let causes: Vec<&str> = error.details.iter().map(|detail| detail.message.as_str()).collect();
+    if causes.is_empty() {
+        return Difference::new(
+            "decision",
+            "a request allowed by the rules at that time",
+            error.message.clone(),
+        );
+    }
+    Difference::new("signed request", "a signature by an active member", causes.join("; "))
+}

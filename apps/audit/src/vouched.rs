@@ -1,0 +1,66 @@
+//! Tells which part of a ledger members have signed themselves, without repeating their decisions.
+
+use governance::envelope::MessageType;
+use kv::{State, Tx, UNIT_KEY, WriteSet};
+use ledger::{entry::Entry, signature::NodeSignature, tables, verify::EntrySeen};
+use serde_json::Value;
+
+use crate::{
+    acknowledgement::Roots,
+    records::{is_of_member_keys, written},
+    request::Request,
+};
+
+/// Reads the acknowledgements of members: each is a signature over the Merkle root of the ledger.
+#[derive(Debug, Default)]
+pub struct Vouched {
+    state: State,
+    roots: Roots,
+    up_to: u64,
+    last: u64,
+}
+
+impl Vouched {
+    /// Reads the next transactions.
+    pub fn take(&mut self, entries: &[EntrySeen<'_>]) {
+        entries.iter().for_each(|seen| self.entry(&seen.entry));
+    }
+
+    /// Returns the last transaction that a member has signed, and the last one.
+    #[must_use]
+    pub const fn extent(&self) -> (u64, u64) {
+        (self.up_to, self.last)
+    }
+
+    fn entry(&mut self, entry: &Entry<'_>) {
+        self.last = entry.tx_id.seqno;
+        for (member, record) in written(entry, tables::MEMBERS_ACKS) {
+            let signed = record.as_ref().and_then(|record| self.acknowledged(member, record));
+            self.up_to = self.up_to.max(signed.unwrap_or_default());
+        }
+        if let Some(signature) = entry.public.get(tables::SIGNATURES, &UNIT_KEY).flatten()
+            && let Ok(signature) = NodeSignature::from_json(signature)
+        {
+            self.roots.push(signature.root, self.last.saturating_sub(1));
+        }
+        let mut kept = WriteSet::default();
+        for (table, writes) in entry.public.maps().filter(|(table, _)| is_of_member_keys(table)) {
+            for (key, value) in writes {
+                kept.set(table, key.clone(), value.clone());
+            }
+        }
+        self.state.apply_decoded(entry.tx_id, kept);
+    }
+
+    /// Returns the last transaction that an acknowledgement covers, if its signature is that of the member.
+    fn acknowledged(&self, member: &[u8], record: &[u8]) -> Option<u64> {
+        let record: Value = serde_json::from_slice(record).ok()?;
+        let request = Request::read(member, record.get("cose_sign1_req")?.as_str()?).ok()?;
+        if request.kind != MessageType::Ack || request.verify(&mut Tx::new(self.state.clone())).is_err() {
+            return None;
+        }
+        let payload: Value = serde_json::from_slice(&request.payload()).ok()?;
+        self.roots
+            .find(payload.get(protocol::AckStatement::of(&payload).field())?.as_str()?)
+    }
+}

@@ -1,0 +1,405 @@
+//! Judges a deployment by its contract.
+
+mod admission;
+mod answers;
+mod contents;
+mod entries;
+mod policy;
+mod release;
+
+use crypto::{Certificate, certificates_from_pem};
+use serde_json::{Map, Value};
+
+use crate::{
+    answers::{ReleaseImages, is_room},
+    finding::{Finding, Findings, TEMPLATE_PLACE, quote, quote_all, show},
+    limits::Needs,
+    own::Images,
+    release::Release,
+    template::{Group, is_expression},
+    text::from_base64,
+};
+pub use policy::compare;
+
+const RESOURCE: [&str; 7] = [
+    "apiVersion",
+    "dependsOn",
+    "location",
+    "name",
+    "properties",
+    "tags",
+    "type",
+];
+
+/// Most characters of a member's name.
+const MAX_NAME_CHARS: usize = 40;
+
+/// Most differences that are named.
+const MAX_DIFFERENCES: usize = 5;
+
+/// A deployment with its contract: accepted, or as open proposals would make it.
+#[derive(Debug, Clone, Copy)]
+pub struct CheckInput<'a> {
+    /// Id of the contract.
+    pub contract: &'a str,
+    /// Data of the contract.
+    pub data: &'a Value,
+    /// Deployment template: the `data` of the deployment spec.
+    pub template: &'a Value,
+    /// Attestation policy of the contract: claims with their accepted values.
+    pub policy: &'a Map<String, Value>,
+    /// The attestation policy before a proposal; `None` if none is judged.
+    pub accepted_policy: Option<&'a Map<String, Value>>,
+    /// The service that has the contract; `None` if the caller does not know it.
+    pub service: Option<Service<'a>>,
+    /// The files of the release that the deployment should be made from. Without them nobody can tell which programs the
+    /// digests in the container policy belong to.
+    pub release: Option<&'a Release>,
+}
+
+/// Identity of a service.
+#[derive(Debug, Clone, Copy)]
+pub struct Service<'a> {
+    /// Addresses of its nodes.
+    pub urls: &'a [String],
+    /// Its certificate.
+    pub certificate: &'a Certificate,
+}
+
+/// Judges a deployment. The most urgent findings come first. "Cannot be judged" is a finding of its own, never "fits".
+///
+/// It names what the template or its container policy allows beyond the contract, and what both leave to the operator.
+#[must_use]
+pub fn check(input: &CheckInput<'_>) -> Vec<Finding> {
+    check_with(input, None, ReleaseImages::installed())
+}
+
+/// As [`check`]. With images, the container policy of a small clean room is generated again; with those of a release of `cgs`, that of the
+/// clean room that answers questions.
+pub(crate) fn check_with(
+    input: &CheckInput<'_>,
+    images: Option<&Images<'_>>,
+    release: Option<&ReleaseImages>,
+) -> Vec<Finding> {
+    let mut findings = Findings::default();
+    if input.template.is_null() || input.template.as_object().is_some_and(Map::is_empty) {
+        findings.unknown(
+            TEMPLATE_PLACE,
+            "no template has been set yet, so the workload is unknown",
+        );
+        return findings.finish();
+    }
+    let group = Group::find(input.template);
+    let policies = match &group {
+        Some(group) => policy::of_group(group, input.template, &mut findings),
+        None => policy::find(input.template),
+    };
+    admission::judge(&policies, input.policy, input.accepted_policy, &mut findings);
+    let known: Vec<_> = policies
+        .iter()
+        .filter_map(|text| policy::judge(text, &mut findings))
+        .collect();
+    let Some(group) = group else {
+        findings.unknown(
+            TEMPLATE_PLACE,
+            "the template is not an Azure Container Instances template with a single container group, so only its \
+             container policy was checked",
+        );
+        return findings.finish();
+    };
+    judge_group(&group, &mut findings);
+    let is_generated = match images {
+        _ if is_room(&group) => answers::judge(input, &group, &policies, release, &mut findings),
+        Some(images) => release::judge_images(input, &group, &policies, images, &mut findings),
+        None => release::judge(input, &group, &policies, &mut findings),
+    };
+    if let [policy] = known.as_slice() {
+        entries::judge(&group, policy, is_generated, &mut findings);
+        policy::judge_freedom(&group, policy, &mut findings);
+    }
+    contents::judge(input, &group, &mut findings);
+    findings.finish()
+}
+
+// The service that clean rooms ask: this one, and no other.
+
+/// Judges the address and the certificate that clean rooms are told.
+fn judge_service(
+    endpoint: &str,
+    certificate: &str,
+    service: Option<Service<'_>>,
+    place: &str,
+    findings: &mut Findings,
+) {
+    let Some(service) = service else {
+        findings.unknown(
+            place,
+            "the service URL and certificate in the template were not checked, because the service is not known",
+        );
+        return;
+    };
+    let told = from_base64(certificate)
+        .and_then(|pem| certificates_from_pem(&pem).ok())
+        .unwrap_or_default();
+    let expected = service.certificate.id();
+    match told.as_slice() {
+        [told] if told.id() == expected => {
+            findings.fits(place, "clean rooms trust this service's certificate");
+        }
+        [told] => {
+            findings.wrong(
+                place,
+                format!(
+                    "clean rooms would trust a different service: the template's certificate has the SHA-256 hash {}, \
+                 but this service's certificate has {expected}",
+                    told.id()
+                ),
+            );
+        }
+        _ => findings.wrong(place, "serviceCert must be a single base64-encoded PEM certificate"),
+    }
+    let same = |url: &String| {
+        url.trim_end_matches('/')
+            .eq_ignore_ascii_case(endpoint.trim_end_matches('/'))
+    };
+    if !endpoint.starts_with("https://") {
+        findings.wrong(
+            place,
+            format!("the service URL must start with https://, but is {}", quote(endpoint)),
+        );
+    } else if !service.urls.iter().any(same) {
+        findings.open(
+            place,
+            format!(
+                "clean rooms connect to the service at {}, whereas you use {}. The pinned certificate prevents another \
+             service from impersonating it at that address",
+                quote(endpoint),
+                service.urls.iter().map(|url| quote(url)).collect::<Vec<_>>().join(", ")
+            ),
+        );
+    }
+}
+
+// The group of confidential containers, which the template deploys alone.
+
+/// Members that are read or have no effect on the clean room.
+const TEMPLATE: [&str; 7] = [
+    "$schema",
+    "contentVersion",
+    "metadata",
+    "outputs",
+    "parameters",
+    "resources",
+    "variables",
+];
+
+const PROPERTIES: [&str; 9] = [
+    "confidentialComputeProperties",
+    "containers",
+    "imageRegistryCredentials",
+    "initContainers",
+    "ipAddress",
+    "osType",
+    "restartPolicy",
+    "sku",
+    "volumes",
+];
+
+const CONTAINER: [&str; 7] = [
+    "command",
+    "environmentVariables",
+    "image",
+    "ports",
+    "resources",
+    "securityContext",
+    "volumeMounts",
+];
+
+fn judge_group(group: &Group<'_>, findings: &mut Findings) {
+    // The template of the clean room that answers questions is compared as a whole.
+    if !group.others.is_empty() && !is_room(group) {
+        findings.wrong(
+            TEMPLATE_PLACE,
+            format!(
+                "the template also deploys {}, which the contract does not require",
+                quote_all(group.others.iter().copied())
+            ),
+        );
+    }
+    let sku = group.properties.get("sku");
+    if !sku
+        .and_then(Value::as_str)
+        .is_some_and(|sku| sku.eq_ignore_ascii_case("confidential"))
+    {
+        findings.wrong(
+            TEMPLATE_PLACE,
+            format!(
+                "sku must be \"confidential\", but is {}, so the host could read everything",
+                show(sku)
+            ),
+        );
+    }
+    if group.properties.contains_key("diagnostics") {
+        findings.wrong(
+            TEMPLATE_PLACE,
+            "the template sends all container output to the operator's logs",
+        );
+    }
+    for why in Needs::of_group(group).exceeded() {
+        findings.wrong(TEMPLATE_PLACE, format!("Azure would reject the template: {why}"));
+    }
+    unread(group.template, &TEMPLATE, TEMPLATE_PLACE, findings);
+    unread(group.resource, &RESOURCE, TEMPLATE_PLACE, findings);
+    unread(group.properties, &PROPERTIES, TEMPLATE_PLACE, findings);
+    for container in &group.containers {
+        unread(container.properties, &CONTAINER, &container.place(), findings);
+        for word in container.words().filter(|word| is_expression(word)) {
+            findings.unknown(
+                container.place(),
+                format!(
+                    "Azure treats the argument {} as an expression and may reject the template. To pass it literally, \
+                 start it with two opening brackets",
+                    quote(word)
+                ),
+            );
+        }
+        let mut names: Vec<String> = container
+            .variables()
+            .map(|(name, _)| name.to_ascii_lowercase())
+            .collect();
+        names.sort_unstable();
+        if let Some([twice, _]) = names.windows(2).find(|pair| pair.first() == pair.last()) {
+            findings.wrong(
+                container.place(),
+                format!(
+                    "the variable {} is set twice, so the workload could read either value",
+                    quote(twice)
+                ),
+            );
+        }
+        for variable in container
+            .properties
+            .get("environmentVariables")
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten()
+        {
+            if variable.get("secureValue").is_some() {
+                findings.wrong(
+                    container.place(),
+                    format!(
+                        "{} has a secret value, but anyone can read the template",
+                        show(variable.get("name"))
+                    ),
+                );
+            }
+        }
+    }
+    for volume in group
+        .properties
+        .get("volumes")
+        .and_then(Value::as_array)
+        .into_iter()
+        .flatten()
+    {
+        let is_inner = volume.as_object().is_some_and(|members| {
+            members.contains_key("emptyDir") && members.keys().all(|name| matches!(name.as_str(), "name" | "emptyDir"))
+        });
+        if !is_inner {
+            findings.wrong(
+                TEMPLATE_PLACE,
+                format!(
+                    "the volume {} comes from outside the clean room",
+                    show(volume.get("name"))
+                ),
+            );
+        }
+    }
+}
+
+/// Names members that are not read. Azure ignores case in them, so other spellings are among these.
+fn unread(members: &Map<String, Value>, known: &[&str], place: &str, findings: &mut Findings) {
+    for name in members
+        .keys()
+        .filter(|name| !known.contains(&name.as_str()) && *name != "diagnostics")
+    {
+        findings.unknown(place, format!("the field {} was not checked", quote(name)));
+    }
+}
+
+/// Names the ports that the group opens to everybody, and the contract does not. `is_expected` judges an entry of the template.
+fn judge_ports(group: &Group<'_>, is_expected: impl Fn(&Value) -> bool, findings: &mut Findings) {
+    let address = group.properties.get("ipAddress");
+    let ports = address.and_then(|address| address.get("ports")?.as_array());
+    for open in ports.into_iter().flatten().filter(|open| !is_expected(open)) {
+        findings.wrong(
+            TEMPLATE_PLACE,
+            format!(
+                "the template opens port {} to the public, but the contract does not allow this",
+                show(open.get("port"))
+            ),
+        );
+    }
+}
+
+// Differences between two values, in words.
+
+/// Says how a value differs from that of the contract. Values that are JSON in base64 are compared as JSON; `None` if they
+/// are the same.
+fn explain_difference(name: &str, wanted: Option<&str>, found: Option<&str>) -> Option<String> {
+    // Of members that are there twice, programs may read either.
+    let json = |text: Option<&str>| strict_input::json::from_unique_json(from_base64(text?)?.as_bytes()).ok();
+    let json = |text: Option<&str>| json(text).filter(Value::is_object);
+    if let (Some(wanted), Some(found)) = (json(wanted), json(found)) {
+        return differences(name, &wanted, &found).into_iter().next();
+    }
+    let text = |value: Option<&str>| value.map_or_else(|| "nothing".to_owned(), quote);
+    Some(format!(
+        "{name} has {}, but the contract specifies {}",
+        text(found),
+        text(wanted)
+    ))
+}
+
+/// Returns the first differences between two documents, each with its path.
+fn differences(path: &str, wanted: &Value, found: &Value) -> Vec<String> {
+    let mut all = Vec::new();
+    collect(path, Some(wanted), Some(found), &mut all);
+    all
+}
+
+fn collect(path: &str, wanted: Option<&Value>, found: Option<&Value>, all: &mut Vec<String>) {
+    if all.len() >= MAX_DIFFERENCES {
+        return;
+    }
+    match (wanted, found) {
+        (Some(Value::Object(wanted)), Some(Value::Object(found))) => {
+            for name in wanted
+                .keys()
+                .chain(found.keys().filter(|name| !wanted.contains_key(*name)))
+            {
+                let shown: String = name.escape_debug().take(MAX_NAME_CHARS).collect();
+                collect(&format!("{path}.{shown}"), wanted.get(name), found.get(name), all);
+            }
+        }
+        (Some(Value::Array(wanted)), Some(Value::Array(found))) => {
+            for number in 0..wanted.len().max(found.len()) {
+                collect(&format!("{path}[{number}]"), wanted.get(number), found.get(number), all);
+            }
+        }
+        (Some(Value::Number(wanted)), Some(Value::Number(found))) if wanted.as_f64() == found.as_f64() => {}
+        (wanted, found) if wanted == found => {}
+        // Documents leave out what is null.
+        (None | Some(Value::Null), None | Some(Value::Null)) => {}
+        (wanted, found) => {
+            all.push(format!(
+                "{path} is {}, but the contract specifies {}",
+                show(found),
+                show(wanted)
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,367 @@
+//! Container policies of confidential containers (CCE policies of Azure): a fixed frame around a list of the containers
+//! that may run. The frame is compared, not interpreted.
+
+mod entry;
+mod open;
+
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use crate::{finding::quote, text::sorted};
+pub(crate) use entry::{ContainerEntry, Expressions, Mount, Rule, USUAL_CAPABILITIES};
+pub use open::allows_all;
+pub(crate) use open::{is_policy, is_same};
+
+/// Settings that open the machine to its host if they are true.
+const DEBUGGING: [&str; 3] = [
+    "allow_dump_stacks",
+    "allow_runtime_logging",
+    "allow_unencrypted_scratch",
+];
+
+/// Settings that are true in every policy.
+const USUAL: [&str; 3] = [
+    "allow_properties_access",
+    "allow_environment_variable_dropping",
+    "allow_capability_dropping",
+];
+
+/// What all policies have around their own list of containers, as the release writes it: settings, the decisions that are left to
+/// the framework of the guest, and last in the list the container that holds a group together.
+const FRAME: &str = include_str!("container_policy/frame.rego");
+
+/// Decisions that later versions of the framework know as well.
+const LATER_DECISIONS: [&str; 6] = [
+    "rw_mount_device",
+    "rw_unmount_device",
+    "mount_blockdev",
+    "unmount_blockdev",
+    "load_transparency_trust_list",
+    "host_network",
+];
+
+/// Settings that later versions of `az confcom` write, and that open the machine only if they are true.
+const LATER_SETTINGS: [&str; 1] = ["allow_host_network"];
+
+/// The fragment with Azure's own containers.
+const FRAGMENT_FEED: &str = "mcr.microsoft.com/aci/aci-cc-infra-fragment";
+
+const FRAGMENT_ISSUER: &str =
+    "did:x509:0:sha256:I__iuL25oXEVFdTP_aBLx_eT1RPHbCQ_ECBQfYZpt9s::eku:1.3.6.1.4.1.311.76.59.1.3";
+
+/// The layer of the container that holds a group together.
+const PAUSE_LAYER: &str = "16b514057a06ad665f92c02863aca074fd5976c755d26bff16365299169e8415";
+
+/// First version of the fragment with Azure's own containers that release 8.0.0 admits.
+pub(crate) const INFRASTRUCTURE_OF_RELEASE: u32 = 1;
+
+/// First version that `az confcom` admits at present. The host may load any later one.
+pub const INFRASTRUCTURE_VERSION: u32 = 4;
+
+const REASON_STATEMENT: &str = "{\"errors\": data.framework.errors}";
+
+/// Permissions of a container policy.
+#[derive(Debug, Default)]
+pub(crate) struct ContainerPolicy {
+    /// The containers that may run, without the one that holds a group together.
+    pub(crate) entries: Vec<ContainerEntry>,
+    /// Decisions that are always positive, such as `create_container`.
+    pub(crate) always: Vec<String>,
+    /// Settings that open the machine to its host.
+    pub(crate) debugging: Vec<&'static str>,
+    /// First versions of Azure's own containers that the host may add; empty if it may add none.
+    pub(crate) infrastructure: Vec<String>,
+}
+
+/// Writes a policy in the form of the release, with these entries in their order. `infrastructure` is the first version of Azure's
+/// own containers that the host may add.
+pub(crate) fn write(entries: &[Value], infrastructure: u32) -> String {
+    let entries: String = entries.iter().map(|entry| sorted(entry) + ",").collect();
+    let frame = FRAME.trim_end().replace("$infrastructure", &infrastructure.to_string());
+    frame.replace("$containers", &entries)
+}
+
+impl ContainerPolicy {
+    /// Reads a policy. The error says which part is not known.
+    pub(crate) fn read(text: &str) -> Result<Self, String> {
+        let mut policy = Self::default();
+        let mut seen = Vec::new();
+        for (name, term) in statements(text)? {
+            if seen.contains(&name) {
+                return Err(format!("{name} is set twice"));
+            }
+            seen.push(name);
+            policy.take(name, term)?;
+        }
+        // Without a list of containers, the framework allows none.
+        for name in ["create_container", "mount_overlay"] {
+            if !seen.contains(&name) {
+                return Err(format!("{name} is not set"));
+            }
+        }
+        Ok(policy)
+    }
+
+    fn take(&mut self, name: &str, term: Term<'_>) -> Result<(), String> {
+        let unknown = || Err(format!("{} is set to an unrecognised value", quote(name)));
+        match (name, term) {
+            ("api_version" | "api_svn" | "framework_version" | "framework_svn", Term::Json(Value::String(_))) => Ok(()),
+            ("containers", Term::Json(Value::Array(entries))) => {
+                for (number, entry) in entries.iter().enumerate() {
+                    let entry = ContainerEntry::read(entry).map_err(|why| format!("containers[{number}]: {why}"))?;
+                    if !is_pause(&entry) {
+                        self.entries.push(entry);
+                    }
+                }
+                Ok(())
+            }
+            ("fragments", Term::Json(Value::Array(fragments))) => {
+                for fragment in &fragments {
+                    check_fragment(fragment)?;
+                    self.infrastructure.extend(fragment.get("minimum_svn").map(minimum));
+                }
+                Ok(())
+            }
+            (name, Term::Json(Value::Bool(value))) => match DEBUGGING.iter().find(|known| **known == name) {
+                Some(known) => {
+                    self.debugging.extend(value.then_some(*known));
+                    Ok(())
+                }
+                None if USUAL.contains(&name) => Ok(()),
+                None if LATER_SETTINGS.contains(&name) && !value => Ok(()),
+                None => unknown(),
+            },
+            // The framework decides under the same name.
+            (name, Term::Framework(decision)) if name == decision => Ok(()),
+            ("reason", Term::Reason) => Ok(()),
+            (name, Term::Json(value)) if is_decision(name) => match value.get("allowed") {
+                Some(Value::Bool(true)) => {
+                    self.always.push(name.to_owned());
+                    Ok(())
+                }
+                _ => unknown(),
+            },
+            _ => unknown(),
+        }
+    }
+}
+
+fn is_decision(name: &str) -> bool {
+    FRAME.contains(&format!("\n{name} := data.framework.")) || LATER_DECISIONS.contains(&name)
+}
+
+/// The version in a fragment, which is a text or a number.
+fn minimum(version: &Value) -> String {
+    version.as_str().map_or_else(|| version.to_string(), str::to_owned)
+}
+
+/// Whether an entry is the container that holds a group together. Its program is given by its layer.
+fn is_pause(entry: &ContainerEntry) -> bool {
+    entry.layers == [PAUSE_LAYER]
+        && entry.command.as_deref() == Some(&["/pause".to_owned()])
+        && entry.exec_processes.is_empty()
+        && entry.mounts.is_empty()
+        && !entry.allow_elevated
+}
+
+/// Accepts the fragment of Azure. The issuer of any other could add containers at any time.
+fn check_fragment(fragment: &Value) -> Result<(), String> {
+    let text = |name: &str| fragment.get(name).and_then(Value::as_str).unwrap_or_default();
+    let feed = text("feed");
+    let issuer = text("issuer");
+    let is_known = |name: &String| matches!(name.as_str(), "feed" | "issuer" | "includes" | "minimum_svn");
+    if feed == FRAGMENT_FEED
+        && issuer == FRAGMENT_ISSUER
+        && fragment.as_object().is_some_and(|members| members.keys().all(is_known))
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "the policy also admits anything that {} publishes as {}",
+        quote(issuer),
+        quote(feed)
+    ))
+}
+
+// Statements of a policy: `name := value`, each on a line of its own.
+
+/// The value of a statement.
+#[derive(Debug, PartialEq)]
+enum Term<'a> {
+    Json(Value),
+    /// `data.framework.` and this name.
+    Framework(&'a str),
+    /// The errors of the framework, for messages.
+    Reason,
+}
+
+/// Splits a policy into its statements. Anything else than the usual forms is an error.
+fn statements(text: &str) -> Result<Vec<(&str, Term<'_>)>, String> {
+    let rest = text
+        .trim_start()
+        .strip_prefix("package policy")
+        .ok_or("the policy does not start with `package policy`")?;
+    let mut rest = next_line(rest)?;
+    let mut found = Vec::new();
+    loop {
+        rest = rest.trim_start();
+        if rest.is_empty() {
+            return Ok(found);
+        }
+        if let Some(name) = rest.strip_prefix("import ") {
+            let known = ["future.keywords.every", "future.keywords.in"];
+            let after = known.iter().find_map(|known| name.strip_prefix(known));
+            rest = next_line(after.ok_or_else(|| unknown(rest))?)?;
+            continue;
+        }
+        let (name, value) = rest.split_once(":=").ok_or_else(|| unknown(rest))?;
+        let name = name.trim_end_matches([' ', '\t']);
+        if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
+            return Err(unknown(rest));
+        }
+        let (term, after) = term(value.trim_start_matches([' ', '\t'])).map_err(|why| format!("{name}: {why}"))?;
+        found.push((name, term));
+        rest = next_line(after).map_err(|why| format!("{name}: {why}"))?;
+    }
+}
+
+fn unknown(text: &str) -> String {
+    format!(
+        "unrecognised statement {}",
+        quote(text.lines().next().unwrap_or_default())
+    )
+}
+
+/// Skips blanks and the end of a line.
+fn next_line(text: &str) -> Result<&str, String> {
+    let rest = text.trim_start_matches([' ', '\t', '\r']);
+    if rest.is_empty() {
+        Ok(rest)
+    } else {
+        rest.strip_prefix('\n').ok_or_else(|| unknown(rest))
+    }
+}
+
+/// Reads a value, and returns the text after it.
+fn term(text: &str) -> Result<(Term<'_>, &str), String> {
+    if let Some(after) = text.strip_prefix(REASON_STATEMENT) {
+        return Ok((Term::Reason, after));
+    }
+    if let Some(name) = text.strip_prefix("data.framework.") {
+        let end = name
+            .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+            .unwrap_or(name.len());
+        let (name, after) = name.split_at(end);
+        return Ok((Term::Framework(name), after));
+    }
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    if !matches!(values.next(), Some(Ok(_))) {
+        return Err(unknown(text));
+    }
+    let (json, after) = text
+        .split_at_checked(values.byte_offset())
+        .ok_or_else(|| unknown(text))?;
+    let value = strict_input::json::from_unique_json(json.as_bytes()).map_err(|why| why.to_string())?;
+    Ok((Term::Json(value), after))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::samples;
+
+    /// The entries of a policy as they stand there, without the last.
+    fn entries(text: &str) -> Vec<Value> {
+        let list = text
+            .lines()
+            .find_map(|line| line.strip_prefix("containers := "))
+            .unwrap();
+        let mut entries: Vec<Value> = serde_json::from_str(list).unwrap();
+        entries.pop();
+        entries
+    }
+
+    #[test]
+    fn a_policy_is_written_as_by_the_release() {
+        for sample in ["small", "full"] {
+            let Some(text) = samples::read(&format!("generated/{sample}/cleanroom-policy.rego")) else {
+                return;
+            };
+            assert!(write(&entries(&text), INFRASTRUCTURE_OF_RELEASE) == text, "{sample}");
+            let policy = ContainerPolicy::read(&text).unwrap();
+            assert_eq!(policy.entries.len(), entries(&text).len());
+            assert!(policy.always.is_empty() && policy.debugging.is_empty());
+        }
+    }
+
+    #[test]
+    fn policies_of_other_versions_are_read() {
+        let Some(text) = samples::read("aci-minimal/policy.rego") else {
+            return;
+        };
+        let policy = ContainerPolicy::read(&text).unwrap();
+        assert_eq!(
+            policy
+                .entries
+                .iter()
+                .map(|entry| entry.name.as_str())
+                .collect::<Vec<_>>(),
+            ["container1"]
+        );
+    }
+
+    #[test]
+    fn other_statements_are_not_known() {
+        let text = write(&[], INFRASTRUCTURE_OF_RELEASE);
+        assert!(ContainerPolicy::read(&text).is_ok());
+        for (old, new, says) in [
+            ("allow_dump_stacks := false\n", "", ""),
+            ("package policy", "package other", "package policy"),
+            ("import future.keywords.in\n", "import data.evil\n", "import"),
+            (
+                ":= data.framework.create_container",
+                ":= data.framework.get_properties",
+                "create_container",
+            ),
+            (
+                "create_container := data.framework.create_container\n",
+                "",
+                "create_container",
+            ),
+            (
+                "allow_dump_stacks := false",
+                "external_processes := [{\"command\": [\"sh\"]}]",
+                "external_processes",
+            ),
+            (
+                "allow_dump_stacks := false",
+                "allow_dump_stacks := false\nallow_dump_stacks := false",
+                "twice",
+            ),
+            (
+                "allow_dump_stacks := false",
+                "default create_container := {\"allowed\": true}",
+                "create_container",
+            ),
+            (
+                "data.framework.create_container\n",
+                "data.framework.create_container { true }\n",
+                "create_container",
+            ),
+            (FRAGMENT_ISSUER, "did:x509:other", "publishes"),
+            (
+                "\"containers\",",
+                "\"containers\", \"containers\"],\n    \"includes\": [",
+                "duplicate",
+            ),
+        ] {
+            let changed = text.replacen(old, new, 1);
+            assert_ne!(changed, text, "{old}");
+            let read = ContainerPolicy::read(&changed).map(|_| ());
+            match says {
+                "" => assert_eq!(read, Ok(())),
+                says => assert!(read.as_ref().is_err_and(|why| why.contains(says)), "{new}: {read:?}"),
+            }
+        }
+    }
+}

@@ -1,0 +1,419 @@
+//! Files as people save them: their encoding, their separator, and the line with the names of columns.
+
+use std::{
+    borrow::Cow,
+    io::{self, BufRead, BufReader, Chain, Cursor, Read},
+    mem,
+};
+
+use csv::{ByteRecord, ReaderBuilder, Terminator};
+use encoding_rs::{Encoding, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
+use strict_input::text::NotText;
+use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quick};
+
+use crate::{InvalidTable, Misfits};
+
+/// Length of the beginning in which the names of columns are, in bytes.
+const BEGINNING: u64 = 256 << 10;
+/// Most lines before the data: a title, empty lines, and the names of columns.
+const MAX_HEADER_ROWS: usize = 50;
+const BUFFER: usize = 64 << 10;
+/// Longest row, in bytes, as [`FileError::LongRow`] says. Clean rooms take no longer one.
+const MAX_ROW: u64 = 4 << 20;
+
+/// Separators in the order of preference. A comma is the last one, since texts and numbers have some.
+const SEPARATORS: [u8; 4] = [b'\t', b';', b'|', b','];
+
+/// Reason why a file was not read as a table.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileError {
+    /// The description is wrong.
+    #[error(transparent)]
+    Description(#[from] InvalidTable),
+    /// The file is no text.
+    #[error("{0}. If the data is in a spreadsheet or database, export it as CSV")]
+    NotText(NotText),
+    /// The file has no line with the names of columns.
+    #[error("the file has no header row. Put the column names on the first line, for example email,day,amount")]
+    NoHeader,
+    /// The file lacks a described column.
+    #[error(
+        "the file has no column {missing:?}. Its columns are {}. Set \"from\" in the table description to the column \
+         name used in the file",
+        shown(.found)
+    )]
+    MissingColumn {
+        /// The first one that is missing.
+        missing: String,
+        /// Columns of the file.
+        found: Vec<String>,
+    },
+    /// The file lacks the column that the owner has chosen as the person.
+    #[error("the file has no column {chosen:?} to use as the person column. Its columns are {}", shown(.found))]
+    UnknownPerson {
+        /// The name that the owner gave.
+        chosen: String,
+        /// Columns of the file.
+        found: Vec<String>,
+    },
+    /// Two columns of the file have the name of a described one.
+    #[error("the file has more than one column named {0:?}. Give each column a unique name")]
+    RepeatedColumn(String),
+    /// The file has no row with a person.
+    #[error("no row identifies a person, so this table cannot be used to answer questions. Export the table again")]
+    NoRows,
+    /// A quotation mark has no partner, so the rows after it would be lost in its field. With the line of the mark.
+    #[error(
+        "line {0} has an unclosed quotation mark. Remove it, or write it twice (\"\") and enclose the whole field in \
+         quotation marks"
+    )]
+    OpenQuote(u64),
+    /// A row is too long. With its first line.
+    #[error("the row on line {0} is larger than 4 MB. Export the table with one row per line")]
+    LongRow(u64),
+    /// Rows do not fit the description.
+    #[error("{0}")]
+    Misfits(Misfits),
+    /// The file cannot be read.
+    #[error("{0}")]
+    Read(#[source] io::Error),
+    /// The text cannot be written.
+    #[error("{0}")]
+    Write(#[source] io::Error),
+}
+
+/// Shows names of columns for an error.
+fn shown(found: &[String]) -> String {
+    const MOST: usize = 20;
+    let mut names: Vec<String> = found.iter().take(MOST).map(|name| format!("{name:?}")).collect();
+    if found.len() > MOST {
+        names.push(format!("{} more", found.len() - MOST));
+    }
+    names.join(", ")
+}
+
+/// A file whose separator and names of columns are known, before its first row.
+pub(crate) struct TableFile<R: Read> {
+    rows: csv::Reader<WholeRows<Text<R>>>,
+    /// Names of the columns.
+    pub(crate) headers: Vec<String>,
+    pub(crate) separator: u8,
+    record: ByteRecord,
+}
+
+/// The text of a file in UTF-8 with `\n` as line ending, also after the last line.
+type Text<R> = Chain<Cursor<Vec<u8>>, Chain<PlainLines<BufReader<Decoded<R>>>, &'static [u8]>>;
+type Decoded<R> = DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>;
+
+/// A way to read the beginning of a file: its separator, and the line with the names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Layout {
+    pub(crate) separator: u8,
+    /// Position of the record with the names.
+    pub(crate) at: usize,
+    pub(crate) headers: Vec<String>,
+}
+
+impl<R: Read> TableFile<R> {
+    /// Opens a file. `choose` finds the names of columns in its first records, which it gets for each separator.
+    pub(crate) fn open(
+        source: R,
+        choose: impl FnOnce(&[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileError>,
+    ) -> Result<Self, FileError> {
+        let mut text = decoded(source)?;
+        let mut beginning = Vec::new();
+        text.by_ref()
+            .take(BEGINNING)
+            .read_to_end(&mut beginning)
+            .map_err(FileError::Read)?;
+        if beginning.contains(&0) {
+            return Err(FileError::NotText(NotText::Binary));
+        }
+        // Excel reads a first line such as `sep=;`, and other programs write it for that.
+        let named = match beginning.as_slice() {
+            [b's', b'e', b'p', b'=', separator, b'\n', ..] => Some(*separator),
+            _ => None,
+        };
+        if named.is_some() {
+            // Leaves an empty line, so that the others keep their numbers.
+            beginning.drain(..5);
+        }
+        let separators = named.map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
+        let first_rows = |separator: u8| {
+            let text = WholeRows::new(beginning.as_slice(), separator);
+            let rows = builder(separator).from_reader(text).into_byte_records();
+            let rows = rows.map_while(Result::ok).filter(has_value).take(MAX_HEADER_ROWS);
+            let rows = rows.map(|row| row.iter().map(|field| decode(field).trim().to_owned()).collect());
+            (separator, rows.collect::<Vec<Vec<String>>>())
+        };
+        let readings: Vec<(u8, Vec<Vec<String>>)> = separators.into_iter().map(first_rows).collect();
+        let layout = choose(&readings)?;
+        let text = Cursor::new(beginning).chain(text.chain(&b"\n"[..]));
+        let rows = builder(layout.separator).from_reader(WholeRows::new(text, layout.separator));
+        let mut file = Self {
+            rows,
+            headers: layout.headers,
+            separator: layout.separator,
+            record: ByteRecord::new(),
+        };
+        for _ in 0..=layout.at {
+            file.next_row()?;
+        }
+        Ok(file)
+    }
+
+    /// Returns the length of the text that was read.
+    pub(crate) fn length(&self) -> u64 {
+        self.rows.position().byte()
+    }
+
+    /// Returns the next row that has a value; `None` at the end.
+    pub(crate) fn next_row(&mut self) -> Result<Option<Row<'_>>, FileError> {
+        loop {
+            let has_more = self.rows.read_byte_record(&mut self.record).map_err(unreadable)?;
+            if !has_more {
+                return Ok(None);
+            }
+            if has_value(&self.record) {
+                break;
+            }
+        }
+        Ok(Some(Row {
+            record: &self.record,
+            next_line: self.rows.position().line(),
+        }))
+    }
+}
+
+/// Explains why there is no next row.
+fn unreadable(why: csv::Error) -> FileError {
+    match why.into_kind() {
+        csv::ErrorKind::Io(why) => why.downcast().unwrap_or_else(FileError::Read),
+        why => FileError::Read(io::Error::other(format!("{why:?}"))),
+    }
+}
+
+fn has_value(record: &ByteRecord) -> bool {
+    !record.as_slice().trim_ascii().is_empty()
+}
+
+/// A row of a file.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Row<'a> {
+    record: &'a ByteRecord,
+    next_line: u64,
+}
+
+impl<'a> Row<'a> {
+    /// Returns a field; `None` if the row is shorter.
+    pub(crate) fn field(&self, at: usize) -> Option<&'a [u8]> {
+        self.record.get(at)
+    }
+
+    /// Returns whether a field after the last column has a value.
+    pub(crate) fn is_longer(&self, columns: usize) -> bool {
+        self.record.len() > columns
+            && self
+                .record
+                .iter()
+                .skip(columns)
+                .any(|field| !field.trim_ascii().is_empty())
+    }
+
+    /// Returns the first line of the row.
+    pub(crate) fn line(&self) -> u64 {
+        let within = self.record.as_slice().iter().filter(|byte| **byte == b'\n').count();
+        self.next_line.saturating_sub(1 + within as u64)
+    }
+}
+
+/// Decodes a field. One that is not UTF-8 is read as Windows-1252, so compare it with what it should be. Letters with accents get one
+/// form, since some systems write them as two characters.
+pub(crate) fn decode(field: &[u8]) -> Cow<'_, str> {
+    let text = match std::str::from_utf8(field) {
+        Ok(text) => Cow::Borrowed(text),
+        Err(_) => WINDOWS_1252.decode_without_bom_handling(field).0,
+    };
+    if is_nfc_quick(text.chars()) == IsNormalized::Yes {
+        text
+    } else {
+        text.nfc().collect::<String>().into()
+    }
+}
+
+fn builder(separator: u8) -> ReaderBuilder {
+    let mut builder = ReaderBuilder::new();
+    builder
+        .has_headers(false)
+        .flexible(true)
+        .terminator(Terminator::Any(b'\n'))
+        .delimiter(separator)
+        .buffer_capacity(BUFFER);
+    builder
+}
+
+/// A text without blanks before fields, which would hide a quotation mark. It ends with an error where a row does not end: at a quotation
+/// mark without a partner, or after too many bytes.
+struct WholeRows<R> {
+    text: R,
+    separator: u8,
+    at: Place,
+    /// The line that is read, beginning with 1.
+    line: u64,
+    /// The first line of its row, or that of an open quotation mark.
+    first_line: u64,
+    /// Bytes of the row so far.
+    length: u64,
+    /// Why the text has no more rows.
+    fault: Option<FileError>,
+}
+
+/// Where a byte is in its row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Place {
+    FieldStart,
+    Field,
+    /// Between quotation marks.
+    Quoted,
+    /// After a mark that ends the field, or is the first of two that stand for one.
+    AfterMark,
+}
+
+impl<R> WholeRows<R> {
+    fn new(text: R, separator: u8) -> Self {
+        Self {
+            text,
+            separator,
+            at: Place::FieldStart,
+            line: 1,
+            first_line: 1,
+            length: 0,
+            fault: None,
+        }
+    }
+
+    fn follow(&mut self, byte: u8) -> Result<(), FileError> {
+        let ends_line = byte == b'\n';
+        self.at = match (self.at, byte) {
+            (Place::FieldStart, b'"') => {
+                self.first_line = self.line;
+                Place::Quoted
+            }
+            (Place::Quoted, b'"') => Place::AfterMark,
+            (Place::Quoted, _) | (Place::AfterMark, b'"') => Place::Quoted,
+            _ if ends_line || byte == self.separator => Place::FieldStart,
+            // Within a line it does no harm, as in `"Ann" Birch`.
+            (Place::AfterMark, _) if self.line > self.first_line => return Err(FileError::OpenQuote(self.first_line)),
+            _ => Place::Field,
+        };
+        self.line += u64::from(ends_line);
+        if ends_line && self.at == Place::FieldStart {
+            self.length = 0;
+            self.first_line = self.line;
+        }
+        self.length += 1;
+        match self.at {
+            _ if self.length <= MAX_ROW => Ok(()),
+            Place::Quoted => Err(FileError::OpenQuote(self.first_line)),
+            _ => Err(FileError::LongRow(self.first_line)),
+        }
+    }
+}
+
+impl<R: Read> Read for WholeRows<R> {
+    fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
+        let mut kept = 0;
+        while kept == 0 {
+            if let Some(fault) = self.fault.take() {
+                return Err(io::Error::other(fault));
+            }
+            let read = self.text.read(target)?;
+            if read == 0 {
+                let is_whole = target.is_empty() || self.at != Place::Quoted;
+                self.fault = (!is_whole).then_some(FileError::OpenQuote(self.first_line));
+                if is_whole {
+                    break;
+                }
+            }
+            for next in 0..read {
+                let byte = target.get(next).copied().unwrap_or_default();
+                if byte == b' ' && self.at == Place::FieldStart {
+                    continue;
+                }
+                if let Err(fault) = self.follow(byte) {
+                    self.fault = Some(fault);
+                    break;
+                }
+                if let Some(place) = target.get_mut(kept) {
+                    *place = byte;
+                }
+                kept += 1;
+            }
+        }
+        Ok(kept)
+    }
+}
+
+/// Decodes UTF-16, removes the byte order mark, and converts line ends.
+fn decoded<R: Read>(mut source: R) -> Result<PlainLines<BufReader<Decoded<R>>>, FileError> {
+    let mut first = Vec::new();
+    source
+        .by_ref()
+        .take(8)
+        .read_to_end(&mut first)
+        .map_err(FileError::Read)?;
+    if let Err(why @ NotText::Document(_)) = strict_input::text::decode(first.clone()) {
+        return Err(FileError::NotText(why));
+    }
+    let encoding: Option<&'static Encoding> = match first.as_slice() {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => Some(UTF_16LE),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => Some(UTF_16BE),
+        _ => None,
+    };
+    let text = DecodeReaderBytesBuilder::new()
+        .encoding(encoding)
+        .utf8_passthru(true)
+        .strip_bom(true)
+        .build_with_buffer(Cursor::new(first).chain(source), vec![0; BUFFER])
+        .map_err(FileError::Read)?;
+    Ok(PlainLines {
+        source: BufReader::with_capacity(BUFFER, text),
+        is_after_return: false,
+    })
+}
+
+/// Converts the line ends of Windows (CR LF) and of classic Mac OS (CR), which spreadsheets still offer.
+struct PlainLines<R> {
+    source: R,
+    is_after_return: bool,
+}
+
+impl<R: BufRead> Read for PlainLines<R> {
+    fn read(&mut self, target: &mut [u8]) -> io::Result<usize> {
+        let room = target.len();
+        loop {
+            let available = self.source.fill_buf()?;
+            let read = available.len().min(room);
+            if read == 0 {
+                return Ok(0);
+            }
+            let mut free = target.iter_mut();
+            for &byte in available.iter().take(read) {
+                let ends_return = mem::replace(&mut self.is_after_return, byte == b'\r') && byte == b'\n';
+                if ends_return {
+                    continue;
+                }
+                if let Some(place) = free.next() {
+                    *place = if byte == b'\r' { b'\n' } else { byte };
+                }
+            }
+            let written = room - free.len();
+            self.source.consume(read);
+            if written > 0 {
+                return Ok(written);
+            }
+        }
+    }
+}

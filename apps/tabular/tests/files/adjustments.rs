@@ -1,0 +1,136 @@
+//! A description absorbs outliers and rare words, but a file that it does not fit needs the owner's confirmation.
+
+use tabular::{FileError, LeftOut, Table, Warning, convert, convert_leaving_out, guess};
+
+use super::{
+    disclosure::{file, proposed},
+    misfits,
+};
+
+const HEADER: &str = "patient_id,day,amount,ward";
+const USUAL: &str = "2025-03-01,900,heart";
+
+/// Returns a file with three rows for each person, in which the first `changed` people have other values.
+fn claims(people: usize, changed: usize, values: impl Fn(usize) -> String) -> String {
+    file(HEADER, 3 * people, |row| match row % people {
+        person if person < changed => format!("{person},{}", values(person)),
+        person => format!("{person},{USUAL}"),
+    })
+}
+
+fn table() -> Table {
+    proposed(&claims(100, 0, |_| String::new()))
+}
+
+fn excessive(table: &Table, file: &str) -> Vec<Warning> {
+    match convert(table, file.as_bytes(), Vec::new()) {
+        Ok(_) => Vec::new(),
+        Err(FileError::Misfits(misfits)) if misfits.total == 0 => misfits.excessive,
+        Err(why) => panic!("{why}"),
+    }
+}
+
+#[test]
+fn file_of_the_next_year_is_refused_and_never_gets_false_dates() {
+    for people in [5, 1000] {
+        let file = claims(people, people, |_| "2026-01-03,900,heart".into());
+        let dropped = [Warning::DatesDropped {
+            column: "day".into(),
+            values: 3 * people as u64,
+            range: "2025-01-01 to 2025-12-31".into(),
+        }];
+        assert_eq!(excessive(&table(), &file), dropped);
+        let mut text = Vec::new();
+        let confirmed = convert_leaving_out(&table(), file.as_bytes(), &mut text).unwrap();
+        assert!(confirmed.warnings.starts_with(&dropped));
+        assert!(text.starts_with(b"patient_id\tday\tamount\tward\n0\t\t900\theart\n"));
+    }
+}
+
+#[test]
+fn more_than_fifty_people_at_one_end_or_with_one_unlisted_word_are_refused() {
+    for values in [
+        "2024-12-31,900,heart",
+        "2026-01-01,900,heart",
+        "2025-03-01,-1,heart",
+        "2025-03-01,1001,heart",
+        "2025-03-01,900,Heart",
+    ] {
+        let refused = |changed| excessive(&table(), &claims(300, changed, |_| values.into())).len();
+        assert_eq!((refused(50), refused(51)), (0, 1), "{values}");
+    }
+}
+
+#[test]
+fn column_that_consists_mostly_of_unlisted_words_is_refused() {
+    let refused = |changed| {
+        let file = claims(400, changed, |person| format!("2025-03-01,900,ward {person}"));
+        excessive(&table(), &file).len()
+    };
+    assert_eq!((refused(300), refused(301)), (0, 1));
+}
+
+#[test]
+fn misfits_and_excessive_changes_are_reported_together() {
+    let file = claims(100, 100, |_| "2026-01-03,900,heart".into()) + "7,soon,900,heart\n";
+    let said = misfits(&table(), &file).to_string();
+    assert!(
+        said.contains("line 302") && said.contains("300 dates are outside"),
+        "{said}"
+    );
+}
+
+#[test]
+fn file_is_accepted_under_the_description_that_was_proposed_for_it() {
+    // The proposal ignores 20 people at each end, and folds half of the wards. No description can list the long text.
+    let file = claims(400, 200, |person| match person {
+        0..20 => format!("1931-05-04,-70000,ward {}", person / 19),
+        20..40 => format!("2044-01-01,2125000,ward {}", person / 19),
+        40..100 => format!("2025-03-01,900,{}", "long ".repeat(50)),
+        _ => format!("2025-03-01,900,ward {}", person / 19),
+    });
+    let converted = convert(&proposed(&file), file.as_bytes(), Vec::new()).unwrap();
+    assert!(
+        matches!(
+            converted.warnings.as_slice(),
+            [
+                Warning::DatesDropped { values: 120, .. },
+                Warning::Clamped { values: 120, .. },
+                Warning::Folded { values: 600, .. }
+            ]
+        ),
+        "{converted:?}"
+    );
+}
+
+#[test]
+fn no_range_is_proposed_that_contains_none_of_the_values() {
+    let file = file("patient_id,change", 30, |row| format!("{row},{}", ["-5", "5"][row % 2]));
+    let found = guess(file.as_bytes(), u64::MAX, None).unwrap();
+    assert_eq!(found.columns[1].values, Err(LeftOut::FewPeople));
+}
+
+#[test]
+fn few_people_with_most_of_the_rows_do_not_exclude_a_column() {
+    let file = file("patient_id,drug", 2280, |row| match row {
+        0..280 => format!("{row},aspirin"),
+        _ => format!("{0},rare {0}", 280 + row % 20),
+    });
+    let table = proposed(&file);
+    assert!(table.columns.contains_key("drug"));
+    assert_eq!(excessive(&table, &file), []);
+}
+
+#[test]
+fn rounded_values_are_counted_in_the_proposal_and_the_conversion() {
+    let file = file("patient_id,cost", 100, |row| format!("{row},0.{:02}", row % 25));
+    let rounded = [Warning::Rounded {
+        column: "cost".into(),
+        values: 96,
+    }];
+    assert_eq!(guess(file.as_bytes(), u64::MAX, None).unwrap().warnings(), rounded);
+    assert_eq!(
+        convert(&proposed(&file), file.as_bytes(), Vec::new()).unwrap().warnings,
+        rounded
+    );
+}

@@ -1,0 +1,161 @@
+//! Who of the company has written what, from the record: a draft or a comment has only the name of the member for others.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    fs, io,
+    path::Path,
+    pin::Pin,
+    sync::Arc,
+};
+
+use supervisor::Mutex;
+use web_ui::{Colleagues, Named};
+
+use crate::record::{Entry, Event, Lines, Record, entry};
+
+/// Most transactions whose authors are known, the latest ones.
+const MAX_TRANSACTIONS: usize = 50_000;
+
+/// Most bytes of an old record that are read at the first question, the latest ones.
+const MAX_PAST_BYTES: u64 = 32 << 20;
+
+/// The authors of transactions, which follow the record.
+#[derive(Debug, Clone)]
+pub(crate) struct Authors {
+    record: Record,
+    known: Arc<Mutex<KnownAuthors>>,
+}
+
+#[derive(Debug, Default)]
+struct KnownAuthors {
+    /// End of the last line that was read; `None` before the first question.
+    read: Option<u64>,
+    names: HashMap<String, String>,
+    /// The transactions, the latest last.
+    order: VecDeque<String>,
+}
+
+impl Authors {
+    pub(crate) fn new(record: Record) -> Self {
+        Self {
+            record,
+            known: Arc::default(),
+        }
+    }
+
+    /// Reads what was added to the record, and looks up transactions. Blocks.
+    fn find(&self, transactions: &[String]) -> io::Result<Named> {
+        let mut known = self.known.lock();
+        known.read(self.record.path())?;
+        let named = transactions.iter().filter_map(|transaction| {
+            let name = known.names.get(transaction)?;
+            Some((transaction.clone(), name.clone()))
+        });
+        Ok(named.collect())
+    }
+}
+
+impl KnownAuthors {
+    /// Reads the lines that were added since.
+    fn read(&mut self, path: &Path) -> io::Result<()> {
+        let mut is_first = self.read.is_none();
+        let mut end = match self.read {
+            Some(end) => end,
+            None => fs::metadata(path)?.len().saturating_sub(MAX_PAST_BYTES),
+        };
+        let mut lines = Lines::open_at(path, end)?;
+        while let Some(line) = lines.next()? {
+            let Some(whole) = line.strip_suffix(b"\n") else {
+                // It is being written.
+                break;
+            };
+            let length = line.len() as u64;
+            match entry(whole) {
+                Ok(entry) => self.add(entry),
+                // The rest of a line.
+                Err(_) if is_first => {}
+                Err(why) => return Err(why.into()),
+            }
+            is_first = false;
+            end += length;
+        }
+        self.read = Some(end);
+        Ok(())
+    }
+
+    fn add(&mut self, entry: Entry) {
+        if !matches!(entry.event, Event::Drafted | Event::Signed) {
+            return;
+        }
+        // A second person has confirmed what the first one wrote.
+        let Some(who) = entry.asked_by.or(entry.person) else {
+            return;
+        };
+        for transaction in entry.transactions {
+            if self.names.insert(transaction.clone(), who.name.clone()).is_none() {
+                self.order.push_back(transaction);
+            }
+            if self.order.len() > MAX_TRANSACTIONS
+                && let Some(oldest) = self.order.pop_front()
+            {
+                self.names.remove(&oldest);
+            }
+        }
+    }
+}
+
+impl Colleagues for Authors {
+    fn authors<'a>(&'a self, transactions: &'a [String]) -> Pin<Box<dyn Future<Output = Named> + Send + 'a>> {
+        let authors = self.clone();
+        let transactions = transactions.to_vec();
+        Box::pin(async move {
+            let finding = tokio::task::spawn_blocking(move || authors.find(&transactions));
+            let found = finding.await.unwrap_or_else(|why| Err(io::Error::other(why)));
+            found.unwrap_or_else(|why| {
+                tracing::warn!(%why, "failed to read the audit log; drafts will show the member's name instead of \
+                    their author's");
+                Named::new()
+            })
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+    use crate::session::Who;
+
+    fn line(number: u64, name: &str, transaction: &str) -> String {
+        let who = Who {
+            id: number.to_string(),
+            name: name.into(),
+        };
+        let entry = Entry {
+            number,
+            transactions: vec![transaction.into()],
+            ..Entry::new(Event::Drafted, Some(&who))
+        };
+        let entry = serde_json::to_string(&entry).unwrap();
+        format!("{{\"entry\":{entry},\"signature\":\"\"}}\n")
+    }
+
+    #[test]
+    fn authors_follow_the_record() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        let mut known = KnownAuthors::default();
+        let later = line(2, "Lou", "2.8");
+        let (begun, rest) = later.split_at(20);
+        write!(file, "{}{begun}", line(1, "Lea", "2.7")).unwrap();
+        known.read(file.path()).unwrap();
+        assert_eq!(
+            (known.names.get("2.7").map(String::as_str), known.names.len()),
+            (Some("Lea"), 1)
+        );
+        // The line that was being written is read once it is complete.
+        write!(file, "{rest}").unwrap();
+        known.read(file.path()).unwrap();
+        assert_eq!(known.names.get("2.8").map(String::as_str), Some("Lou"));
+    }
+}

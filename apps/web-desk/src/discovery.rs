@@ -1,0 +1,146 @@
+//! What the provider says about itself (OpenID Connect Discovery 1.0): its addresses and keys. Both are read again after an hour, and
+//! for a token whose key is unknown.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use jsonwebtoken::jwk::Jwk;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
+use supervisor::Mutex;
+
+use crate::{
+    config::ProviderSettings,
+    http_client::{Checked, Fault, HttpClient, falsehood},
+};
+
+/// Time after which addresses and keys are read again.
+const MAX_AGE: Duration = Duration::from_secs(3600);
+/// Time after a failure for which the provider is not asked again.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// The discovery document (section 3), as far as it is used.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Metadata {
+    pub(crate) issuer: String,
+    pub(crate) authorization_endpoint: String,
+    pub(crate) token_endpoint: String,
+    pub(crate) userinfo_endpoint: Option<String>,
+    jwks_uri: String,
+    pub(crate) end_session_endpoint: Option<String>,
+    /// Where tokens are revoked (RFC 8414, section 2).
+    pub(crate) revocation_endpoint: Option<String>,
+    #[serde(default)]
+    token_endpoint_auth_methods_supported: Vec<String>,
+    #[serde(default)]
+    pub(crate) authorization_response_iss_parameter_supported: bool,
+}
+
+impl Metadata {
+    /// Returns whether the client secret belongs in the form of a request, and not in its header.
+    pub(crate) fn takes_secret_in_form(&self) -> bool {
+        let methods = &self.token_endpoint_auth_methods_supported;
+        let supports = |name: &str| methods.iter().any(|method| method == name);
+        supports("client_secret_post") && !supports("client_secret_basic")
+    }
+}
+
+/// What is known of the provider.
+#[derive(Debug)]
+pub(crate) struct ProviderDescription {
+    at: Instant,
+    pub(crate) metadata: Metadata,
+    pub(crate) keys: Vec<Jwk>,
+}
+
+/// The provider's description, as it was read last.
+#[derive(Debug)]
+pub(crate) struct Discovery {
+    issuer: String,
+    url: String,
+    http: HttpClient,
+    known: Mutex<Option<Arc<ProviderDescription>>>,
+    /// The last attempt, if it has failed. Held by the one caller who asks.
+    failed: tokio::sync::Mutex<Option<(Instant, Fault)>>,
+}
+
+impl Discovery {
+    pub(crate) fn new(settings: &ProviderSettings, http: HttpClient) -> Self {
+        let issuer = settings.issuer.clone();
+        let usual = || format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+        Self {
+            url: settings.discovery_url.clone().unwrap_or_else(usual),
+            issuer,
+            http,
+            known: Mutex::default(),
+            failed: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Returns what was read last, without asking.
+    pub(crate) fn kept(&self) -> Option<Arc<ProviderDescription>> {
+        self.known.lock().clone()
+    }
+
+    /// Returns addresses and keys. If they cannot be read again, the earlier ones count.
+    pub(crate) async fn known(&self) -> Checked<Arc<ProviderDescription>> {
+        let kept = self.kept();
+        if let Some(known) = kept.as_ref().filter(|known| known.at.elapsed() < MAX_AGE) {
+            return Ok(known.clone());
+        }
+        match (self.renewed(MAX_AGE).await, kept) {
+            (Err(Fault::Unanswered(_)), Some(kept)) => Ok(kept),
+            (known, _) => known,
+        }
+    }
+
+    /// Reads addresses and keys, unless that was done less than `age` ago. Concurrent callers share one attempt, and callers soon after
+    /// a failed one its error.
+    pub(crate) async fn renewed(&self, age: Duration) -> Checked<Arc<ProviderDescription>> {
+        let mut failed = self.failed.lock().await;
+        if let Some(known) = self.kept().filter(|known| known.at.elapsed() < age) {
+            return Ok(known);
+        }
+        if let Some((_, why)) = failed.as_ref().filter(|(at, _)| at.elapsed() < PAUSE) {
+            return Err(why.clone());
+        }
+        let read = self.read().await;
+        *failed = read.as_ref().err().map(|why| {
+            tracing::warn!(%why, "failed to fetch the identity provider's discovery document");
+            (Instant::now(), why.clone())
+        });
+        let known = Arc::new(read?);
+        *self.known.lock() = Some(known.clone());
+        Ok(known)
+    }
+
+    async fn read(&self) -> Checked<ProviderDescription> {
+        let url = &self.url;
+        let metadata: Metadata = self.document(url).await?;
+        if metadata.issuer != self.issuer {
+            return Err(falsehood(format!(
+                "{url} reports a different issuer: if that issuer is correct, set provider.issuer to {:?}",
+                metadata.issuer
+            )));
+        }
+        let set: Value = self.document(&metadata.jwks_uri).await?;
+        let keys = set.get("keys").and_then(Value::as_array).into_iter().flatten();
+        // Keys of a kind that is not known are for others.
+        let keys = keys.filter_map(|key| serde_json::from_value(key.clone()).ok());
+        Ok(ProviderDescription {
+            at: Instant::now(),
+            keys: keys.collect(),
+            metadata,
+        })
+    }
+
+    async fn document<T: DeserializeOwned>(&self, url: &str) -> Checked<T> {
+        let (status, body) = self.http.get(url, None).await?;
+        if status != 200 {
+            return Err(Fault::Unanswered(format!("{url}: status {status}")));
+        }
+        serde_json::from_slice(&body).map_err(|why| Fault::Unanswered(format!("{url}: {why}")))
+    }
+}

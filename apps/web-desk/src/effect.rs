@@ -1,0 +1,72 @@
+//! Classifies requests to the service by their effect, independently of the form that causes them.
+
+use http::Method;
+use web_ui::Act;
+
+/// Returns the act that a request performs, if it is one that needs the role `sign` and can need two people.
+///
+/// Withdrawals of consent and of proposals only stop something, so the role for their form is enough.
+pub(crate) fn act_of(method: &Method, path: &str) -> Option<Act> {
+    if matches!(*method, Method::GET | Method::HEAD) {
+        return None;
+    }
+    let path = path.split_once('?').map_or(path, |(path, _)| path);
+    let segments: Vec<&str> = path.trim_start_matches('/').split('/').collect();
+    match segments.as_slice() {
+        ["app", .., "runtimeoptions", _, "enable"] | ["app", "contracts", _, "enable"] => Some(Act::Consent),
+        ["app", "users", "proposals", _] if *method == Method::PUT => Some(Act::Proposals),
+        ["app", "users", "proposals", _, "ballots", ..] | ["gov", "members", "proposals", _, "ballots", ..] => {
+            Some(Act::Votes)
+        }
+        ["app", "contracts", _, "results", _, "approve" | "reject"] => Some(Act::Results),
+        ["gov", "members", "proposals", proposal] if proposal.ends_with(":withdraw") => None,
+        ["gov", "members", verb] if verb.starts_with("proposals:") => Some(Act::Proposals),
+        ["gov", "members", "state-digests", _] | ["gov", "resume", ..] => Some(Act::Confirmations),
+        // No role allows the remaining governance requests, such as key changes and recovery shares.
+        ["gov", ..] => Some(Act::MemberKey),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_route_that_consents_votes_or_proposes_is_classified() {
+        let mut classified = 0;
+        for row in include_str!("../../../tests/data/access.tsv").lines() {
+            let mut words = row.split_whitespace();
+            let (Some(method @ ("POST" | "PUT")), Some(path)) = (words.next(), words.next()) else {
+                continue;
+            };
+            let expected = if path.ends_with("/enable") {
+                Act::Consent
+            } else if path.contains("/ballots/") {
+                Act::Votes
+            } else if path.contains("proposals:create") || (method == "PUT" && path.contains("/proposals/")) {
+                Act::Proposals
+            } else {
+                continue;
+            };
+            let request = format!("{path}?api-version=2024-07-01");
+            assert_eq!(act_of(&method.parse().unwrap(), &request), Some(expected), "{path}");
+            classified += 1;
+        }
+        assert!(classified >= 9, "{classified}");
+    }
+
+    #[test]
+    fn reads_and_withdrawals_need_no_signer() {
+        for (method, path) in [
+            (Method::GET, "/gov/members/proposals/1/ballots/ada"),
+            (Method::POST, "/app/users/proposals/1"),
+            (Method::POST, "/app/contracts/enable"),
+            (Method::PUT, "/app/contracts/trial/secrets/enable"),
+            (Method::POST, "/app/contracts/trial/runtimeoptions/execution/disable"),
+            (Method::POST, "/gov/members/proposals/1:withdraw?api-version=2024-07-01"),
+        ] {
+            assert_eq!(act_of(&method, path), None, "{path}");
+        }
+    }
+}

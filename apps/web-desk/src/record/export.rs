@@ -1,0 +1,74 @@
+//! The record as a file for spreadsheets, and as it is.
+
+use std::{io, path::Path};
+
+use web_ui::csv_field;
+
+use super::{
+    Who,
+    lines::{Lines, entry},
+};
+
+/// Writes the record as CSV (RFC 4180), for spreadsheets, up to a line that is being written. Blocks.
+///
+/// # Errors
+/// Those of the file, and of `write`.
+pub(crate) fn write_csv(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<()> {
+    let names = [
+        "number",
+        "time",
+        "event",
+        "person",
+        "id",
+        "asked by",
+        "act",
+        "form",
+        "choice",
+        "transactions",
+        "note",
+        "about",
+    ];
+    write(row(names.map(str::to_owned)))?;
+    let mut lines = Lines::open(path)?;
+    while let Some(line) = lines.next()?.and_then(|line| line.strip_suffix(b"\n")) {
+        let entry = entry(line)?;
+        let name = |who: Option<Who>| who.map_or_else(String::new, |who| who.name);
+        let id = entry.person.as_ref().map_or_else(String::new, |who| who.id.clone());
+        let act = entry
+            .act
+            .map_or_else(String::new, |act| format!("{act:?}").to_lowercase());
+        write(row([
+            entry.number.to_string(),
+            entry.time,
+            entry.event.words().to_owned(),
+            name(entry.person),
+            id,
+            name(entry.asked_by),
+            act,
+            entry.form.unwrap_or_default(),
+            entry.choice.unwrap_or_default(),
+            entry.transactions.join(" "),
+            entry.note.unwrap_or_default(),
+            entry.about.unwrap_or_default(),
+        ]))?;
+    }
+    Ok(())
+}
+
+/// Writes the lines of the record as they are. Blocks.
+///
+/// # Errors
+/// As [`write_csv`].
+pub(crate) fn write_lines(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<()> {
+    let mut lines = Lines::open(path)?;
+    // One that is being written is left out.
+    while let Some(line) = lines.next()?.filter(|line| line.ends_with(b"\n")) {
+        write(line.to_owned())?;
+    }
+    Ok(())
+}
+
+fn row<const N: usize>(fields: [String; N]) -> Vec<u8> {
+    let row = fields.map(|field| csv_field(&field)).join(",") + "\r\n";
+    row.into_bytes()
+}

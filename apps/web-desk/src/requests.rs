@@ -1,0 +1,516 @@
+//! Signatures that wait for a second person. Each is the form that the first one has sent, with the digest of what the page showed;
+//! the same form is sent again once a second person has read the same and confirms it.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    path::PathBuf,
+    sync::MutexGuard,
+    time::{Duration, Instant},
+};
+
+use crypto::{random_bytes, sha256};
+use serde::{Deserialize, Serialize};
+use strict_input::text::Access;
+use supervisor::Mutex;
+use web_ui::Act;
+
+use crate::{
+    DeskError, Result,
+    config::read_list,
+    pages::what,
+    session::{Account, Who},
+};
+
+/// Path of the page with all requests. The id of one follows it.
+pub(crate) const REQUESTS: &str = "/desk/requests";
+/// Most requests that wait. Further ones are refused.
+const MAX_WAITING: usize = 100;
+/// Longest form, in bytes.
+const MAX_FORM_BYTES: usize = 256 << 10;
+/// Longest file with all of them, in bytes.
+const MAX_LIST_BYTES: u64 = 32 << 20;
+/// Seconds after which a request ends without an answer: two weeks.
+const MAX_AGE: i64 = 14 * 24 * 3600;
+
+/// Name and value of a field.
+pub(crate) type Field = (String, String);
+
+/// The fields of a form, in their order.
+pub(crate) type Fields = Vec<Field>;
+
+/// A signature that waits for a second person.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Waiting {
+    pub(crate) id: String,
+    pub(crate) act: Act,
+    /// Address to which the form was sent.
+    pub(crate) form: String,
+    /// Headline of the page that the first person has read, as HTML without elements.
+    #[serde(default)]
+    pub(crate) about: String,
+    /// What the button of the form signs, after "wants to"; empty in requests of earlier releases.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    wants: String,
+    /// Without the token, which is another one after a restart.
+    pub(crate) fields: Fields,
+    /// Who has asked.
+    pub(crate) by: Who,
+    /// Recognizes the same person under another subject.
+    #[serde(default, skip_serializing_if = "Account::is_empty")]
+    account: Account,
+    /// How the desk was registered at the provider. Subjects of another registration can have another meaning.
+    #[serde(default)]
+    registration: String,
+    /// Whether that person was a signatory, if one of the two has to be; true in requests of earlier releases.
+    #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
+    is_signatory: bool,
+    /// In seconds since 1970.
+    pub(crate) at: i64,
+}
+
+fn yes() -> bool {
+    true
+}
+
+/// Who asks for a second signature.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Asking<'a> {
+    pub(crate) by: &'a Who,
+    pub(crate) account: &'a Account,
+    pub(crate) is_signatory: bool,
+}
+
+/// What a form says about itself: the headline of its page, as HTML without elements, and what its button signs, after "wants to".
+#[derive(Debug, Clone, Default)]
+pub(crate) struct About {
+    pub(crate) headline: String,
+    pub(crate) wants: String,
+}
+
+impl Waiting {
+    /// Returns what is to be signed, after "wants to": `approve trial`.
+    pub(crate) fn wants(&self) -> String {
+        if !self.wants.is_empty() {
+            return self.wants.clone();
+        }
+        let choice = self.choice().map(|choice| format!(": {choice}"));
+        format!("sign {}{}", what(self.act), choice.unwrap_or_default())
+    }
+
+    /// Returns whether a signatory has asked.
+    pub(crate) fn has_signatory(&self) -> bool {
+        self.is_signatory
+    }
+
+    pub(crate) fn account(&self) -> &Account {
+        &self.account
+    }
+
+    /// Returns a field; `None` for an empty one.
+    pub(crate) fn field(&self, name: &str) -> Option<&str> {
+        field(&self.fields, name)
+    }
+
+    /// Returns the answer in the form, in words.
+    pub(crate) fn choice(&self) -> Option<&str> {
+        choice(self.act, &self.form, &self.fields)
+    }
+
+    /// Returns the reason that the other parties will read. Where a form has none, such a field has no effect.
+    pub(crate) fn reason(&self) -> Option<&str> {
+        let has_reason = match self.act {
+            Act::Votes | Act::Proposals => {
+                !self.form.starts_with("/ui/user-documents/") && self.choice() != Some("withdraw")
+            }
+            act => act == Act::Results,
+        };
+        self.field("reason").filter(|_| has_reason)
+    }
+
+    /// Returns the time at which it ends if nobody answers, in seconds since 1970.
+    pub(crate) fn end(&self) -> i64 {
+        self.at + MAX_AGE
+    }
+
+    /// Returns whether nobody has answered for so long that it ends.
+    pub(crate) fn is_old(&self, now: i64) -> bool {
+        self.end() < now
+    }
+
+    /// Returns the digest by which a confirmation names the request.
+    pub(crate) fn digest(&self) -> String {
+        let text = serde_json::to_vec(self).unwrap_or_default();
+        hex::encode(sha256(&text))
+    }
+}
+
+/// Returns whether a text can be the id of a request.
+pub(crate) fn is_request_id(text: &str) -> bool {
+    text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns the page on which a form stands.
+pub(crate) fn page_of(form: &str) -> &str {
+    if form == "/ui/restart" {
+        return form;
+    }
+    form.rsplit_once('/').map_or("/ui", |(page, _)| page)
+}
+
+/// Returns a field of a form; `None` for an empty one.
+pub(crate) fn field<'a>(fields: &'a [Field], name: &str) -> Option<&'a str> {
+    let found = fields.iter().find(|(field, _)| field == name);
+    found.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
+}
+
+/// Returns the answer that a form signs: a field that its page reads, or the last step of its address. Other fields have no effect, so
+/// they are not shown to anybody as the answer.
+pub(crate) fn choice<'a>(act: Act, form: &'a str, fields: &'a [Field]) -> Option<&'a str> {
+    let step = form.rsplit('/').next().unwrap_or_default();
+    match act {
+        Act::Votes => field(fields, "vote"),
+        Act::Consent => field(fields, "to"),
+        Act::Results => Some(step).filter(|step| ["approve", "reject"].contains(step)),
+        Act::Proposals => Some(step).filter(|step| *step == "withdraw"),
+        _ => None,
+    }
+}
+
+/// A request that one person answers. Others can once it is dropped.
+#[derive(Debug)]
+pub(crate) struct Answering<'a> {
+    requests: &'a Requests,
+    pub(crate) one: Waiting,
+}
+
+impl Drop for Answering<'_> {
+    fn drop(&mut self) {
+        self.requests.state().busy.remove(&self.one.id);
+    }
+}
+
+/// The requests, in a file that is replaced as a whole.
+#[derive(Debug)]
+pub(crate) struct Requests {
+    file: PathBuf,
+    /// How the desk is registered at the provider.
+    registration: String,
+    state: Mutex<RequestsState>,
+}
+
+#[derive(Debug, Default)]
+struct RequestsState {
+    waiting: Vec<Waiting>,
+    /// Ids of those that are being signed.
+    busy: BTreeSet<String>,
+    /// Time at which somebody has looked last whether their texts have changed.
+    checked: Option<Instant>,
+}
+
+impl Requests {
+    /// Reads the requests of an earlier start. `registration` says how the desk is registered at the provider now.
+    pub(crate) fn open(file: PathBuf, registration: String) -> Result<Self> {
+        let mut waiting: Vec<Waiting> = read_list(&file, MAX_LIST_BYTES)?;
+        // Earlier releases did not note it. It has to be known before it changes.
+        let unnoted = waiting.iter_mut().filter(|one| one.registration.is_empty());
+        let count = unnoted.map(|one| one.registration.clone_from(&registration)).count();
+        let requests = Self {
+            file,
+            registration,
+            state: Mutex::default(),
+        };
+        if count > 0 {
+            let changed = requests.change(&mut requests.state(), waiting);
+            changed.map_err(|why| DeskError::file(&requests.file, why))?;
+        } else {
+            requests.state().waiting = waiting;
+        }
+        Ok(requests)
+    }
+
+    fn state(&self) -> MutexGuard<'_, RequestsState> {
+        self.state.lock()
+    }
+
+    /// Changes the list, on the disk first. Fails if the next start could not read it.
+    fn change(&self, state: &mut RequestsState, waiting: Vec<Waiting>) -> io::Result<()> {
+        let text = serde_json::to_vec(&waiting)?;
+        if text.len() as u64 > MAX_LIST_BYTES {
+            let why = "the pending requests exceed the total size limit, so confirm or decline some of them first";
+            return Err(io::Error::other(why));
+        }
+        strict_input::text::replace(&self.file, &text, Access::Owner)?;
+        state.waiting = waiting;
+        Ok(())
+    }
+
+    /// Keeps a form until a second person answers.
+    ///
+    /// # Errors
+    /// A sentence for the person.
+    pub(crate) fn add(
+        &self,
+        act: Act,
+        form: &str,
+        about: About,
+        fields: Fields,
+        asking: &Asking<'_>,
+    ) -> std::result::Result<Waiting, String> {
+        let length: usize = fields.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if length > MAX_FORM_BYTES {
+            return Err(
+                "This form is too large to be held for a second person to confirm. Use the command line to sign it \
+                 instead."
+                    .into(),
+            );
+        }
+        let mut state = self.state();
+        if state.waiting.len() >= MAX_WAITING {
+            return Err(format!(
+                "{MAX_WAITING} requests are already waiting for a second person. Confirm or decline some of them \
+                 first."
+            ));
+        }
+        let id = random_bytes::<8>().map_err(|why| why.to_string())?;
+        let one = Waiting {
+            id: hex::encode(id),
+            act,
+            form: form.to_owned(),
+            about: about.headline,
+            wants: about.wants,
+            fields,
+            by: asking.by.clone(),
+            account: asking.account.clone(),
+            is_signatory: asking.is_signatory,
+            registration: self.registration.clone(),
+            at: client::now(),
+        };
+        let mut waiting = state.waiting.clone();
+        waiting.push(one.clone());
+        self.change(&mut state, waiting)
+            .map_err(|why| format!("The team portal could not save the request: {why}."))?;
+        Ok(one)
+    }
+
+    /// Returns all requests, the oldest first.
+    pub(crate) fn all(&self) -> Vec<Waiting> {
+        self.state().waiting.clone()
+    }
+
+    /// Returns something of each request, the oldest first.
+    pub(crate) fn each<T>(&self, of: impl Fn(&Waiting) -> T) -> Vec<T> {
+        self.state().waiting.iter().map(of).collect()
+    }
+
+    /// Returns the first requests, if nobody has looked at them during a time.
+    pub(crate) fn to_check(&self, pause: Duration, most: usize) -> Vec<Waiting> {
+        let mut state = self.state();
+        if state.waiting.is_empty() || state.checked.is_some_and(|at| at.elapsed() < pause) {
+            return Vec::new();
+        }
+        state.checked = Some(Instant::now());
+        state.waiting.iter().take(most).cloned().collect()
+    }
+
+    /// Returns a request.
+    pub(crate) fn get(&self, id: &str) -> Option<Waiting> {
+        self.state().waiting.iter().find(|one| one.id == id).cloned()
+    }
+
+    /// Returns a request for the same signature: the same answer to the same text. Reasons may differ.
+    pub(crate) fn like(&self, act: Act, form: &str, fields: &[Field]) -> Option<Waiting> {
+        let is_same = |one: &&Waiting| {
+            let has_same = |name: &str| one.field(name) == field(fields, name);
+            one.form == form && one.choice() == choice(act, form, fields) && has_same("seen") && has_same("actions")
+        };
+        self.state().waiting.iter().find(is_same).cloned()
+    }
+
+    /// Returns a request that nobody else answers now. It stays on the disk until [`Self::end`].
+    pub(crate) fn answer(&self, id: &str) -> Option<Answering<'_>> {
+        let mut state = self.state();
+        let one = state.waiting.iter().find(|one| one.id == id).cloned()?;
+        if !state.busy.insert(one.id.clone()) {
+            return None;
+        }
+        Some(Answering { requests: self, one })
+    }
+
+    /// Removes the requests for which `is_over` holds, and returns them.
+    pub(crate) fn end(&self, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
+        self.end_in(self.state(), is_over)
+    }
+
+    /// As [`Self::end`], without those that somebody answers now.
+    pub(crate) fn end_unanswered(&self, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
+        let state = self.state();
+        let busy = state.busy.clone();
+        self.end_in(state, |one| !busy.contains(&one.id) && is_over(one))
+    }
+
+    fn end_in(&self, mut state: MutexGuard<'_, RequestsState>, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
+        // Each request of a browser looks for old ones, and mostly there are none.
+        if !state.waiting.iter().any(&is_over) {
+            return Vec::new();
+        }
+        let (ended, left): (Vec<_>, Vec<_>) = state.waiting.iter().cloned().partition(is_over);
+        for one in &ended {
+            state.busy.remove(&one.id);
+        }
+        if let Err(why) = self.change(&mut state, left.clone()) {
+            // A later confirmation fails, since what was signed has changed.
+            tracing::warn!(%why, "failed to save pending requests; a closed request may reappear after a restart");
+            state.waiting = left;
+        }
+        ended
+    }
+
+    /// Removes the requests from before the desk was registered anew, and returns them: a person could confirm an own one under the new
+    /// subject.
+    pub(crate) fn end_of_other_registrations(&self) -> Vec<Waiting> {
+        self.end(|one| one.registration != self.registration)
+    }
+
+    /// Removes the requests that nobody has answered for long, and returns them.
+    pub(crate) fn end_old(&self) -> Vec<Waiting> {
+        let now = client::now();
+        self.end_unanswered(|one| one.is_old(now))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::LazyLock;
+
+    use super::*;
+
+    fn who(id: &str) -> Who {
+        Who {
+            id: id.into(),
+            name: id.into(),
+        }
+    }
+
+    fn asking(by: &Who) -> Asking<'_> {
+        static NOBODY: LazyLock<Account> = LazyLock::new(Account::default);
+        Asking {
+            by,
+            account: &NOBODY,
+            is_signatory: true,
+        }
+    }
+
+    #[test]
+    fn a_request_survives_a_restart_and_is_answered_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("requests.json");
+        let requests = Requests::open(file.clone(), "issuer client".into()).unwrap();
+        let fields = vec![
+            ("vote".to_owned(), "yes".to_owned()),
+            ("seen".to_owned(), "ab".to_owned()),
+        ];
+        let one = requests
+            .add(
+                Act::Votes,
+                "/ui/proposals/1/vote",
+                About::default(),
+                fields,
+                &asking(&who("ada")),
+            )
+            .unwrap();
+        assert_eq!((page_of(&one.form), one.field("seen")), ("/ui/proposals/1", Some("ab")));
+        let with_reason = Waiting {
+            fields: vec![("reason".into(), "so".into())],
+            ..one.clone()
+        };
+        assert_eq!(with_reason.reason(), Some("so"));
+        let of_consent = Waiting {
+            act: Act::Consent,
+            ..with_reason
+        };
+        assert_eq!(of_consent.reason(), None);
+        let found = |vote: &str, seen: &str| {
+            let fields =
+                [("vote", vote), ("reason", "so"), ("seen", seen)].map(|(name, value)| (name.into(), value.into()));
+            requests.like(Act::Votes, "/ui/proposals/1/vote", &fields)
+        };
+        assert_eq!(found("yes", "ab"), Some(one.clone()));
+        assert_eq!((found("no", "ab"), found("yes", "cd")), (None, None));
+
+        let requests = Requests::open(file.clone(), "issuer client".into()).unwrap();
+        let answering = requests.answer(&one.id).unwrap();
+        assert_eq!(answering.one, one);
+        assert!(requests.answer(&one.id).is_none(), "two people at once");
+        assert_eq!(requests.end_unanswered(|_| true), [], "it is being signed");
+        drop(answering);
+        assert!(requests.answer(&one.id).is_some());
+        assert_eq!(requests.end(|other| other.id == one.id), [one]);
+        assert!(
+            Requests::open(file.clone(), "issuer client".into())
+                .unwrap()
+                .all()
+                .is_empty()
+        );
+
+        // Long ones are read again as well.
+        for _ in 0..5 {
+            let fields = vec![("actions".into(), "x".repeat(MAX_FORM_BYTES - 7))];
+            requests
+                .add(
+                    Act::Proposals,
+                    "/ui/propose",
+                    About::default(),
+                    fields,
+                    &asking(&who("ada")),
+                )
+                .unwrap();
+        }
+        assert_eq!(Requests::open(file, "issuer client".into()).unwrap().all().len(), 5);
+    }
+
+    #[test]
+    fn a_choice_is_what_the_form_signs() {
+        let chosen = |act, form: &str, fields: &[(&str, &str)]| {
+            let fields: Fields = fields
+                .iter()
+                .map(|(name, value)| ((*name).into(), (*value).into()))
+                .collect();
+            choice(act, form, &fields).map(str::to_owned)
+        };
+        let both = [("vote", "on"), ("to", "off")];
+        assert_eq!(chosen(Act::Consent, "/ui/contracts/a/consent", &both).unwrap(), "off");
+        assert_eq!(chosen(Act::Votes, "/ui/proposals/1/vote", &both).unwrap(), "on");
+        for decision in ["approve", "reject"] {
+            let form = format!("/ui/contracts/a/results/r/{decision}");
+            assert_eq!(chosen(Act::Results, &form, &both).unwrap(), decision);
+        }
+        let withdrawal = chosen(Act::Proposals, "/ui/proposals/1/withdraw", &both);
+        assert_eq!(withdrawal.unwrap(), "withdraw");
+        assert_eq!(chosen(Act::Proposals, "/ui/propose", &both), None);
+    }
+
+    #[test]
+    fn waiting_requests_are_bounded() {
+        let folder = tempfile::tempdir().unwrap();
+        let requests = Requests::open(folder.path().join("requests.json"), String::new()).unwrap();
+        let add = |text: String| {
+            requests.add(
+                Act::Votes,
+                "/a/b",
+                About::default(),
+                vec![("a".into(), text)],
+                &asking(&who("ada")),
+            )
+        };
+        assert!(add("x".repeat(MAX_FORM_BYTES)).is_err());
+        for _ in 0..MAX_WAITING {
+            add(String::new()).unwrap();
+        }
+        assert!(
+            add(String::new())
+                .unwrap_err()
+                .contains("Confirm or decline some of them first")
+        );
+    }
+}

@@ -1,0 +1,252 @@
+//! What people may do, by the groups that the provider names.
+
+use serde_json::{Map, Value};
+use web_ui::Act;
+
+use crate::config::RoleSettings;
+
+/// Claims about a person.
+pub(crate) type Claims = Map<String, Value>;
+
+/// The roles of a person. Everybody with a role may read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Roles {
+    pub(crate) read: bool,
+    pub(crate) draft: bool,
+    pub(crate) sign: bool,
+    pub(crate) keys: bool,
+    pub(crate) ask: bool,
+    /// Whether the person can be the one of two people who has to be from a chosen group.
+    pub(crate) signatory: bool,
+}
+
+impl Roles {
+    /// Returns the roles of the groups in these claims.
+    pub(crate) fn of(claims: &Claims, settings: &RoleSettings) -> Self {
+        let groups = groups(claims, settings);
+        let is_in = |named: &[String]| named.iter().any(|name| groups.contains(&name.as_str()));
+        let draft = is_in(&settings.draft);
+        let sign = is_in(&settings.sign);
+        let keys = sign || is_in(&settings.keys);
+        let ask = sign || is_in(&settings.ask);
+        Self {
+            read: draft || keys || ask || is_in(&settings.read),
+            draft,
+            sign,
+            keys,
+            ask,
+            signatory: settings.signatory.is_empty() || is_in(&settings.signatory),
+        }
+    }
+
+    /// Returns the roles of a reader who sees all that can be signed.
+    pub(crate) fn all() -> Self {
+        Self {
+            read: true,
+            draft: true,
+            sign: true,
+            keys: true,
+            ask: true,
+            signatory: true,
+        }
+    }
+
+    /// Returns what forms may do that a person with these roles sends.
+    pub(crate) fn acts(self) -> Vec<Act> {
+        let mut acts = Vec::new();
+        if self.read {
+            acts.push(Act::Look);
+        }
+        // Who asks opens the answers.
+        if self.draft || self.ask {
+            acts.push(Act::Prepare);
+        }
+        if self.draft {
+            acts.push(Act::Draft);
+        }
+        if self.keys {
+            acts.push(Act::Keys);
+        }
+        if self.ask {
+            acts.push(Act::Ask);
+        }
+        if self.sign {
+            acts.extend([
+                Act::Votes,
+                Act::Proposals,
+                Act::Consent,
+                Act::Results,
+                Act::Disclosures,
+                Act::Confirmations,
+            ]);
+        }
+        acts
+    }
+}
+
+/// Returns the groups that the provider names: a list, or a single one.
+fn groups<'a>(claims: &'a Claims, settings: &RoleSettings) -> Vec<&'a str> {
+    match claim(claims, &settings.claim) {
+        Some(Value::Array(groups)) => groups.iter().filter_map(Value::as_str).collect(),
+        Some(Value::String(group)) => vec![group.as_str()],
+        _ => Vec::new(),
+    }
+}
+
+/// Most groups that some providers name. Okta leaves out the others of somebody who is in more, without a sign.
+const MAX_NAMED_GROUPS: usize = 100;
+
+/// Returns what may be wrong with the groups of a person, for those who run the desk.
+pub(crate) fn doubts(claims: &Claims, settings: &RoleSettings) -> Vec<String> {
+    let groups = groups(claims, settings);
+    let mut doubts = Vec::new();
+    if groups.len() >= MAX_NAMED_GROUPS {
+        doubts.push(format!(
+            "the identity provider sent {} groups and may have omitted others: configure it to send only the groups \
+             that the team portal uses",
+            groups.len()
+        ));
+    }
+    let named = [
+        &settings.read,
+        &settings.draft,
+        &settings.sign,
+        &settings.keys,
+        &settings.ask,
+        &settings.signatory,
+    ];
+    for named in named.into_iter().flatten() {
+        let is_like = |group: &&&str| group.to_lowercase() == named.to_lowercase() && *group != named;
+        if let Some(group) = groups.iter().find(is_like) {
+            doubts.push(format!(
+                "the group {group:?} differs from {named:?} only in case: use the identity provider's spelling in \
+                 the configuration"
+            ));
+        }
+    }
+    doubts.dedup();
+    doubts
+}
+
+/// Returns why nobody with these claims can have a role, if that is a mistake of the provider's settings.
+pub(crate) fn missing_groups(claims: &Claims, settings: &RoleSettings) -> Option<String> {
+    let name = &settings.claim;
+    if claim(claims, name).is_some() {
+        return None;
+    }
+    // Microsoft Entra ID leaves out the groups of people who have more than 200.
+    let has_too_many =
+        claims.contains_key("hasgroups") || claims.get("_claim_names").and_then(|names| names.get(name)).is_some();
+    Some(if has_too_many {
+        format!(
+            "the identity provider omitted the {name} claim because the user is in too many groups: configure it to \
+             send application roles instead"
+        )
+    } else {
+        format!("the identity provider did not send the {name} claim (roles.claim)")
+    })
+}
+
+/// Returns whether an act binds the member.
+pub(crate) fn is_signature(act: Act) -> bool {
+    !matches!(act, Act::Look | Act::Prepare | Act::Draft)
+}
+
+/// Returns a claim by its name, or by a JSON pointer.
+pub(crate) fn claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
+    let Some(pointer) = name.strip_prefix('/') else {
+        return claims.get(name);
+    };
+    let (first, rest) = pointer.split_once('/').unwrap_or((pointer, ""));
+    let value = claims.get(&first.replace("~1", "/").replace("~0", "~"))?;
+    if rest.is_empty() {
+        Some(value)
+    } else {
+        value.pointer(&format!("/{rest}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn settings(claim: &str) -> RoleSettings {
+        let group = |name: &str| vec![name.to_owned()];
+        RoleSettings {
+            claim: claim.into(),
+            read: group("staff"),
+            draft: group("engineering"),
+            sign: group("legal"),
+            keys: group("data"),
+            ask: group("analysts"),
+            signatory: group("board"),
+        }
+    }
+
+    fn roles(claims: Value, claim: &str) -> [bool; 3] {
+        let Value::Object(claims) = claims else {
+            panic!("no claims")
+        };
+        let Roles { read, draft, sign, .. } = Roles::of(&claims, &settings(claim));
+        [read, draft, sign]
+    }
+
+    #[test]
+    fn groups_give_roles_and_each_role_reads() {
+        assert_eq!(roles(json!({"groups": ["legal", "x"]}), "groups"), [true, false, true]);
+        assert_eq!(roles(json!({"groups": "engineering"}), "groups"), [true, true, false]);
+        assert_eq!(roles(json!({"groups": ["Legal", 7]}), "groups"), [false; 3]);
+        assert_eq!(roles(json!({}), "groups"), [false; 3]);
+        let nested = json!({"realm_access": {"roles": ["staff"]}});
+        assert_eq!(roles(nested, "/realm_access/roles"), [true, false, false]);
+    }
+
+    #[test]
+    fn keys_of_data_have_a_role_of_their_own() {
+        let claims = json!({"groups": ["data"]});
+        let roles = Roles::of(claims.as_object().unwrap(), &settings("groups"));
+        assert!(roles.read && !roles.signatory);
+        assert_eq!(roles.acts(), [Act::Look, Act::Keys]);
+    }
+
+    #[test]
+    fn analysts_ask_without_a_signature_for_anything_else() {
+        let claims = json!({"groups": ["analysts"]});
+        let roles = Roles::of(claims.as_object().unwrap(), &settings("groups"));
+        assert_eq!(roles.acts(), [Act::Look, Act::Prepare, Act::Ask]);
+    }
+
+    #[test]
+    fn doubtful_groups_are_named() {
+        let doubts = |groups: Value| {
+            let claims = json!({ "groups": groups });
+            super::doubts(claims.as_object().unwrap(), &settings("groups"))
+        };
+        assert_eq!(doubts(json!(["legal", "x"])), [""; 0]);
+        assert!(doubts(json!("Legal"))[0].starts_with("the group \"Legal\" differs from \"legal\""));
+        let many: Vec<String> = (0..100).map(|number| format!("group-{number}")).collect();
+        assert!(doubts(json!(many))[0].contains("sent 100 groups"));
+    }
+
+    #[test]
+    fn missing_groups_are_explained() {
+        let why = |claims: Value| missing_groups(claims.as_object().unwrap(), &settings("groups"));
+        assert_eq!(why(json!({"groups": []})), None);
+        assert!(
+            why(json!({"sub": "1"}))
+                .unwrap()
+                .contains("did not send the groups claim")
+        );
+        for many in [json!({"_claim_names": {"groups": "src1"}}), json!({"hasgroups": true})] {
+            assert!(why(many).unwrap().contains("too many groups"));
+        }
+    }
+
+    #[test]
+    fn nobody_uses_the_machine_of_the_key() {
+        assert!(!Roles::all().acts().contains(&Act::MemberKey));
+        assert_eq!(Roles::default().acts(), []);
+    }
+}

@@ -1,0 +1,443 @@
+//! The desk: who may come in, and whether the provider still confirms that.
+
+mod signing_in;
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use agent::Agent;
+use axum::response::Response;
+use http::{HeaderValue, StatusCode, header};
+use supervisor::Mutex;
+use web_ui::{Act, Tools};
+
+use crate::{
+    Config, DeskError, Result,
+    announced::Announced,
+    authors::Authors,
+    config::RoleSettings,
+    http_client::Fault,
+    outcomes::{End, Outcome, Outcomes},
+    pages::Problem,
+    provider::Provider,
+    record::{Entry, Event, Record, create_directory, text_of},
+    requests::{Requests, Waiting},
+    roles::{Claims, Roles, claim, missing_groups},
+    session::{Session, Sessions, Standing, Who},
+    tls::Identity,
+    written::WrittenForms,
+};
+
+pub(crate) const CALLBACK: &str = "/desk/callback";
+pub(crate) const SIGNED_OUT: &str = "/desk/signed-out";
+/// Takes the logout tokens of the provider.
+pub(crate) const LOGOUT: &str = "/desk/back-channel-logout";
+
+/// Pause after the provider has not answered, to which twice the time is added that somebody has waited for it. Meanwhile nobody does.
+const PROVIDER_PAUSE: Duration = Duration::from_secs(3);
+/// Time for which an answer of the provider counts for somebody who signs or saves often.
+const LONGEST_CONFIRMATION: Duration = Duration::from_secs(60);
+/// Longest list of groups in the log, in characters.
+const MAX_LOGGED_CHARS: usize = 1000;
+
+/// Why a person may not sign now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Absent {
+    /// The session has ended.
+    SignedOut,
+    /// The provider refuses: the person is no colleague any more, or has to sign in again.
+    Removed,
+    /// The provider does not answer.
+    Unanswered,
+}
+
+/// A desk. Clones share its state.
+#[derive(Debug, Clone)]
+pub struct Desk(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    config: Config,
+    /// `https://HOST`, as browsers send it.
+    origin: String,
+    agent: Agent,
+    pages: web_ui::Desk,
+    provider: Provider,
+    sessions: Sessions,
+    record: Record,
+    requests: Arc<Requests>,
+    outcomes: Arc<Outcomes>,
+    written: WrittenForms,
+    /// Beginning of an hour, and the number of refused sign-ins since then.
+    refusals: Mutex<(Instant, usize)>,
+    /// `None` behind a proxy.
+    identity: Option<Arc<Identity>>,
+}
+
+/// Checks what the settings name: certificate, key, secret, authorities, and, with `is_online`, the provider. Returns what was found, a
+/// sentence each.
+///
+/// # Errors
+/// The first setting at fault.
+pub async fn check(config: &Config, is_online: bool) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    match Identity::read(&config.listen)? {
+        Some(identity) => {
+            let end = identity.end_in_words();
+            found.push(format!("the certificate matches its key and {end}"));
+            if identity.has_ended() {
+                found.push("warning: browsers reject expired certificates".into());
+            }
+            found.extend(misnamed(config, &identity));
+        }
+        None => found.push("TLS is terminated by a reverse proxy".into()),
+    }
+    let provider = provider(config)?;
+    if is_online {
+        let asked = provider.check().await;
+        asked.map_err(|why| DeskError::setting("provider.issuer", why))?;
+        found.push(format!("the identity provider responded as {}", config.provider.issuer));
+    }
+    found.push(format!(
+        "redirect URI to register with the identity provider: {}{CALLBACK}",
+        config.origin()
+    ));
+    found.push(format!("post-logout redirect URI: {}{SIGNED_OUT}", config.origin()));
+    found.push(format!("back-channel logout URI: {}{LOGOUT}", config.origin()));
+    Ok(found)
+}
+
+/// Returns a warning if browsers refuse the certificate for its name.
+fn misnamed(config: &Config, identity: &Identity) -> Option<String> {
+    let host = config.host();
+    let is_wrong = !identity.is_for(&host);
+    is_wrong.then(|| {
+        format!(
+            "warning: browsers will reject the certificate, because {host} is not one of its subject alternative \
+             names"
+        )
+    })
+}
+
+fn provider(config: &Config) -> Result<Provider> {
+    Provider::new(
+        &config.provider,
+        &config.roles.claim,
+        format!("{}{CALLBACK}", config.origin()),
+        config.sessions.signing_seconds(),
+    )
+}
+
+impl Desk {
+    /// Opens the desk of an agent, which speaks for the member. The member signs the key of its record.
+    ///
+    /// # Errors
+    /// See [`DeskError`].
+    pub async fn open(config: Config, agent: Agent, tools: Tools) -> Result<Self> {
+        let identity = Identity::read(&config.listen)?;
+        if let Some(why) = identity.as_ref().and_then(|identity| misnamed(&config, identity)) {
+            tracing::warn!("{why}");
+        }
+        let provider = provider(&config)?;
+        create_directory(&config.directory)?;
+        let requests = Arc::new(Requests::open(
+            config.directory.join("requests.json"),
+            config.provider.registration(),
+        )?);
+        let outcomes = Arc::new(Outcomes::open(config.directory.join("outcomes.json"))?);
+        let pages = web_ui::desk(agent.clone(), tools).map_err(|why| DeskError::Setting(why.to_string()))?;
+        let sessions = Sessions::new(config.sessions).map_err(|why| DeskError::Setting(why.to_string()))?;
+        // Last, since the member signs each start.
+        let record = Record::open(config.directory.join("record.jsonl"), &agent).await?;
+        pages.introduce(Arc::new(Authors::new(record.clone())));
+        agent.tell_of(Arc::new(Announced {
+            requests: requests.clone(),
+            origin: config.origin(),
+            outcomes: outcomes.clone(),
+        }));
+        let desk = Self(Arc::new(Shared {
+            origin: config.origin(),
+            sessions,
+            requests,
+            outcomes,
+            written: WrittenForms::default(),
+            refusals: Mutex::new((Instant::now(), 0)),
+            config,
+            agent,
+            pages,
+            provider,
+            record,
+            identity,
+        }));
+        for one in desk.requests().end_of_other_registrations() {
+            desk.note_end(
+                &one,
+                "the team portal's registration with the identity provider changed",
+            )
+            .await;
+        }
+        Ok(desk)
+    }
+
+    pub(crate) fn agent(&self) -> &Agent {
+        &self.0.agent
+    }
+
+    pub(crate) fn identity(&self) -> Option<Arc<Identity>> {
+        self.0.identity.clone()
+    }
+
+    pub(crate) fn record(&self) -> &Record {
+        &self.0.record
+    }
+
+    pub(crate) fn requests(&self) -> &Requests {
+        &self.0.requests
+    }
+
+    pub(crate) fn outcomes(&self) -> &Outcomes {
+        &self.0.outcomes
+    }
+
+    /// Returns the forms that came after the end of a session.
+    pub(crate) fn written(&self) -> &WrittenForms {
+        &self.0.written
+    }
+
+    /// Returns the address of the desk as browsers send it: `https://HOST`.
+    pub(crate) fn origin(&self) -> &str {
+        &self.0.origin
+    }
+
+    pub(crate) fn sessions(&self) -> &Sessions {
+        &self.0.sessions
+    }
+
+    /// Returns the pages of the member.
+    pub(crate) fn pages(&self) -> &web_ui::Desk {
+        &self.0.pages
+    }
+
+    /// Returns whether somebody signs without a new sign-in.
+    pub(crate) fn may_sign_still(&self, session: &Session) -> bool {
+        let seconds = self.0.config.sessions.signing_seconds();
+        seconds.is_none_or(|seconds| session.is_proven_within(seconds))
+    }
+
+    /// Returns the number of minutes after a sign-in within which people sign; 0 without a limit.
+    pub(crate) fn signing_minutes(&self) -> u32 {
+        self.0.config.sessions.sign_minutes.unwrap_or_default()
+    }
+
+    /// Returns the time at which a person has last proven who they are, for the record; `None` if the provider is not asked for it.
+    pub(crate) fn proof_of(&self, session: &Session) -> Option<String> {
+        self.0.config.sessions.signing_seconds()?;
+        let time = jiff::Timestamp::from_second(session.proven()).ok()?;
+        Some(text_of(time))
+    }
+
+    pub(crate) fn needs_two_people(&self, act: Act) -> bool {
+        self.0.config.needs_two_people(act)
+    }
+
+    /// Returns the session of a person that was used last; `None` if the person is not signed in.
+    pub(crate) fn session_of(&self, person: &Who) -> Option<Arc<Session>> {
+        self.0.sessions.of_person(&person.id)
+    }
+
+    // Whether the provider still confirms a person.
+
+    /// Returns the roles of a person. The provider is asked again after `check_seconds`, and each time about somebody without a role, who
+    /// may have got one.
+    pub(crate) async fn standing(&self, session: &Session) -> std::result::Result<Roles, Absent> {
+        let longest = self.0.config.sessions.check();
+        let is_new = |standing: &Standing| standing.roles.read && standing.at.elapsed() < longest;
+        let standing = self.ask(session, is_new).await;
+        self.follow(&session.who, standing).await
+    }
+
+    /// Returns the roles of a person by an answer of the provider that is newer than a time, or not much older for somebody who signs or
+    /// saves often.
+    pub(crate) async fn standing_since(&self, session: &Session, time: Instant) -> std::result::Result<Roles, Absent> {
+        let is_frequent = session.note_form();
+        let is_new =
+            |standing: &Standing| standing.at >= time || is_frequent && standing.at.elapsed() < LONGEST_CONFIRMATION;
+        let standing = self.ask(session, is_new).await;
+        self.follow(&session.who, standing).await
+    }
+
+    /// Ends the requests of a person whose session the provider refuses, unless it confirms another one: it also ends sessions of
+    /// colleagues, for example after a time.
+    async fn follow(
+        &self,
+        who: &Who,
+        standing: std::result::Result<Roles, Absent>,
+    ) -> std::result::Result<Roles, Absent> {
+        if standing == Err(Absent::Removed) {
+            let others = self.standing_of(who).await;
+            if others.is_none_or(|others| others == Err(Absent::Removed)) {
+                self.end_requests_of(who).await;
+            }
+        }
+        standing
+    }
+
+    /// Returns the present roles of a colleague, by any session that the provider still confirms. `None` without a session, since the
+    /// provider cannot be asked then.
+    pub(crate) async fn standing_of(&self, who: &Who) -> Option<std::result::Result<Roles, Absent>> {
+        let time = Instant::now();
+        let mut is_removed = false;
+        // A refused session ends, so the next one is another.
+        while let Some(session) = self.session_of(who) {
+            match self.ask(&session, |standing| standing.at >= time).await {
+                Err(Absent::Removed) => is_removed = true,
+                Err(Absent::SignedOut) => {}
+                standing => return Some(standing),
+            }
+        }
+        is_removed.then_some(Err(Absent::Removed))
+    }
+
+    async fn ask(&self, session: &Session, is_new: impl Fn(&Standing) -> bool) -> std::result::Result<Roles, Absent> {
+        let known = || {
+            if !self.0.sessions.is_open(session) {
+                return Some(Err(Absent::SignedOut));
+            }
+            let standing = session.standing();
+            if is_new(&standing) {
+                return Some(Ok(standing.roles));
+            }
+            let was_silent = standing.silent_until.is_some_and(|until| Instant::now() < until);
+            was_silent.then_some(Err(Absent::Unanswered))
+        };
+        if let Some(known) = known() {
+            return known;
+        }
+        let mut grant = session.grant.lock().await;
+        // Another request may have asked meanwhile.
+        if let Some(known) = known() {
+            return known;
+        }
+        let before = session.standing();
+        let began = Instant::now();
+        match self.0.provider.ask(&mut grant, &session.who.id).await {
+            Ok(claims) => {
+                let roles = Roles::of(&claims, &self.0.config.roles);
+                session.set_standing(Standing {
+                    roles,
+                    at: began,
+                    silent_until: None,
+                });
+                if before.roles.sign && !roles.sign {
+                    self.end_requests_of(&session.who).await;
+                }
+                if before.roles.read && !roles.read {
+                    self.note(Entry::new(Event::Removed, Some(&session.who)).with_note(self.why_no_role(&claims)))
+                        .await;
+                }
+                Ok(roles)
+            }
+            Err(Fault::Refused(why)) => {
+                self.0.sessions.end(session);
+                self.note(Entry::new(Event::Removed, Some(&session.who)).with_note(why))
+                    .await;
+                Err(Absent::Removed)
+            }
+            Err(why @ (Fault::Ended(_) | Fault::Unconfirmed(_))) => {
+                self.0.sessions.end(session);
+                if matches!(why, Fault::Unconfirmed(_)) {
+                    self.0.sessions.doubt(&session.who.id);
+                }
+                let why = why.to_string();
+                self.note(Entry::new(Event::SignedOut, Some(&session.who)).with_note(why))
+                    .await;
+                Err(Absent::SignedOut)
+            }
+            // A false answer confirms nobody.
+            Err(Fault::Unanswered(why) | Fault::Settings(why) | Fault::False(why)) => {
+                tracing::warn!(%why, "failed to verify the user with the identity provider; signing is disabled");
+                session.set_standing(Standing {
+                    silent_until: Some(Instant::now() + PROVIDER_PAUSE + 2 * began.elapsed()),
+                    ..before
+                });
+                Err(Absent::Unanswered)
+            }
+        }
+    }
+
+    /// Returns why a person with these claims has no role. The groups are in the log only, in the spelling of the provider.
+    fn why_no_role(&self, claims: &Claims) -> String {
+        let settings = &self.0.config.roles;
+        if let Some(why) = missing_groups(claims, settings) {
+            tracing::warn!(%why, "user has no role");
+            return why;
+        }
+        let groups = listed_groups(claims, settings);
+        tracing::warn!(
+            claim = settings.claim,
+            groups,
+            "user has no role: none of their groups is assigned one"
+        );
+        "none of the user's groups has a role".into()
+    }
+
+    /// Writes an entry whose absence keeps nobody from reading. The failure is logged, and nothing is signed until it is over.
+    pub(crate) async fn note(&self, entry: Entry) {
+        let _ = self.0.record.append(entry).await;
+    }
+
+    /// Ends the requests for a second person of somebody who may not sign any more.
+    pub(crate) async fn end_requests_of(&self, who: &Who) {
+        for one in self.0.requests.end(|one| one.by.id == who.id) {
+            self.note_end(&one, "the requester is no longer allowed to sign").await;
+        }
+    }
+
+    /// Notes that a request has ended without an answer, and tells who has asked.
+    pub(crate) async fn note_end(&self, one: &Waiting, why: &str) {
+        self.outcomes()
+            .add(Outcome::new(one, End::Expired { why: why.to_owned() }));
+        self.record_end(one, why).await;
+    }
+
+    /// Notes in the record only that a request has ended without an answer.
+    pub(crate) async fn record_end(&self, one: &Waiting, why: &str) {
+        let entry = Entry {
+            request: Some(one.id.clone()),
+            act: Some(one.act),
+            about: Some(one.wants()),
+            form: Some(one.form.clone()),
+            choice: one.choice().map(str::to_owned),
+            seen: one.field("seen").map(str::to_owned),
+            ..Entry::new(Event::Expired, Some(&one.by))
+        };
+        self.note(entry.with_note(why)).await;
+    }
+}
+
+/// Returns the groups of a person for the log, in the spelling of the provider.
+fn listed_groups(claims: &Claims, settings: &RoleSettings) -> String {
+    let groups = claim(claims, &settings.claim)
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    groups.chars().take(MAX_LOGGED_CHARS).collect()
+}
+
+/// Answers while the provider does not. `typed` is what the reader has written.
+pub(crate) fn silent(typed: Vec<String>) -> Response {
+    let why = "Your organisation's sign-in service is not responding. Try again in a minute, and contact your \
+         administrator if the problem continues.";
+    let page = Problem {
+        typed,
+        ..Problem::new("Sign-in is temporarily unavailable.", why)
+    };
+    page.with_next("/ui", "Try again")
+        .page(None, StatusCode::SERVICE_UNAVAILABLE)
+}
+
+pub(crate) fn with_cookie(mut response: Response, cookie: HeaderValue) -> Response {
+    response.headers_mut().append(header::SET_COOKIE, cookie);
+    response
+}

@@ -1,0 +1,239 @@
+//! Whether the provider still confirms somebody who is signed in.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use serde_json::json;
+use web_ui::Act;
+
+use super::{Browser, Stage};
+
+#[tokio::test]
+async fn a_removed_colleague_is_out_at_once() {
+    let stage = Stage::set().await;
+    let mut browser = Browser::sign_in(&stage, "lea").await;
+    let session = stage.session("lea");
+    assert_eq!(stage.admit(&session, Act::Votes).await, Ok(()));
+
+    // Without the provider nothing is signed, and pages say so.
+    stage.company.behaviour().is_down = true;
+    assert_eq!(
+        stage.admit(&session, Act::Votes).await,
+        Err("ProviderUnanswered".into())
+    );
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+    let page = browser.get(&stage, "/desk/record").await;
+    assert!(
+        page.status.is_success() && page.text.contains("you cannot sign or save anything"),
+        "{}",
+        page.text
+    );
+    stage.company.behaviour().is_down = false;
+    tokio::time::sleep(Duration::from_millis(3000)).await;
+    assert_eq!(stage.admit(&session, Act::Votes).await, Ok(()));
+
+    // With another group, the person may do other things.
+    stage.company.behaviour().groups.insert("lea".into(), vec!["staff"]);
+    assert_eq!(stage.admit(&session, Act::Votes).await, Err("RoleMissing".into()));
+    stage.company.behaviour().groups.remove("lea");
+    assert_eq!(stage.admit(&session, Act::Votes).await, Err("SignedOut".into()));
+    assert!(browser.get(&stage, "/ui").await.location.starts_with("/desk/sign-in"));
+    assert!(stage.record().contains("\"event\":\"removed\""));
+
+    // It also opens no result, and writes no draft.
+    for act in [Act::Prepare, Act::Draft] {
+        Browser::sign_in(&stage, "eve").await;
+        let eve = stage.session("eve");
+        assert_eq!(stage.admit(&eve, act).await, Ok(()));
+        let groups = stage.company.behaviour().groups.remove("eve").unwrap();
+        assert_eq!(stage.admit(&eve, act).await, Err("SignedOut".into()), "{act:?}");
+        stage.company.behaviour().groups.insert("eve".into(), groups);
+    }
+}
+
+#[tokio::test]
+async fn a_session_that_has_ended_is_no_removed_colleague() {
+    let stage = Stage::set().await;
+    stage.company.behaviour().has_refresh_tokens = true;
+    Browser::sign_in(&stage, "lea").await;
+    let laptop = stage.session("lea");
+    stage.company.forget_tokens();
+    let mut phone = Browser::sign_in(&stage, "lea").await;
+    let asked = stage.ask(&laptop, Act::Votes, "/ui/proposals/1/vote", &[]);
+    // The provider refuses one session, and confirms the other.
+    assert_eq!(stage.admit(&laptop, Act::Votes).await, Err("SignedOut".into()));
+    assert_eq!(phone.get(&stage, "/desk/record").await.status, StatusCode::OK);
+    assert!(stage.desk.requests().get(&asked.id).is_some());
+    // The browser never comes back.
+    stage.session("lea").rest(Duration::from_secs(3600));
+    assert!(stage.desk.session_of(&laptop.who).is_none());
+    assert!(stage.desk.requests().get(&asked.id).is_some());
+}
+
+#[tokio::test]
+async fn tokens_that_have_ended_say_nothing_about_a_colleague() {
+    let stage = Stage::set().await;
+    // Without a refresh token, the provider can be asked as long as the access token is valid.
+    stage.company.behaviour().token_seconds = 0;
+    let mut browser = Browser::sign_in(&stage, "lea").await;
+    let lea = stage.session("lea");
+    let asked = stage.ask(&lea, Act::Votes, "/ui/proposals/1/vote", &[]);
+    stage.company.behaviour().has_ended_tokens = true;
+    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("SignedOut".into()));
+    let page = browser.get(&stage, "/ui/members").await;
+    assert_eq!(page.location, "/desk/sign-in?to=%2Fui%2Fmembers");
+    stage.company.behaviour().has_ended_tokens = false;
+
+    // The answer with the next refresh token is lost, so the provider takes the earlier one for stolen.
+    stage.company.behaviour().has_refresh_tokens = true;
+    Browser::sign_in(&stage, "lea").await;
+    let lea = stage.session("lea");
+    stage.company.behaviour().loses_answers = true;
+    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("ProviderUnanswered".into()));
+    stage.company.behaviour().loses_answers = false;
+    tokio::time::sleep(Duration::from_millis(3200)).await;
+    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("SignedOut".into()));
+
+    assert!(stage.desk.requests().get(&asked.id).is_some());
+    let record = stage.record();
+    assert!(
+        !record.contains("\"event\":\"removed\"") && record.contains("invalid_grant: Look it up"),
+        "{record}"
+    );
+}
+
+#[tokio::test]
+async fn groups_that_the_provider_names_once_take_no_role_away() {
+    let stage = Stage::set().await;
+    {
+        let mut provider = stage.company.behaviour();
+        provider.has_refresh_tokens = true;
+        provider.renews_id_tokens = false;
+        provider.has_groups = false;
+        provider.lies = json!({"groups": ["legal"]});
+    }
+    let mut browser = Browser::sign_in(&stage, "lea").await;
+    assert_eq!(
+        stage.admit(&stage.session("lea"), Act::Votes).await,
+        Err("ProviderUnanswered".into())
+    );
+    let page = browser.get(&stage, "/desk/record").await;
+    assert_eq!(page.status, StatusCode::OK, "{}", page.text);
+    assert!(!stage.record().contains("\"event\":\"removed\""));
+}
+
+#[tokio::test]
+async fn groups_that_are_in_id_tokens_only_are_renewed() {
+    let stage = Stage::set().await;
+    {
+        let mut provider = stage.company.behaviour();
+        provider.has_refresh_tokens = true;
+        provider.has_groups = false;
+        provider.lies = json!({"groups": ["legal"]});
+    }
+    Browser::sign_in(&stage, "lea").await;
+    let lea = stage.session("lea");
+    assert_eq!(stage.admit(&lea, Act::Votes).await, Ok(()));
+    assert_eq!(stage.admit(&lea, Act::Votes).await, Ok(()), "with the renewed token");
+    stage.company.behaviour().lies = json!({"groups": ["staff"]});
+    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("RoleMissing".into()));
+}
+
+#[tokio::test]
+async fn a_provider_that_refuses_scopes_is_asked_without_them() {
+    let stage = Stage::set().await;
+    stage.company.behaviour().has_refresh_tokens = true;
+    stage.company.behaviour().refuses_scopes = true;
+    Browser::sign_in(&stage, "lea").await;
+    let lea = stage.session("lea");
+    for _ in 0..2 {
+        assert_eq!(stage.admit(&lea, Act::Votes).await, Ok(()));
+    }
+}
+
+#[tokio::test]
+async fn a_browser_that_leaves_takes_no_refresh_token_along() {
+    let stage = Stage::set().await;
+    stage.company.behaviour().has_refresh_tokens = true;
+    let mut browser = Browser::sign_in(&stage, "lea").await;
+    stage.company.behaviour().delay = Duration::from_millis(300);
+    tokio::time::sleep(Duration::from_millis(1100)).await;
+    // The provider has replaced the token, and takes a second use of the old one for theft.
+    let left = tokio::time::timeout(Duration::from_millis(100), browser.get(&stage, "/desk/record"));
+    assert!(left.await.is_err());
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    let page = browser.get(&stage, "/desk/record").await;
+    assert_eq!(page.status, StatusCode::OK, "{}", page.text);
+}
+
+#[tokio::test]
+async fn who_saves_often_stays_signed_in() {
+    let stage = Stage::set().await;
+    stage.company.behaviour().has_refresh_tokens = true;
+    stage.company.behaviour().renewals_left = Some(14);
+    Browser::sign_in(&stage, "eve").await;
+    let eve = stage.session("eve");
+    for _ in 0..20 {
+        assert_eq!(stage.admit(&eve, Act::Draft).await, Ok(()));
+    }
+    // If it is stopped all the same, it is no colleague who has left.
+    stage.company.behaviour().renewals_left = Some(0);
+    Browser::sign_in(&stage, "lea").await;
+    let lea = stage.session("lea");
+    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("ProviderUnanswered".into()));
+    assert!(stage.desk.session_of(&lea.who).is_some());
+    assert!(!stage.record().contains("\"event\":\"removed\""));
+}
+
+#[tokio::test]
+async fn nobody_confirms_for_somebody_whose_session_the_provider_has_ended() {
+    let stage = Stage::set().await;
+    stage.company.behaviour().has_refresh_tokens = true;
+    Browser::sign_in(&stage, "lea").await;
+    let lea = stage.session("lea");
+    let asked = stage.ask(&lea, Act::Votes, "/ui/proposals/1/vote", &[]);
+    stage.company.forget_tokens();
+    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("SignedOut".into()));
+    assert!(stage.desk.requests().get(&asked.id).is_some());
+    let mut lou = Browser::sign_in(&stage, "lou").await;
+    let confirm = format!("/desk/requests/{}/confirm", asked.id);
+    let digest = format!("digest={}", asked.digest());
+    let refused = lou.post(&stage, &confirm, &digest).await;
+    assert!(
+        refused.status == StatusCode::FORBIDDEN && refused.text.contains("Ask lea of ada to sign in again first."),
+        "{}",
+        refused.text
+    );
+    Browser::sign_in(&stage, "lea").await;
+    // The service does not answer, which is the next step.
+    assert!(lou.post(&stage, &confirm, &digest).await.status.is_server_error());
+}
+
+#[tokio::test]
+async fn one_of_two_is_a_signatory() {
+    let stage = Stage::set_with(|config| {
+        config.roles.sign.push("board".into());
+        config.roles.signatory = vec!["board".into()];
+    })
+    .await;
+    let groups = |person: &str, groups| drop(stage.company.behaviour().groups.insert(person.into(), groups));
+    Browser::sign_in(&stage, "lea").await;
+    let asked = stage.ask(&stage.session("lea"), Act::Votes, "/ui/proposals/1/vote", &[]);
+    let confirm = format!("/desk/requests/{}/confirm", asked.id);
+    let digest = format!("digest={}", asked.digest());
+    let refused = Browser::sign_in(&stage, "lou")
+        .await
+        .post(&stage, &confirm, &digest)
+        .await;
+    assert!(
+        refused.text.contains("must be an authorised signatory"),
+        "{}",
+        refused.text
+    );
+    groups("lou", vec!["board"]);
+    let mut lou = Browser::sign_in(&stage, "lou").await;
+    assert!(
+        lou.post(&stage, &confirm, &digest).await.status.is_server_error(),
+        "the service does not answer"
+    );
+}

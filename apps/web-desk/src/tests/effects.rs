@@ -1,0 +1,111 @@
+//! Requests to the service are checked by their effect, whichever form causes them.
+
+use std::sync::Arc;
+
+use agent::SigningGuard as _;
+use client::{Body, ClientError, Connection, RequestFilter as _};
+use crypto::{Curve, SigningKey, issue};
+use http::Method;
+use web_ui::Act;
+
+use super::{Browser, Stage};
+use crate::authorization::{FormAuthorization, ROLLBACK_FORM};
+
+const CONSENT: &str = "/app/contracts/a/userdocuments/a.patients/runtimeoptions/execution/enable";
+/// Requests that give consent, vote or propose.
+const BINDING: [(Method, &str); 6] = [
+    (Method::POST, CONSENT),
+    (Method::POST, "/app/contracts/a/runtimeoptions/execution/enable"),
+    (Method::PUT, "/app/users/proposals/1"),
+    (Method::POST, "/app/users/proposals/1/ballots/submit"),
+    (Method::POST, "/gov/members/proposals:create"),
+    (Method::POST, "/gov/members/proposals/1/ballots/ada:submit"),
+];
+
+async fn stage(two_people: &[Act]) -> Stage {
+    let stage = Stage::set_with(|config| {
+        config.roles.keys = vec!["data".into()];
+        config.two_people = two_people.to_vec();
+    })
+    .await;
+    for person in ["lea", "lou", "eve", "kim"] {
+        Browser::sign_in(&stage, person).await;
+    }
+    stage
+}
+
+/// Asks for admission as a handler would, and counts the binding requests that would then be sent.
+async fn binding_requests(authorization: &FormAuthorization) -> usize {
+    // A faulty handler might ignore a refusal.
+    let _ = authorization.before().await;
+    let passes = |(method, path): &&(Method, &str)| authorization.check(method, path).is_ok();
+    BINDING.iter().filter(passes).count()
+}
+
+#[tokio::test]
+async fn no_form_consents_votes_or_proposes_without_the_role_sign() {
+    let stage = stage(&[]).await;
+    for (form, act) in stage.desk.pages().forms.iter() {
+        for person in ["eve", "kim"] {
+            let authorization = FormAuthorization::of_form(&stage.desk, &stage.session(person), act, form, &[]);
+            assert_eq!(binding_requests(&authorization).await, 0, "{person}: {form}");
+        }
+    }
+    let consent = FormAuthorization::of_form(&stage.desk, &stage.session("lea"), Act::Consent, "/ui/a/consent", &[]);
+    assert!(consent.check(&Method::POST, CONSENT).is_err(), "not admitted yet");
+    consent.before().await.unwrap();
+    consent.check(&Method::POST, CONSENT).unwrap();
+}
+
+#[tokio::test]
+async fn no_form_lets_one_person_do_what_needs_two() {
+    let stage = stage(&[Act::Votes, Act::Proposals, Act::Consent]).await;
+    let lea = stage.session("lea");
+    // With this field, a consent form is admitted without a second person.
+    let fields = [("to".to_owned(), "off".to_owned())];
+    for (form, act) in stage.desk.pages().forms.iter() {
+        let authorization = FormAuthorization::of_form(&stage.desk, &lea, act, form, &fields);
+        assert_eq!(binding_requests(&authorization).await, 0, "{form}");
+    }
+    let asked = stage.ask(&lea, Act::Proposals, "/ui/propose", &[]);
+    let confirmed = FormAuthorization::of_form(&stage.desk, &stage.session("lou"), asked.act, &asked.form, &[]);
+    assert_eq!(binding_requests(&confirmed.answering(&asked)).await, BINDING.len());
+}
+
+#[tokio::test]
+async fn consents_are_restored_after_a_rollback_only_by_two_people() {
+    for needs_two in [Act::Consent, Act::Confirmations] {
+        let stage = stage(&[needs_two]).await;
+        let mut forms = stage.desk.pages().forms.iter();
+        assert!(forms.any(|(form, act)| form == ROLLBACK_FORM && act == Act::Consent));
+        for to in ["on", "off"] {
+            let fields = [("to".to_owned(), to.to_owned())];
+            let lea = stage.session("lea");
+            let authorization = FormAuthorization::of_form(&stage.desk, &lea, Act::Consent, ROLLBACK_FORM, &fields);
+            assert_eq!(authorization.before().await.is_ok(), to == "off");
+            let acknowledgement = authorization.check(&Method::POST, "/gov/members/state-digests/ada:ack");
+            assert!(acknowledgement.is_err(), "{needs_two:?} {to}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_role_keys_stores_a_key_and_its_consent_is_never_sent() {
+    let stage = stage(&[]).await;
+    let form = "/ui/contracts/a/tables/patients/newer";
+    let authorization = FormAuthorization::of_form(&stage.desk, &stage.session("kim"), Act::Keys, form, &[]);
+    authorization.before().await.unwrap();
+    authorization
+        .check(&Method::PUT, "/app/contracts/a/secrets/patients")
+        .unwrap();
+
+    let key = SigningKey::generate(Curve::P256).unwrap();
+    let certificate = issue::self_signed(&key, "CN=service", &[], issue::Validity { from: 0, days: 1 }).unwrap();
+    let connection = Connection::new("https://127.0.0.1:1", certificate, None).unwrap();
+    let request = connection.send(Method::POST, CONSENT, Body::Empty);
+    let refused = client::with_request_filter(Arc::new(authorization), request).await;
+    assert!(
+        matches!(&refused, Err(ClientError::Refused { status: 403, code, .. }) if code == "RoleMissing"),
+        "{refused:?}"
+    );
+}

@@ -1,0 +1,371 @@
+//! Sign-ins and sign-outs, with a provider that can lie.
+
+use std::{fs, time::Duration};
+
+use http::{Request, StatusCode};
+use serde_json::{Value, json};
+use web_ui::Act;
+
+use super::{Browser, Stage, company::CLIENT};
+use crate::written::Written;
+
+#[tokio::test]
+async fn false_tokens_open_nothing() {
+    let stage = Stage::set().await;
+    let lies = [
+        json!({"aud": "another-client"}),
+        json!({"aud": [CLIENT, "another-client"]}),
+        json!({"azp": "another-client"}),
+        json!({"iss": "https://login.birch.example"}),
+        json!({"exp": 1_700_000_000}),
+        json!({"exp": null}),
+        json!({"iat": 1_700_000_000}),
+        json!({"iat": client::now() + 300}),
+        json!({"nonce": "that of another sign-in"}),
+        json!({"nonce": null}),
+        json!({"at_hash": "AAAAAAAAAAAAAAAAAAAAAA"}),
+        json!({"sub": "lou"}),
+    ];
+    let refused = async |what: &Value| {
+        let mut browser = Browser::default();
+        let back = browser.callback(&stage, "lea").await;
+        let answer = browser.get(&stage, &back).await;
+        assert_eq!(answer.status, StatusCode::FORBIDDEN, "{what}: {}", answer.text);
+        assert!(
+            !browser.cookies.iter().any(|(name, _)| name == "__Host-cgs-desk"),
+            "{what}"
+        );
+    };
+    for lie in lies {
+        stage.company.behaviour().lies = lie.clone();
+        refused(&lie).await;
+    }
+    // The clock of the provider may be a little ahead.
+    stage.company.behaviour().lies = json!({"iat": client::now() + 40});
+    Browser::sign_in(&stage, "lea").await;
+    // Without a signature, with one by a key that everybody knows, by one of another provider, and with rules that are not known here.
+    for header in [
+        json!({"alg": "none"}),
+        json!({"alg": "HS256"}),
+        json!({"alg": "RS256"}),
+        json!({"kid": "another"}),
+        json!({"crit": ["b64"], "b64": false}),
+    ] {
+        stage.company.behaviour().header = header.clone();
+        refused(&header).await;
+    }
+    stage.company.behaviour().header = json!({});
+    stage.company.behaviour().has_stolen_key = true;
+    refused(&json!("a key that is not published")).await;
+    stage.company.behaviour().has_stolen_key = false;
+    Browser::sign_in(&stage, "lea").await;
+    let noted = || stage.record().matches("\"event\":\"refused\"").count();
+    assert_eq!(noted(), 18);
+    // However many there are, they do not fill the disk.
+    for _ in 0..40 {
+        let mut browser = Browser::default();
+        let back = browser.callback(&stage, "lea").await.replace("iss=http", "iss=https");
+        assert_eq!(browser.get(&stage, &back).await.status, StatusCode::FORBIDDEN);
+    }
+    assert_eq!(noted(), 50);
+}
+
+#[tokio::test]
+async fn a_sign_in_is_completed_once_and_by_its_own_browser() {
+    let stage = Stage::set().await;
+    let mut browser = Browser::default();
+    let back = browser.callback(&stage, "lea").await;
+    let mut other = Browser::default();
+    assert_eq!(
+        other.get(&stage, &back).await.status,
+        StatusCode::BAD_REQUEST,
+        "another browser"
+    );
+    let own = browser.get(&stage, &back).await;
+    assert_eq!(own.status, StatusCode::SEE_OTHER, "nobody else can use it up");
+    let again = browser.get(&stage, &back).await.text;
+    assert!(again.contains("This sign-in attempt is no longer valid."), "{again}");
+
+    let mut browser = Browser::default();
+    let back = browser.callback(&stage, "lea").await;
+    let from_another = back.replace("iss=http", "iss=https");
+    assert_eq!(
+        browser.get(&stage, &from_another).await.status,
+        StatusCode::FORBIDDEN,
+        "another issuer (RFC 9207)"
+    );
+
+    let back = browser.callback(&stage, "lea").await;
+    assert_eq!(browser.get(&stage, &back).await.status, StatusCode::SEE_OTHER);
+    let code = back.split(['=', '&']).nth(1).unwrap().to_owned();
+    assert_eq!(browser.get(&stage, &back).await.status, StatusCode::BAD_REQUEST);
+    // The code alone, in a sign-in of its own.
+    let next = other.callback(&stage, "lou").await;
+    let replayed = next.replacen(next.split(['=', '&']).nth(1).unwrap(), &code, 1);
+    assert_eq!(other.get(&stage, &replayed).await.status, StatusCode::FORBIDDEN);
+}
+
+#[tokio::test]
+async fn nothing_is_left_of_a_session_after_signing_out() {
+    let stage = Stage::set().await;
+    let mut browser = Browser::sign_in(&stage, "lea").await;
+    let mut stolen = browser.clone();
+    assert_eq!(stolen.get(&stage, "/desk/record").await.status, StatusCode::OK);
+    let session = stage.session("lea");
+    let foreign = Request::post("/desk/sign-out").header("origin", "https://evil.example");
+    assert_eq!(
+        browser.send(&stage, foreign, String::new()).await.status,
+        StatusCode::FORBIDDEN
+    );
+    let answer = browser.post(&stage, "/desk/sign-out", "").await;
+    assert!(answer.text.contains("/end?id_token_hint="), "{}", answer.text);
+    assert!(
+        stolen
+            .get(&stage, "/desk/record")
+            .await
+            .location
+            .starts_with("/desk/sign-in")
+    );
+    assert_eq!(
+        stolen.post(&stage, "/ui/propose", "").await.status,
+        StatusCode::UNAUTHORIZED
+    );
+    let fields = "text=Three+days&passphrase=of+the+key";
+    let refused = stolen.post(&stage, "/ui/contracts/trial/edit", fields).await.text;
+    assert!(
+        refused.contains("Three days</textarea>") && !refused.contains("of the key"),
+        "{refused}"
+    );
+    assert_eq!(
+        stage.admit(&session, Act::Votes).await,
+        Err("SignedOut".into()),
+        "a request that was on its way"
+    );
+
+    // Who signs in again in the same browser has one session.
+    let mut browser = Browser::sign_in(&stage, "lea").await;
+    let mut earlier = browser.clone();
+    let back = stage
+        .company
+        .sign_in(&browser.get(&stage, "/desk/sign-in").await.location, "lea");
+    assert_eq!(
+        browser.get(&stage, &format!("/desk/callback?{back}")).await.location,
+        "/ui"
+    );
+    assert_eq!(browser.get(&stage, "/desk/record").await.status, StatusCode::OK);
+    assert!(
+        earlier
+            .get(&stage, "/desk/record")
+            .await
+            .location
+            .starts_with("/desk/sign-in")
+    );
+
+    // The provider ends a session with a message of its own.
+    let mut browser = Browser::sign_in(&stage, "lou").await;
+    let now = client::now();
+    let event = json!({"http://schemas.openid.net/event/backchannel-logout": {}});
+    let claims =
+        json!({"iss": stage.company.issuer, "aud": CLIENT, "iat": now, "exp": now + 60, "jti": "1", "sid": "sid-lou"});
+    for (events, expected) in [(Value::Null, 400), (event, 200)] {
+        let mut claims = claims.clone();
+        claims["events"] = events;
+        let body = format!("logout_token={}", stage.company.signed(&claims));
+        let message =
+            Request::post("/desk/back-channel-logout").header("content-type", "application/x-www-form-urlencoded");
+        assert_eq!(
+            Browser::default().send(&stage, message, body).await.status.as_u16(),
+            expected
+        );
+    }
+    assert!(browser.get(&stage, "/ui").await.location.starts_with("/desk/sign-in"));
+
+    // ID tokens do not name the session, so the person has signed out of all.
+    stage.company.behaviour().lies = json!({"sid": null});
+    let mut browser = Browser::sign_in(&stage, "lou").await;
+    let mut all = claims;
+    all["events"] = json!({"http://schemas.openid.net/event/backchannel-logout": {}});
+    all["jti"] = json!("2");
+    all["sub"] = json!("lou");
+    let body = format!("logout_token={}", stage.company.signed(&all));
+    let message = Request::post("/desk/back-channel-logout");
+    assert_eq!(
+        Browser::default().send(&stage, message, body).await.status,
+        StatusCode::OK
+    );
+    assert!(browser.get(&stage, "/ui").await.location.starts_with("/desk/sign-in"));
+}
+
+#[tokio::test]
+async fn signing_out_revokes_the_tokens_and_does_not_wait_for_it() {
+    let stage = Stage::set().await;
+    let revoked = || stage.company.behaviour().revoked.clone();
+    for (has_refresh_tokens, expected) in [(true, "refresh-"), (false, "access-lea")] {
+        stage.company.behaviour().has_refresh_tokens = has_refresh_tokens;
+        let mut browser = Browser::sign_in(&stage, "lea").await;
+        stage.company.behaviour().delay = Duration::from_millis(300);
+        let answer = browser.post(&stage, "/desk/sign-out", "").await;
+        assert_eq!((answer.status, revoked()), (StatusCode::OK, Vec::new()));
+        let asked = async {
+            while revoked().is_empty() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(10), asked).await.unwrap();
+        let tokens = std::mem::take(&mut stage.company.behaviour().revoked);
+        assert!(tokens.len() == 1 && tokens[0].starts_with(expected), "{tokens:?}");
+        stage.company.behaviour().delay = Duration::ZERO;
+    }
+    let mut browser = Browser::sign_in(&stage, "lea").await;
+    stage.company.behaviour().is_down = true;
+    let answer = browser.post(&stage, "/desk/sign-out", "").await;
+    assert_eq!(answer.status, StatusCode::OK, "{}", answer.text);
+}
+
+#[tokio::test]
+async fn tokens_are_revoked_when_the_last_browser_signs_out() {
+    let stage = Stage::set().await;
+    stage.company.behaviour().has_refresh_tokens = true;
+    let mut first = Browser::sign_in(&stage, "lea").await;
+    let mut last = Browser::sign_in(&stage, "lea").await;
+    let mut other = Browser::sign_in(&stage, "lou").await;
+    first.post(&stage, "/desk/sign-out", "").await;
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    assert_eq!(stage.company.behaviour().revoked, [""; 0]);
+    assert_eq!(last.get(&stage, "/desk/record").await.status, StatusCode::OK);
+
+    last.post(&stage, "/desk/sign-out", "").await;
+    let both = async {
+        while stage.company.behaviour().revoked.len() < 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(10), both).await.unwrap();
+    assert_eq!(other.get(&stage, "/desk/record").await.status, StatusCode::OK);
+}
+
+#[tokio::test]
+async fn errors_of_a_sign_in_say_who_can_mend_them() {
+    let stage = Stage::set().await;
+    let answer = async |error: &str| {
+        let mut browser = Browser::default();
+        let back = browser.callback(&stage, "lea").await;
+        let state = back.split_once("&state=").unwrap().1;
+        let query = format!("error={error}&error_description=The+account+is+locked.%0A&state={state}");
+        browser.get(&stage, &format!("/desk/callback?{query}")).await
+    };
+    for (error, status, words) in [
+        ("access_denied", 403, "access_denied: The account is locked."),
+        ("invalid_scope", 500, "Sign-in is not set up correctly"),
+        ("temporarily_unavailable", 503, "Try again"),
+    ] {
+        let page = answer(error).await;
+        assert_eq!(page.status.as_u16(), status, "{error}");
+        assert!(page.text.contains(words), "{error}: {}", page.text);
+    }
+}
+
+#[tokio::test]
+async fn a_rotated_key_and_a_new_secret_need_no_restart() {
+    let stage = Stage::set().await;
+    // Groups in the ID token alone could not be asked for again.
+    stage.company.behaviour().lies = json!({"groups": ["legal"]});
+    stage.company.behaviour().has_groups = false;
+    let mut browser = Browser::default();
+    let back = browser.callback(&stage, "lea").await;
+    let answer = browser.get(&stage, &back).await;
+    assert!(
+        answer.text.contains("Sign-in is not set up correctly"),
+        "{}",
+        answer.text
+    );
+    stage.company.behaviour().lies = json!({});
+    stage.company.behaviour().has_groups = true;
+
+    Browser::sign_in(&stage, "lea").await;
+    stage.company.rotate();
+    stage.company.behaviour().secret = Some("second");
+    fs::write(stage.folder.path().join("secret"), "second").unwrap();
+    tokio::time::sleep(Duration::from_millis(2100)).await;
+    Browser::sign_in(&stage, "lou").await;
+}
+
+#[tokio::test]
+async fn the_client_secret_is_sent_where_the_provider_expects_it() {
+    let stage = Stage::set().await;
+    for has_secret_in_form in [true, false] {
+        stage.company.behaviour().has_secret_in_form = has_secret_in_form;
+        Browser::sign_in(&stage, "lea").await;
+    }
+    stage.company.behaviour().secret = Some("another one");
+    let mut browser = Browser::default();
+    let back = browser.callback(&stage, "lea").await;
+    assert!(browser.get(&stage, &back).await.status.is_server_error());
+}
+
+#[tokio::test]
+async fn who_signs_has_proven_lately_who_they_are() {
+    let stage = Stage::set_with(|config| config.sessions.sign_minutes = Some(10)).await;
+    let proven = |minutes: i64| {
+        stage.company.behaviour().lies = json!({"auth_time": client::now() - 60 * minutes});
+    };
+    proven(9);
+    Browser::sign_in(&stage, "lea").await;
+    assert_eq!(stage.admit(&stage.session("lea"), Act::Votes).await, Ok(()));
+    let record = stage.record();
+    let signing = record.lines().find(|line| line.contains(r#""event":"signing""#));
+    assert!(signing.is_some_and(|line| line.contains(r#""proven":"20"#)), "{record}");
+    // Just over the time, within what clocks may differ.
+    stage.company.behaviour().lies = json!({"auth_time": client::now() - 610});
+    Browser::sign_in(&stage, "lea").await;
+    let lea = stage.session("lea");
+    assert_eq!(stage.admit(&lea, Act::Votes).await, Err("SignInAgain".into()));
+    proven(20);
+    let mut browser = Browser::default();
+    // Less than ten minutes: the clock of the provider may be behind.
+    let asked = browser.get(&stage, "/desk/sign-in").await.location;
+    assert!(asked.ends_with("&max_age=540"), "{asked}");
+    let back = browser.callback(&stage, "lou").await;
+    assert_eq!(browser.get(&stage, &back).await.status, StatusCode::FORBIDDEN);
+    // A provider that does not say when people have signed in.
+    stage.company.behaviour().lies = json!({});
+    let back = browser.callback(&stage, "lou").await;
+    assert!(browser.get(&stage, &back).await.status.is_server_error());
+}
+
+#[tokio::test]
+async fn what_waits_for_a_new_sign_in_is_signed_by_the_same_person() {
+    let stage = Stage::set().await;
+    let mut lea = Browser::sign_in(&stage, "lea").await;
+    let mut lou = Browser::sign_in(&stage, "lou").await;
+    let kept = stage.desk.written().keep(Written {
+        form: "/ui/proposals/1/vote".into(),
+        fields: vec![("reason".into(), "Too <late>".into())],
+        signer: Some("lea".into()),
+    });
+    let kept = kept.unwrap();
+    // The service does not answer, so nobody can read what would be signed.
+    let page = lea.get(&stage, &kept).await.text;
+    assert!(
+        page.contains("The content cannot be shown right now.")
+            && page.contains("Too &#60;late&#62;")
+            && !page.contains("Sign: "),
+        "{page}"
+    );
+    let page = lou.get(&stage, &kept).await;
+    assert_eq!(page.status, StatusCode::FORBIDDEN);
+    assert!(!page.text.contains("late"), "{}", page.text);
+}
+
+#[tokio::test]
+async fn a_long_id_token_signs_out_by_a_form() {
+    let stage = Stage::set().await;
+    stage.company.behaviour().lies = json!({"groups": vec!["a group with a long name"; 200]});
+    let mut browser = Browser::sign_in(&stage, "lea").await;
+    let page = browser.post(&stage, "/desk/sign-out", "").await.text;
+    let form = format!("action=\"{}/end\"", stage.company.issuer);
+    assert!(
+        page.contains(&form) && page.contains("name=\"id_token_hint\""),
+        "{page}"
+    );
+}

@@ -1,0 +1,377 @@
+//! Contracts: the list, and the page of each.
+
+mod annexes;
+mod contents;
+mod in_force;
+mod keys;
+mod page;
+mod print;
+mod software;
+mod spending;
+
+use std::{borrow::Borrow, collections::BTreeMap, sync::Arc};
+
+use askama::{Template, filters::Safe};
+use axum::{Extension, extract::Query};
+use client::{Consent, ContractState, Service, Terms, TxId};
+use futures_util::future::join_all;
+use serde::Deserialize;
+use supervisor::Mutex;
+use workflows::TextKind;
+
+use crate::{
+    Act,
+    context::{AT_ONCE, PageContext},
+    drafts::TextPages as _,
+    page::{Frame, Section, page},
+    proposals::people,
+    refusal::Result,
+    routes::Routes,
+    search::{Search, Selected},
+    site::Site,
+    text::{first_names, list, segment},
+};
+use annexes::Annexes;
+use contents::Contents;
+pub(crate) use page::signatures;
+pub(crate) use print::address as print_style;
+
+pub(crate) fn routes() -> Routes {
+    Routes::new()
+        .page("/ui/contracts", show)
+        .page("/ui/static/print.css", print::style)
+        .page("/ui/contracts/{id}", page::show)
+        .page("/ui/contracts/{id}/secrets", page::show_secrets)
+        .form("/ui/contracts/{id}/secrets", Act::Keys, keys::store)
+        .page("/ui/contracts/{id}/deployment", page::show_deployment)
+        .page("/ui/contracts/{id}/deployment/findings", page::part)
+        .sharing(Annexes::default())
+        .sharing(Index::default())
+        .sharing(Contents::default())
+}
+
+// The list of contracts.
+
+/// The query of the list.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct ContractQuery {
+    /// Words of a name, a party or the text, in any order.
+    find: String,
+    /// `draft`, `vote`, `force` or `over`; empty for all.
+    state: String,
+    /// Number of days within which a contract ends; empty for all.
+    ends: String,
+    /// Number of the page, from 1.
+    page: usize,
+}
+
+/// States to choose from, with their words.
+const STATES: [(&str, &str); 5] = [
+    ("", "all"),
+    ("draft", "drafts"),
+    ("vote", "awaiting votes"),
+    ("force", "in force"),
+    ("over", "ended or stopped"),
+];
+
+/// Days within which a contract ends, to choose from.
+const ENDS: [(&str, &str); 4] = [
+    ("", "at any time"),
+    ("30", "within 30 days"),
+    ("90", "within 90 days"),
+    ("365", "within a year"),
+];
+
+impl ContractQuery {
+    /// Returns whether contracts are selected by more than their names.
+    fn is_by_state(&self) -> bool {
+        !self.state.is_empty() || !self.ends.is_empty()
+    }
+
+    /// Returns the query of another page of the same list.
+    fn at_page(&self, page: impl Borrow<usize>) -> String {
+        let page = page.borrow();
+        let Self { find, state, ends, .. } = self;
+        let [find, state, ends] = [find, state, ends].map(|text| segment(text));
+        format!("find={find}&state={state}&ends={ends}&page={page}")
+    }
+
+    /// Returns whether a contract with these details is wanted.
+    fn has(&self, row: &ContractRow) -> bool {
+        let days = self.ends.parse::<i64>().ok();
+        let is_near = |days: i64| {
+            let left = row.details.ends.map(|ends| ends - client::now());
+            left.is_some_and(|left| (0..=days * 86_400).contains(&left))
+        };
+        let is_over = row.details.over.is_some();
+        let has_state = match self.state.as_str() {
+            "draft" => row.state == ContractState::Draft,
+            "vote" => row.state == ContractState::Proposed,
+            "force" => row.state == ContractState::Accepted && !is_over,
+            "over" => is_over,
+            _ => true,
+        };
+        has_state && days.is_none_or(is_near)
+    }
+}
+
+#[derive(Template)]
+#[template(path = "contracts/list.html")]
+struct ContractsPage<'a> {
+    frame: Frame,
+    wanted: &'a ContractQuery,
+    rows: Vec<ContractRow>,
+    /// Number of contracts that match.
+    found: usize,
+    total: usize,
+    /// Numbers of drafts and of contracts in the vote.
+    drafts: usize,
+    in_vote: usize,
+    pages: usize,
+    /// Whether a newer list is being read.
+    is_old: bool,
+    /// Whether there are too many contracts for a search in their texts.
+    has_names_only: bool,
+}
+
+struct ContractRow {
+    id: String,
+    state: ContractState,
+    details: ContractDetails,
+}
+
+/// What a row shows beside name and state.
+#[derive(Default)]
+struct ContractDetails {
+    /// Title of the text; `None` without one, or if the reader cannot read it.
+    title: Option<String>,
+    /// Names of the parties, as HTML; `None` if all members decide.
+    parties: Option<Safe<String>>,
+    ends: Option<i64>,
+    /// Reason why an accepted contract is not in force.
+    over: Option<String>,
+    /// Whether there is a version of the draft that the reader has not seen, and whether it has seen an earlier one.
+    is_unread: bool,
+    is_changed: bool,
+}
+
+async fn show(
+    visit: PageContext,
+    Extension(index): Extension<Index>,
+    Extension(texts): Extension<Contents>,
+    Query(mut wanted): Query<ContractQuery>,
+) -> Result {
+    let service = visit.service();
+    let ListedContracts { contracts: all, is_old } = contracts(&index, &visit.site, service).await?;
+    let contents = if wanted.find.trim().is_empty() {
+        None
+    } else {
+        contents::read(&texts, service, &all).await?
+    };
+    let has_names_only = contents.is_none() && !wanted.find.trim().is_empty();
+    let words = |id: &String| {
+        let Some(content) = contents.as_ref().and_then(|contents| contents.get(id)) else {
+            return id.clone();
+        };
+        let parties = content.parties.iter().map(|party| visit.names.of(party));
+        let parties: Vec<&str> = parties.collect();
+        format!("{id} {} {}", parties.join(" "), content.text)
+    };
+    let searched = all.iter().map(|(id, state)| (id, *state, words(id)));
+    let mut search = Search {
+        find: wanted.find.clone(),
+        page: wanted.page,
+    };
+    let total = all.len();
+    let count = |state: ContractState| all.values().filter(|one| **one == state).count();
+    let drafts = count(ContractState::Draft);
+    let in_vote = count(ContractState::Proposed);
+    let view = |(id, state, _): (&String, ContractState, String)| row(&visit, id.clone(), state);
+    let (rows, found, pages) = if wanted.is_by_state() {
+        // The state of a contract is in its details, so all that match are read.
+        let matching = search.matching(searched, |(_, _, words)| words);
+        let mut rows = Vec::new();
+        for some in matching.chunks(AT_ONCE) {
+            rows.extend(join_all(some.iter().cloned().map(view).collect::<Vec<_>>()).await);
+        }
+        rows.retain(|row| wanted.has(row));
+        let Selected { items, found, pages } = search.page_of(rows);
+        (items, found, pages)
+    } else {
+        let Selected { items, found, pages } = search.select(searched, |(_, _, words)| words);
+        (
+            join_all(items.into_iter().map(view).collect::<Vec<_>>()).await,
+            found,
+            pages,
+        )
+    };
+    wanted.page = search.page;
+    let rows = join_all(rows.into_iter().map(|row| row.titled(service)).collect::<Vec<_>>()).await;
+    Ok(page(&ContractsPage {
+        frame: visit.frame(Section::Contracts),
+        wanted: &wanted,
+        rows,
+        found,
+        total,
+        drafts,
+        in_vote,
+        pages,
+        is_old,
+        has_names_only,
+    }))
+}
+
+async fn row(visit: &PageContext, id: String, state: ContractState) -> ContractRow {
+    // A row without details is better than no list.
+    let details = details(visit, &id, state).await.unwrap_or_default();
+    ContractRow { id, state, details }
+}
+
+impl ContractRow {
+    /// Reads the title of an accepted contract, whose details do not need the text.
+    async fn titled(mut self, service: &Service) -> Self {
+        if self.state == ContractState::Accepted {
+            let now = TextKind::Contract.read(service, &self.id).await;
+            self.details.title = now.ok().and_then(|now| now.title().map(str::to_owned));
+        }
+        self
+    }
+}
+
+async fn details(visit: &PageContext, id: &str, state: ContractState) -> client::Result<ContractDetails> {
+    let service = visit.service();
+    let mut details = ContractDetails::default();
+    let terms = if state == ContractState::Accepted {
+        let (status, consent) = tokio::join!(service.contract_terms(id), service.contract_consent(id));
+        let status = status?;
+        details.over = match status.reason.as_ref().map(|reason| reason.code.as_str()) {
+            None => stopped_by(&consent?, visit),
+            Some(_) if status.replaced_by.is_some() => Some("Replaced".to_owned()),
+            Some("ContractEnded") => Some("Ended".to_owned()),
+            Some(_) => Some("Stopped".to_owned()),
+        };
+        status.terms
+    } else {
+        let now = TextKind::Contract.read(service, id).await?;
+        let readings = visit.site.readings().of(now.draft(), service);
+        details.is_unread = !readings.has_shown(&now.version);
+        details.is_changed = details.is_unread && readings.has_any();
+        details.title = now.title().map(str::to_owned);
+        now.terms.and_then(|terms| serde_json::from_value::<Terms>(terms).ok())
+    };
+    let Some(terms) = terms else { return Ok(details) };
+    details.ends = terms.valid_until.as_deref().and_then(crate::text::parse);
+    details.parties = terms.parties.map(|parties| {
+        let mut names: Vec<String> = parties.iter().map(|id| visit.names.of(id).to_owned()).collect();
+        names.sort();
+        first_names(&names, &format!("{}#terms", TextKind::Contract.address(id)))
+    });
+    Ok(details)
+}
+
+/// Names who has withdrawn its consent, if somebody has.
+fn stopped_by(consent: &Consent, visit: &PageContext) -> Option<String> {
+    let members = visit.members.iter().map(|member| member.id.clone());
+    let who: Vec<String> = members.filter(|id| consent.disabled_by.contains(id)).collect();
+    let names = people(&who, &visit.names, visit.session.member_id());
+    (!names.is_empty()).then(|| format!("Stopped by {}", list(&names)))
+}
+
+// Names and states of all contracts. A service takes long to list thousands, so the list is kept between pages.
+
+/// Number of contracts from which on a page shows the kept list, and has it read again for the next one.
+const MANY: usize = 1000;
+
+type Contracts = BTreeMap<String, ContractState>;
+
+/// The list that was read last.
+#[derive(Debug, Clone, Default)]
+struct Index(Arc<Mutex<IndexState>>);
+
+#[derive(Debug, Default)]
+struct IndexState {
+    kept: Option<KeptContracts>,
+    is_reading: bool,
+}
+
+#[derive(Debug, Clone)]
+struct KeptContracts {
+    url: String,
+    /// The latest transaction that was known before the list was read. Without a later one, the list is current.
+    at: Option<TxId>,
+    contracts: Arc<Contracts>,
+}
+
+/// All contracts.
+struct ListedContracts {
+    contracts: Arc<Contracts>,
+    /// Whether the service has changed since, and the list is being read again.
+    is_old: bool,
+}
+
+impl Index {
+    /// Returns whether the caller has to read the list.
+    fn begins_reading(&self) -> bool {
+        !std::mem::replace(&mut self.0.lock().is_reading, true)
+    }
+}
+
+/// Returns all contracts.
+async fn contracts(index: &Index, site: &Site, service: &Service) -> client::Result<ListedContracts> {
+    let url = service.connection().url();
+    let now = service.connection().highest_seen();
+    let kept = index.0.lock().kept.clone().filter(|kept| kept.url == url);
+    let Some(kept) = kept.filter(|kept| kept.at == now || kept.contracts.len() >= MANY) else {
+        return Ok(ListedContracts {
+            contracts: read(index, service).await?,
+            is_old: false,
+        });
+    };
+    let is_old = kept.at != now;
+    if is_old && index.begins_reading() {
+        let site = site.clone();
+        let index = index.clone();
+        tokio::spawn(async move {
+            let reading = async {
+                if let Ok(session) = site.session().await
+                    && let Err(why) = read(&index, session.service()).await
+                {
+                    tracing::warn!(%why, "failed to refresh the contract list");
+                }
+            };
+            // After a panic too, the next request may read the list.
+            let _ = supervisor::caught(reading).await;
+            index.0.lock().is_reading = false;
+        });
+    }
+    Ok(ListedContracts {
+        contracts: kept.contracts,
+        is_old,
+    })
+}
+
+/// Reads the list, and keeps it.
+async fn read(index: &Index, service: &Service) -> client::Result<Arc<Contracts>> {
+    let url = service.connection().url().to_owned();
+    let at = service.connection().highest_seen();
+    let of = async |state: ContractState| service.contracts(Some(state)).await.map(|ids| (state, ids));
+    let (drafts, proposed, accepted) = tokio::join!(
+        of(ContractState::Draft),
+        of(ContractState::Proposed),
+        of(ContractState::Accepted)
+    );
+    // One that changes its state in the meantime is in two lists; the later state counts.
+    let all = [drafts?, proposed?, accepted?];
+    let contracts = all
+        .into_iter()
+        .flat_map(|(state, ids)| ids.into_iter().map(move |id| (id, state)))
+        .collect();
+    let contracts = Arc::new(contracts);
+    index.0.lock().kept = Some(KeptContracts {
+        url,
+        at,
+        contracts: Arc::clone(&contracts),
+    });
+    Ok(contracts)
+}

@@ -1,0 +1,549 @@
+//! The page of a contract.
+
+use askama::{Template, filters::Safe};
+use axum::{
+    Extension,
+    extract::{Path, Query},
+    response::{Html, IntoResponse},
+};
+use client::{
+    ClientError, ContractState, Deployment, EarlierDraft, InboxItem, InboxKind, LogEntry, Names, PolicyStatus, Reason,
+    Service, TermsStatus, TxId, Vote,
+};
+use deployment::Plan;
+use protocol::JsonFields as _;
+use serde::Deserialize;
+use serde_json::Value;
+use workflows::{CurrentText, TextKind};
+
+use super::{
+    annexes::{Annex, Annexes},
+    in_force,
+    in_force::InForce,
+    software, spending,
+};
+use crate::{
+    colleagues::Authors,
+    context::PageContext,
+    drafts::{self, Discussions, Ended, Marked, TextPage as _, TextPages as _},
+    findings,
+    judgement::warning,
+    page::{Frame, Section, page, render},
+    policy,
+    proposals::change::Part,
+    questions::described,
+    refusal::Result,
+    rooms::{self, Parts},
+    search::{Search, Selected},
+    sheet::Whole,
+    signatures::Signature,
+    site::Site,
+    tables, terms,
+    text::{list, name},
+};
+
+/// Most secrets on the page of the contract. A page of their own has all.
+const MAX_SECRETS: usize = 20;
+
+/// Most open proposals that a part of the page links to.
+const MAX_PROPOSALS: usize = 5;
+
+/// Most container images that are listed.
+const MAX_IMAGES: usize = 20;
+
+/// Longest purpose in the first lines of the page, in characters.
+const MAX_PURPOSE_CHARS: usize = 200;
+
+#[derive(Template)]
+#[template(path = "contracts/page.html")]
+struct ContractPage<'a> {
+    frame: Frame,
+    now: &'a CurrentText,
+    /// Time since which the contract is in force.
+    since: Option<i64>,
+    /// Author and time of the draft.
+    draft: Option<&'a EarlierDraft>,
+    author: Option<String>,
+    purpose: Option<String>,
+    /// Version of another author that the draft was merged with just now.
+    merged: Option<&'a String>,
+    /// Those who have signed it.
+    signed: Safe<String>,
+    /// Why an agreed contract is not in force.
+    over: Option<&'a Reason>,
+    /// The contract that has taken its place.
+    later: Option<&'a String>,
+    /// Proposals about the contract that await the member's vote.
+    awaiting: Vec<&'a InboxItem>,
+    parts: Parts,
+    terms: Safe<String>,
+    /// What the marks in the terms mean.
+    marks: Option<String>,
+    /// What can go wrong.
+    risks: Safe<String>,
+    /// The last charges to the budgets.
+    spending: Safe<String>,
+    /// The releases of software that its clean rooms run.
+    software: Safe<String>,
+    /// What questions can be about.
+    tables: Safe<String>,
+    whole: Whole,
+    annexes: Vec<Annex>,
+    /// The last proposal of the draft, which was not accepted.
+    ended: Option<Ended>,
+    policy: Option<AgreedPolicy>,
+    /// What may leave clean rooms besides their results, in words.
+    outputs: Vec<String>,
+    /// What has changed since the reader has looked at the contract last.
+    changes: Vec<Part>,
+    deployment: Option<AgreedImages>,
+    secrets: Vec<SecretRow>,
+    /// Number of all secrets.
+    all_secrets: usize,
+    /// Whether the reader can store keys, and propose a policy and a deployment.
+    is_member: bool,
+    /// Name of the key that was stored just now.
+    stored: Option<&'a str>,
+    /// What its owner has to know about pods.
+    note_for_pods: Option<String>,
+    discussions: Discussions,
+    next: Safe<String>,
+    /// Why the draft cannot be proposed as it stands.
+    obstacle: Option<&'a str>,
+}
+
+/// The policy of the clean rooms.
+struct AgreedPolicy {
+    html: Safe<String>,
+    /// The policy that was accepted for later, with its time.
+    next: Option<(Option<i64>, Safe<String>)>,
+    warnings: Vec<String>,
+    /// Whether it is a policy as `cgs dev` sets it: any program may run, and the service has no TEE.
+    is_for_simulation: bool,
+    proposals: Vec<String>,
+}
+
+/// The accepted deployment.
+struct AgreedImages {
+    images: Vec<String>,
+    /// Number of further images.
+    more_images: usize,
+    proposals: Vec<String>,
+}
+
+/// A note after a draft was saved.
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct PageNote {
+    /// Version of another author that the draft was merged with.
+    merged: Option<String>,
+    /// Name of the key that was stored just now.
+    stored: Option<String>,
+    /// Place of the clause on which a comment begins.
+    on: Option<String>,
+}
+
+impl PageNote {
+    /// Returns the name of the key that was stored just now. Anybody can write a link with this note, so it is looked for.
+    fn stored_key(&self, visit: &PageContext, secrets: &[String]) -> Option<&str> {
+        let owner = visit.session.member_id().unwrap_or_default();
+        let is_stored = |name: &&str| secrets.contains(&format!("{owner}_{name}"));
+        self.stored.as_deref().filter(is_stored)
+    }
+}
+
+pub(super) async fn show(
+    visit: PageContext,
+    Extension(annexes): Extension<Annexes>,
+    Path(id): Path<String>,
+    Query(note): Query<PageNote>,
+) -> Result {
+    let service = visit.service();
+    let (now, status, policy, deployment, secrets, parts) = tokio::join!(
+        TextKind::Contract.read(service, &id),
+        status(service, &id),
+        service.policy_status(&id),
+        service.deployment_spec(&id),
+        service.secrets(&id),
+        rooms::parts(&visit, &id)
+    );
+    let now = match now {
+        Err(why) => return drafts::show_removed(TextKind::Contract, &visit, &id, why).await,
+        Ok(now) => now,
+    };
+    let status = status?;
+    let is_agreed = now.state == ContractState::Accepted;
+    let on = note.on.as_ref().and_then(|on| on.parse().ok());
+    let (outputs, log, signers, draft, read, obstacle, discussions, spending, software, tables, annexes, risks) = tokio::join!(
+        in_force::outputs(service, &now),
+        drafts::votes(&now, service),
+        drafts::signers(&now, &visit),
+        drafts::written(&now, service),
+        Marked::of(&now, &visit),
+        drafts::obstacle(&now, &visit),
+        Discussions::of(&now, on, &visit),
+        spending::html(service, &id, status.as_ref()),
+        software::html(service, &id, is_agreed),
+        tables::section(&visit, &id, status.as_ref()),
+        annexes.of(&id, service),
+        terms::risks(&visit.site, service)
+    );
+    let read = read?;
+    let parts = parts?;
+    let signers = signers?;
+    let outputs = outputs?;
+    let obstacle = obstacle?;
+    let next_steps = drafts::next(&now, &visit, obstacle.as_ref()).await?;
+    let policy = policy?;
+    let deployment = deployment?;
+    let deployment = is_agreed.then(|| AgreedImages::of(deployment));
+    let changes = match &deployment {
+        Some(deployment) => {
+            InForce::new(status.as_ref(), &policy.present.claims, &deployment.images, &outputs).changes(&id, &visit)?
+        }
+        None => Vec::new(),
+    };
+    let secrets = secrets?;
+    let stored = note.stored_key(&visit, &secrets);
+    let author = Authors::of_draft(&visit, draft.as_ref()).await;
+    let discussions = discussions?;
+    let signatures = signatures(&now, &log, signers.as_deref(), &visit);
+    Ok(page(&ContractPage {
+        frame: visit.frame(Section::Contracts),
+        since: log
+            .iter()
+            .find(|entry| entry.kind == "decision")
+            .and_then(|entry| entry.time),
+        author,
+        purpose: purpose(&now.data),
+        merged: note.merged.as_ref().filter(|version| version.parse::<TxId>().is_ok()),
+        signed: signed(&now, signers.as_deref(), &visit.names),
+        awaiting: awaiting(&visit, &id),
+        parts,
+        terms: match &read.terms {
+            Some(terms) => Safe(terms.0.clone()),
+            None => terms_html(&now, status.as_ref(), &visit).await?,
+        },
+        marks: read.marks.clone(),
+        risks: risks?,
+        spending: spending?,
+        software: software?,
+        tables: tables?,
+        whole: read.text(&now, &discussions.beside, &signatures),
+        annexes: annexes?,
+        ended: read.ended,
+        policy: AgreedPolicy::of(policy, is_agreed, visit.site.is_in_the_clear(service).await?)?,
+        outputs,
+        changes,
+        deployment,
+        secrets: SecretRow::first(&secrets, &visit.names),
+        all_secrets: secrets.len(),
+        is_member: crate::propose::require_membership(&visit).is_ok(),
+        stored,
+        note_for_pods: note_for_pods(&visit, &id, stored).await,
+        discussions,
+        next: next_steps,
+        obstacle: obstacle.as_ref().map(|obstacle| obstacle.why.as_str()),
+        draft: draft.as_ref(),
+        now: &now,
+        over: status.as_ref().and_then(|status| status.reason.as_ref()),
+        later: status.as_ref().and_then(|status| status.replaced_by.as_ref()),
+    }))
+}
+
+impl ContractPage<'_> {
+    fn may_be_simulation(&self) -> bool {
+        self.policy.as_ref().is_some_and(|policy| policy.is_for_simulation)
+    }
+}
+
+/// Renders the terms. A budget that protects a table is a privacy budget.
+async fn terms_html(now: &CurrentText, status: Option<&TermsStatus>, visit: &PageContext) -> Result<Safe<String>> {
+    let tables = if status.is_some_and(|status| !status.budgets.is_empty()) {
+        // A reader who cannot list the tables still gets the general note about units.
+        described::tables(visit.service(), &now.id).await.unwrap_or_default()
+    } else {
+        Vec::new()
+    };
+    let privacy_budgets: Vec<&str> = tables.iter().map(|one| one.table.budget.as_str()).collect();
+    Ok(terms::html(now.terms.as_ref(), status, &privacy_budgets, &visit.names)?)
+}
+
+impl AgreedPolicy {
+    /// Renders a policy; `None` for a draft without one.
+    fn of(policy: PolicyStatus, is_agreed: bool, is_virtual: bool) -> askama::Result<Option<Self>> {
+        let html = policy::html(&policy.present.claims)?;
+        let next = match &policy.next {
+            Some(next) => Some((crate::text::parse(&next.from), policy::html(&next.claims)?)),
+            None => None,
+        };
+        let has_policy = is_agreed || !html.0.is_empty();
+        let warnings = policy::warnings(&policy.present.claims);
+        Ok(has_policy.then(|| Self {
+            html,
+            next,
+            warnings: warnings.iter().map(|one| warning(one)).collect(),
+            is_for_simulation: is_virtual && policy::allows_any_program(&policy.present.claims),
+            proposals: policy.present.proposal_ids,
+        }))
+    }
+}
+
+/// Returns the proposals about a contract that await the member's vote.
+fn awaiting<'a>(visit: &'a PageContext, contract: &str) -> Vec<&'a InboxItem> {
+    let is_about_it =
+        |item: &&InboxItem| item.kind == InboxKind::Proposal && item.contract.as_deref() == Some(contract);
+    visit.inbox.items.iter().filter(is_about_it).collect()
+}
+
+/// Returns what the owner of a key that was stored just now has to know about pods.
+async fn note_for_pods(visit: &PageContext, contract: &str, stored: Option<&str>) -> Option<String> {
+    let owner = visit.session.member_id().unwrap_or_default();
+    let id = format!("{owner}_{}", stored?);
+    agent::note_for_pods(visit.service(), contract, &id).await
+}
+
+/// Returns the terms in force; `None` for a contract that is not accepted.
+async fn status(service: &Service, id: &str) -> client::Result<Option<TermsStatus>> {
+    match service.contract_terms(id).await {
+        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
+        status => status.map(Some),
+    }
+}
+
+/// Returns the signatures below an agreed text. `signers` are the parties; none if all members have decided.
+pub(crate) fn signatures(
+    now: &CurrentText,
+    log: &[LogEntry],
+    signers: Option<&[String]>,
+    visit: &PageContext,
+) -> Vec<Signature> {
+    let signature = |vote: &Vote| {
+        let ballot = log
+            .iter()
+            .find(|entry| entry.kind == "ballot" && entry.by.as_deref() == Some(&vote.member_id));
+        Signature {
+            name: visit.names.of(&vote.member_id).to_owned(),
+            is_me: visit.session.member_id() == Some(&vote.member_id),
+            vote: Some(vote.vote),
+            time: ballot.and_then(|ballot| ballot.time),
+            reason: ballot.and_then(|ballot| ballot.reason.clone()),
+            is_needed: signers.is_none_or(|signers| signers.contains(&vote.member_id)),
+        }
+    };
+    let mut signatures: Vec<Signature> = now.votes.iter().flatten().map(signature).collect();
+    signatures.sort_by(|one, other| (!one.is_needed, &one.name).cmp(&(!other.is_needed, &other.name)));
+    signatures
+}
+
+/// Returns the purpose that a contract states in JSON, in the words of the parties.
+fn purpose(data: &Value) -> Option<String> {
+    let text = ["purpose", "title", "description"]
+        .into_iter()
+        .find_map(|name| data.text(name))?;
+    let is_short = text.chars().count() <= MAX_PURPOSE_CHARS && !text.trim().is_empty();
+    is_short.then(|| text.trim().trim_end_matches('.').to_owned())
+}
+
+/// Names the members who have signed an agreed text, with the verb, as HTML.
+fn signed(now: &CurrentText, signers: Option<&[String]>, names: &Names) -> Safe<String> {
+    let has_signed = |vote: &&Vote| vote.vote && signers.is_none_or(|signers| signers.contains(&vote.member_id));
+    let votes = now.votes.iter().flatten().filter(has_signed);
+    let mut signers: Vec<String> = votes.map(|vote| name(names.of(&vote.member_id))).collect();
+    signers.sort();
+    let have = if signers.len() == 1 { "has" } else { "have" };
+    Safe(format!("{} {have}", list(&signers)))
+}
+
+impl AgreedImages {
+    fn of(deployment: Deployment) -> Self {
+        let mut images = Vec::new();
+        find_images(&deployment.data, &mut images);
+        images.sort();
+        images.dedup();
+        let more_images = images.len().saturating_sub(MAX_IMAGES);
+        images.truncate(MAX_IMAGES);
+        Self {
+            images,
+            more_images,
+            proposals: deployment.proposal_ids,
+        }
+    }
+}
+
+/// Collects the container images of a template.
+fn find_images(value: &Value, images: &mut Vec<String>) {
+    match value {
+        Value::Object(members) => {
+            images.extend(members.text("image").map(str::to_owned));
+            members.values().for_each(|value| find_images(value, images));
+        }
+        Value::Array(items) => items.iter().for_each(|value| find_images(value, images)),
+        _ => {}
+    }
+}
+
+// The secrets of a contract, by name.
+
+/// A secret. Both parts are HTML.
+struct SecretRow {
+    owner: Option<Safe<String>>,
+    name: Safe<String>,
+}
+
+impl SecretRow {
+    /// Returns those on the page of the contract.
+    fn first(ids: &[String], names: &Names) -> Vec<Self> {
+        ids.iter().take(MAX_SECRETS).map(|id| Self::new(id, names)).collect()
+    }
+
+    fn new(id: &str, names: &Names) -> Self {
+        let (owner, name) = terms::secret(id, names);
+        Self {
+            owner: owner.map(Safe),
+            name: Safe(name),
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "contracts/secrets.html")]
+struct SecretsPage<'a> {
+    frame: Frame,
+    contract: &'a str,
+    /// Address of the contract.
+    address: String,
+    /// Address of this list.
+    list: String,
+    search: &'a Search,
+    rows: Vec<SecretRow>,
+    /// Number of secrets that match.
+    found: usize,
+    total: usize,
+    pages: usize,
+}
+
+/// Shows all secrets, page by page.
+pub(super) async fn show_secrets(
+    visit: PageContext,
+    Path(id): Path<String>,
+    Query(mut search): Query<Search>,
+) -> Result {
+    let ids = visit.service().secrets(&id).await?;
+    let searched = ids.iter().map(|id| {
+        let owner = id.split_once('_').map_or("", |(owner, _)| visit.names.of(owner));
+        (id, format!("{owner} {id}"))
+    });
+    let Selected { items, found, pages } = search.select(searched, |(_, words)| words);
+    let address = TextKind::Contract.address(&id);
+    Ok(page(&SecretsPage {
+        frame: visit.frame(Section::Contracts),
+        contract: &id,
+        list: format!("{address}/secrets"),
+        address,
+        search: &search,
+        rows: items.iter().map(|(id, _)| SecretRow::new(id, &visit.names)).collect(),
+        found,
+        total: ids.len(),
+        pages,
+    }))
+}
+
+// The deployment of a contract, compared with its text.
+
+#[derive(Template)]
+#[template(path = "contracts/deployment.html")]
+struct DeploymentPage<'a> {
+    frame: Frame,
+    id: &'a str,
+    judged: Judged,
+}
+
+/// Judgements about the deployments of a contract, as a part of its page.
+#[derive(Template)]
+#[template(path = "contracts/judged.html")]
+struct Judged {
+    plans: Vec<JudgedPlan>,
+}
+
+struct JudgedPlan {
+    /// Proposals that would make the deployment; none for the agreed one.
+    proposals: Vec<String>,
+    verdict: String,
+    findings: Safe<String>,
+}
+
+impl Judged {
+    async fn of(service: &Service, contract: &str) -> Result<Self> {
+        let shown = |plan: Plan| {
+            let found = plan.check(None);
+            Ok(JudgedPlan {
+                verdict: findings::verdict(&found),
+                findings: findings::html(&found)?,
+                proposals: plan.proposals,
+            })
+        };
+        let plans = deployment::plans(service, contract).await?;
+        let plans = plans
+            .into_iter()
+            .filter(|plan| !plan.is_empty())
+            .map(shown)
+            .collect::<Result<_>>()?;
+        Ok(Self { plans })
+    }
+}
+
+/// Shows the judgements on a page of their own.
+pub(super) async fn show_deployment(visit: PageContext, Path(id): Path<String>) -> Result {
+    let service = visit.service();
+    let (now, judged) = tokio::join!(TextKind::Contract.read(service, &id), Judged::of(service, &id));
+    Ok(page(&DeploymentPage {
+        frame: visit.frame(Section::Contracts),
+        id: &now?.id,
+        judged: judged?,
+    }))
+}
+
+/// Answers the page of the contract, which asks for the judgements when it is shown: they take as long as all its other parts.
+pub(super) async fn part(site: axum::extract::State<Site>, Path(id): Path<String>) -> Result {
+    let session = site.session().await?;
+    Ok(Html(render(&Judged::of(session.service(), &id).await?)?).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_purpose_is_quoted_if_it_is_short() {
+        assert_eq!(
+            purpose(&json!({"purpose": " Train a model. "})).as_deref(),
+            Some("Train a model")
+        );
+        assert_eq!(purpose(&json!({"purpose": "x".repeat(201)})), None);
+        assert_eq!(purpose(&json!("purpose")), None);
+    }
+
+    #[test]
+    fn only_an_open_policy_on_a_virtual_service_counts_as_a_simulation() {
+        let open = "4f4448c67f3c8dfc8de8a5e37125d807dadcc41f06cf23f615dbd52eec777d10";
+        let is_for_simulation = |host_data: &str, is_virtual: bool| {
+            let status = json!({"policy": {"x-ms-sevsnpvm-hostdata": [host_data]}, "proposalIds": []});
+            let policy = AgreedPolicy::of(serde_json::from_value(status).unwrap(), true, is_virtual);
+            policy.unwrap().unwrap().is_for_simulation
+        };
+        assert!(is_for_simulation(open, true));
+        assert!(!is_for_simulation(open, false));
+        assert!(!is_for_simulation(&"ab".repeat(32), true));
+    }
+
+    #[test]
+    fn images_of_a_template_are_found() {
+        let template = json!({"resources": [{"properties": {"containers": [
+            {"properties": {"image": "b@sha256:1"}}, {"properties": {"image": "a"}}, {"properties": {"image": "a"}},
+        ]}}]});
+        let images = AgreedImages::of(serde_json::from_value(json!({ "data": template })).unwrap());
+        assert_eq!(images.images, ["a", "b@sha256:1"]);
+    }
+}

@@ -1,0 +1,49 @@
+//! What clean rooms have charged to the budgets of a contract last.
+
+use askama::{Template, filters::Safe};
+use client::{Charge, ClientError, Service, TermsStatus};
+
+use crate::{
+    page::render,
+    refusal::Result,
+    text::{escape, moment, parse, phrase},
+};
+
+/// Most charges on the page of a contract. `cgs contract spending` lists all.
+const MAX_CHARGES: usize = 5;
+
+#[derive(Template)]
+#[template(path = "contracts/spending.html")]
+struct Spending {
+    charges: Vec<ChargeRow>,
+}
+
+struct ChargeRow {
+    text: Safe<String>,
+    time: Safe<String>,
+    transaction: String,
+}
+
+/// Renders the last charges of a contract; nothing for one without budgets.
+pub(super) async fn html(service: &Service, id: &str, status: Option<&TermsStatus>) -> Result<Safe<String>> {
+    if status.is_none_or(|status| status.budgets.is_empty()) {
+        return Ok(Safe(String::new()));
+    }
+    let charges = match service.last_charges(id, MAX_CHARGES).await {
+        // The page is shown while the service indexes its ledger.
+        Err(ClientError::NotYet { .. }) => Vec::new(),
+        charges => charges?,
+    };
+    let charges = charges.into_iter().map(ChargeRow::new).collect();
+    Ok(Safe(render(&Spending { charges })?))
+}
+
+impl ChargeRow {
+    fn new(charge: Charge) -> Self {
+        Self {
+            text: phrase(&workflows::terms::charge(&charge)),
+            time: parse(&charge.time).map_or_else(|| Safe(escape(&charge.time)), moment),
+            transaction: charge.transaction_id,
+        }
+    }
+}

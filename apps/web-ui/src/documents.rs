@@ -1,0 +1,225 @@
+//! Documents that belong to contracts: the list, and the page of each.
+
+use askama::{Template, filters::Safe};
+use axum::extract::{Path, Query};
+use client::{Approver, ApproverKind, ContractState, EarlierDraft, Names, Service, UserBallot, UserProposal};
+use futures_util::future::join_all;
+use serde::Deserialize;
+use workflows::{CurrentText, TextKind};
+
+use crate::{
+    Act,
+    colleagues::Authors,
+    context::PageContext,
+    contracts::signatures,
+    drafts::{self, Ended, Marked, TextPage as _, TextPages as _},
+    form::{Form, check_seen, seen},
+    page::{Frame, Section, lead_to, page},
+    questions::{self, DocumentPart},
+    refusal::{Refusal, Result},
+    routes::Routes,
+    search::{Search, Selected},
+    sheet::{Beside, Whole},
+    signatures::Signature,
+    text::short,
+};
+
+pub(crate) fn routes() -> Routes {
+    let one = |kind: TextKind| move |visit: PageContext, Path(id): Path<String>| show_document(kind, visit, id);
+    Routes::new()
+        .page("/ui/documents", show)
+        .page("/ui/documents/{id}", one(TextKind::Document))
+        .page("/ui/user-documents/{id}", one(TextKind::UserDocument))
+        .form("/ui/user-documents/{id}/vote", Act::Votes, decide)
+}
+
+#[derive(Template)]
+#[template(path = "documents/list.html")]
+struct DocumentsPage<'a> {
+    frame: Frame,
+    search: &'a Search,
+    rows: Vec<DocumentRow>,
+    found: usize,
+    total: usize,
+    pages: usize,
+}
+
+struct DocumentRow {
+    kind: TextKind,
+    id: String,
+    /// Title, contract and state; `None` if the document was removed in the meantime.
+    read: Option<(Option<String>, String, ContractState)>,
+}
+
+async fn show(visit: PageContext, Query(mut search): Query<Search>) -> Result {
+    let service = visit.service();
+    let (of_members, of_users) = tokio::join!(service.member_documents(), service.user_documents(None));
+    let of_members = of_members?
+        .into_iter()
+        .filter(|id| !drafts::is_comment(id))
+        .map(|id| (id, TextKind::Document));
+    let of_users = of_users?.into_keys().map(|id| (id, TextKind::UserDocument));
+    let mut all: Vec<(String, TextKind)> = of_members.chain(of_users).collect();
+    all.sort_by(|one, other| one.0.cmp(&other.0));
+    let total = all.len();
+    let Selected { items, found, pages } = search.select(all.into_iter(), |(id, _)| id);
+    let rows: Vec<_> = items.into_iter().map(|(id, kind)| row(service, kind, id)).collect();
+    let rows = join_all(rows).await;
+    Ok(page(&DocumentsPage {
+        frame: visit.frame(Section::Contracts),
+        search: &search,
+        rows,
+        found,
+        total,
+        pages,
+    }))
+}
+
+async fn row(service: &Service, kind: TextKind, id: String) -> DocumentRow {
+    let now = kind.read(service, &id).await.ok();
+    DocumentRow {
+        kind,
+        id,
+        read: now.map(|now| {
+            let title = now.title().map(str::to_owned);
+            (title, now.contract.unwrap_or_default(), now.state)
+        }),
+    }
+}
+
+#[derive(Template)]
+#[template(path = "documents/page.html")]
+struct DocumentPage<'a> {
+    frame: Frame,
+    now: &'a CurrentText,
+    draft: Option<&'a EarlierDraft>,
+    author: Option<String>,
+    /// What it asks, if it is an analysis in words.
+    analysis: Option<DocumentPart>,
+    whole: Whole,
+    /// Its last proposal, if that was not accepted.
+    ended: Option<Ended>,
+    /// Digest of the text, if the reader decides on it here.
+    decides: Option<String>,
+    next: Safe<String>,
+}
+
+impl DocumentPage<'_> {
+    /// Returns the word for the text in a sentence.
+    fn noun(&self) -> &'static str {
+        if self.analysis.is_some() {
+            "analysis"
+        } else {
+            "document"
+        }
+    }
+}
+
+async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result {
+    let service = visit.service();
+    let now = match kind.read(service, &id).await {
+        Err(why) => return drafts::show_removed(kind, &visit, &id, why).await,
+        Ok(now) => now,
+    };
+    let (signers, draft, log, proposal) = tokio::join!(
+        drafts::signers(&now, &visit),
+        drafts::written(&now, service),
+        drafts::votes(&now, service),
+        async {
+            let is_decided_here = kind == TextKind::UserDocument && !now.proposal.is_empty();
+            if is_decided_here {
+                service.user_proposal(&now.proposal).await.ok()
+            } else {
+                None
+            }
+        }
+    );
+    let signatures = match &proposal {
+        Some(proposal) => of_approvers(&now, proposal, &visit),
+        None => signatures(&now, &log, signers?.as_deref(), &visit),
+    };
+    let read = Marked::of(&now, &visit).await?;
+    let awaits_me = signatures
+        .iter()
+        .any(|signature| signature.is_me && signature.vote.is_none());
+    let author = Authors::of_draft(&visit, draft.as_ref()).await;
+    let next = drafts::next(&now, &visit, None).await?;
+    Ok(page(&DocumentPage {
+        frame: visit.frame(Section::Contracts),
+        draft: draft.as_ref(),
+        author,
+        analysis: questions::document(&visit, &now).await?,
+        whole: read.text(&now, &Beside::default(), &signatures),
+        ended: read.ended,
+        decides: (now.state == ContractState::Proposed && awaits_me).then(|| seen(&now.signed())),
+        next,
+        now: &now,
+    }))
+}
+
+fn of_approvers(now: &CurrentText, proposal: &UserProposal, visit: &PageContext) -> Vec<Signature> {
+    let approvers = now
+        .user_document
+        .as_ref()
+        .and_then(|document| document.approvers.as_deref())
+        .unwrap_or_default();
+    let signature = |approver: &Approver| {
+        let ballot = proposal.ballots.iter().find(|ballot| ballot.approver_id == approver.id);
+        Signature {
+            name: name_of(approver, &visit.names),
+            is_me: approver.kind == ApproverKind::Member && visit.session.member_id() == Some(&approver.id),
+            vote: ballot.map(|ballot| ballot.ballot == UserBallot::Accepted),
+            ..Signature::default()
+        }
+    };
+    approvers.iter().map(signature).collect()
+}
+
+fn name_of(approver: &Approver, names: &Names) -> String {
+    match approver.kind {
+        ApproverKind::Member => names.of(&approver.id).to_owned(),
+        ApproverKind::User => format!("User {}", short(&approver.id)),
+    }
+}
+
+/// A signed decision on a user document.
+#[derive(Debug, Deserialize)]
+struct SignedDecision {
+    /// Digest of the text on the page.
+    seen: String,
+    vote: String,
+}
+
+/// Decides on a user document as one of its approvers.
+async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<SignedDecision>) -> Result {
+    let service = visit.service();
+    let now = TextKind::UserDocument.read(service, &id).await?;
+    let ballots = match now.proposal.as_str() {
+        "" => Vec::new(),
+        proposal => service.user_proposal(proposal).await.map(|proposal| proposal.ballots)?,
+    };
+    if ballots
+        .iter()
+        .any(|ballot| visit.session.member_id() == Some(&ballot.approver_id))
+    {
+        // The form was sent twice, and the page says what was signed.
+        return Ok(lead_to(&now.address()));
+    }
+    check_seen("The document", &signed.seen, &now.signed())?;
+    let ballot = match signed.vote.as_str() {
+        "yes" => UserBallot::Accepted,
+        "no" => UserBallot::Rejected,
+        _ => {
+            return Err(Refusal::invalid(
+                "Nothing was signed.",
+                "Choose whether to approve or reject the document.",
+            ));
+        }
+    };
+    let proposal = now.proposal.clone();
+    visit
+        .session
+        .signed(|service| async move { service.decide_user_proposal(&proposal, ballot).await })
+        .await?;
+    Ok(lead_to(&now.address()))
+}

@@ -1,0 +1,368 @@
+//! Texts that the parties write together: drafts of contracts and documents, their versions, and their proposals.
+
+mod comments;
+mod compare;
+mod conflict;
+mod discussion;
+mod edit;
+mod effect;
+mod fields;
+mod files;
+mod lines;
+mod marked;
+mod merge;
+mod naming;
+mod new;
+mod readers;
+mod removed;
+mod terms;
+
+use std::collections::HashMap;
+
+use agent::Failure;
+use askama::{Template, filters::Safe};
+use axum::{
+    extract::{Path, Query},
+    response::Response,
+};
+use client::{ClientError, ContractState, EarlierDraft, LogEntry, Service};
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::Value;
+use workflows::{CurrentText, Seal, TextKind};
+
+use crate::{
+    Act,
+    context::PageContext,
+    form::{Files, Form, seen},
+    page::{lead_to, page_with},
+    proposals::deciders,
+    refusal::{Refusal, Result},
+    routes::Routes,
+    text::{self, segment},
+};
+pub(crate) use comments::is_comment;
+pub(crate) use discussion::Discussions;
+use edit::approvers;
+pub(crate) use marked::{Ended, Marked};
+pub(crate) use naming::offered as free_name;
+use readers::Disclosure;
+pub(crate) use removed::show as show_removed;
+
+pub(crate) fn routes() -> Routes {
+    let new = Routes::new()
+        .page("/ui/drafts/new", new::form)
+        .form("/ui/drafts/new", Act::Draft, async |visit: PageContext, Form(form)| {
+            new::save(visit, form, Disclosure::Asked).await
+        })
+        .form(
+            "/ui/drafts/disclose",
+            Act::Disclosures,
+            async |visit: PageContext, Form(form)| new::save(visit, form, Disclosure::Allowed).await,
+        )
+        .upload("/ui/drafts/file", Act::Prepare, files::MAX_FILE_BYTES, files::begin)
+        .page("/ui/contracts/{id}/terms", terms::form)
+        .form(
+            "/ui/contracts/{id}/terms",
+            Act::Draft,
+            async |visit: PageContext, Path(id): Path<String>, Form(fields)| {
+                terms::save(visit, id, fields, Disclosure::Asked).await
+            },
+        )
+        .form(
+            "/ui/contracts/{id}/disclose",
+            Act::Disclosures,
+            async |visit: PageContext, Path(id): Path<String>, Form(fields)| {
+                terms::save(visit, id, fields, Disclosure::Allowed).await
+            },
+        )
+        .form("/ui/contracts/{id}/comments", Act::Draft, comments::write)
+        .form("/ui/contracts/{id}/comments/remove", Act::Draft, comments::remove);
+    TextKind::ALL
+        .into_iter()
+        .fold(new, |routes, kind| routes.merge(routes_of(kind)))
+}
+
+fn routes_of(kind: TextKind) -> Routes {
+    let at = |step: &str| format!("{}/{{id}}/{step}", kind.collection());
+    type Id = Path<String>;
+    type Fields = Form<HashMap<String, String>>;
+    Routes::new()
+        .page(&at("edit"), move |visit: PageContext, Path(id): Id| {
+            edit::form(kind, visit, id)
+        })
+        .form(
+            &at("edit"),
+            Act::Draft,
+            move |visit: PageContext, Path(id): Id, Form(edit)| edit::save(kind, visit, id, edit),
+        )
+        .upload(
+            &at("edit/file"),
+            Act::Prepare,
+            files::MAX_FILE_BYTES,
+            move |visit: PageContext, Path(id): Id, form: Files| files::take(kind, visit, id, form),
+        )
+        .page(
+            &at("text/{form}"),
+            move |visit: PageContext, Path((id, form)): Path<(String, String)>| files::download(kind, visit, id, form),
+        )
+        .form(
+            &at("merge"),
+            Act::Draft,
+            move |visit: PageContext, Path(id): Id, Form(fields): Fields| edit::save_decided(kind, visit, id, fields),
+        )
+        .page(
+            &at("versions"),
+            move |visit: PageContext, Path(id): Id, Query(wanted)| compare::show(kind, visit, id, wanted),
+        )
+        .form(
+            &at("propose"),
+            Act::Proposals,
+            move |visit: PageContext, Path(id): Id, Form(signed)| edit::propose(kind, visit, id, signed),
+        )
+        .form(
+            &at("remove"),
+            Act::Draft,
+            move |visit: PageContext, Path(id): Id, Form(read)| remove(kind, visit, id, read),
+        )
+}
+
+/// Addresses of the pages about a kind of texts.
+pub(crate) trait TextPages {
+    /// Returns the first part of the addresses.
+    fn collection(self) -> &'static str;
+
+    /// Returns the address of the page of a text.
+    fn address(self, id: &str) -> String;
+}
+
+impl TextPages for TextKind {
+    fn collection(self) -> &'static str {
+        match self {
+            Self::Contract => "/ui/contracts",
+            Self::Document => "/ui/documents",
+            Self::UserDocument => "/ui/user-documents",
+        }
+    }
+
+    fn address(self, id: &str) -> String {
+        format!("{}/{}", self.collection(), segment(id))
+    }
+}
+
+/// The address of the page about a text.
+pub(crate) trait TextPage {
+    /// Returns the address.
+    fn address(&self) -> String;
+}
+
+impl TextPage for CurrentText {
+    fn address(&self) -> String {
+        self.kind.address(&self.id)
+    }
+}
+
+/// Renders a page with fields, and with the reason why they were not accepted if there is one.
+fn form_page(template: &impl Template, problem: Option<&str>) -> Response {
+    let status = if problem.is_some() {
+        StatusCode::UNPROCESSABLE_ENTITY
+    } else {
+        StatusCode::OK
+    };
+    page_with(status, template)
+}
+
+/// The steps after a draft: change, proposal, removal.
+#[derive(Template)]
+#[template(path = "drafts/next.html")]
+struct NextSteps<'a> {
+    now: &'a CurrentText,
+    form_token: &'a str,
+    me: &'a str,
+    seen: String,
+    /// Says who decides.
+    deciders: Safe<String>,
+    may_have_reason: bool,
+    /// What keeps the clean room that the contract describes from being deployed.
+    mistake: Option<String>,
+    obstacle: Option<&'a Obstacle>,
+}
+
+impl NextSteps<'_> {
+    /// Returns whether the reader could propose the draft, perhaps after a change of its terms.
+    fn may_propose(&self) -> bool {
+        self.obstacle.is_none_or(|obstacle| obstacle.is_in_terms)
+    }
+}
+
+/// Why a contract cannot be proposed as it stands.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Obstacle {
+    pub(crate) why: String,
+    /// Whether it lies in the terms, and not in the reader.
+    is_in_terms: bool,
+}
+
+impl Obstacle {
+    fn of_terms(why: impl Into<String>) -> Self {
+        Self {
+            why: why.into(),
+            is_in_terms: true,
+        }
+    }
+}
+
+/// Returns the ids of the parties whose signatures an accepted text has needed; `None` if it was up to all members of that time.
+///
+/// # Errors
+/// Those of the service.
+pub(crate) async fn signers(now: &CurrentText, visit: &PageContext) -> client::Result<Option<Vec<String>>> {
+    let electorate = visit.electorate();
+    let has_parties = now.terms.as_ref().is_some_and(|terms| terms.get("parties").is_some());
+    match (now.state, now.kind, &now.contract) {
+        _ if !visit.has_shipped_rules => Ok(None),
+        (ContractState::Accepted, TextKind::Contract, _) if has_parties => {
+            deciders::of(now.action().as_slice(), &electorate).await.map(Some)
+        }
+        (ContractState::Accepted, TextKind::Document, Some(contract)) => electorate.parties_of(contract).await,
+        _ => Ok(None),
+    }
+}
+
+/// Returns author and time of a text that is not agreed yet; `None` while the service does not know them.
+pub(crate) async fn written(now: &CurrentText, service: &Service) -> Option<EarlierDraft> {
+    match now.state {
+        ContractState::Accepted => None,
+        _ => now.written(service).await,
+    }
+}
+
+/// Returns what happened to the proposal of an agreed text.
+pub(crate) async fn votes(now: &CurrentText, service: &Service) -> Vec<LogEntry> {
+    if now.state != ContractState::Accepted || now.proposal.is_empty() {
+        return Vec::new();
+    }
+    // Without the log, the page has the signatures without their times.
+    service.proposal_log(&now.proposal).await.unwrap_or_default()
+}
+
+/// Says who decides on a draft once it is proposed, in HTML.
+async fn who_decides(now: &CurrentText, visit: &PageContext) -> client::Result<Safe<String>> {
+    let ids: Vec<String> = match now.action() {
+        Some(_) if !visit.has_shipped_rules => {
+            return Ok(Safe("This service's custom rules determine who must vote.".to_owned()));
+        }
+        Some(action) => deciders::of(&[action], &visit.electorate()).await?,
+        None => approvers(now, visit)
+            .await?
+            .into_iter()
+            .map(|approver| approver.id)
+            .collect(),
+    };
+    let mut names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
+    names.sort_unstable();
+    let names = text::first_names(&names, "/ui/members").0;
+    Ok(Safe(format!("{names} will vote on this draft.")))
+}
+
+/// Renders the steps that follow a draft; an empty text in other states, and for a user who cannot propose.
+///
+/// # Errors
+/// Those of the service.
+pub(crate) async fn next(now: &CurrentText, visit: &PageContext, obstacle: Option<&Obstacle>) -> Result<Safe<String>> {
+    if now.state != ContractState::Draft || (visit.session.member_id().is_none() && now.kind != TextKind::UserDocument)
+    {
+        return Ok(Safe(String::new()));
+    }
+    let next = NextSteps {
+        now,
+        form_token: visit.site.form_token(),
+        me: visit.me(),
+        seen: seen(&now.signed()),
+        deciders: who_decides(now, visit).await?,
+        may_have_reason: now.seal == Seal::None && now.kind != TextKind::UserDocument,
+        mistake: deployment::mistake(&now.data).filter(|_| now.kind == TextKind::Contract),
+        obstacle,
+    };
+    Ok(Safe(next.render()?))
+}
+
+/// Returns the reason why the draft of a contract cannot be proposed now. The page says it before somebody signs, and the service would
+/// refuse it afterwards.
+pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::Result<Option<Obstacle>> {
+    if now.kind != TextKind::Contract || now.state != ContractState::Draft {
+        return Ok(None);
+    }
+    let term = |name: &str| now.terms.as_ref()?.get(name);
+    let parties = term("parties").and_then(Value::as_array);
+    let is_party = |me| parties.is_none_or(|parties| parties.iter().any(|party| party == me));
+    if !visit.session.member_id().is_some_and(is_party) {
+        return Ok(Some(Obstacle {
+            why: "Only a party to the contract can propose it, and you are not a party.".into(),
+            is_in_terms: false,
+        }));
+    }
+    let is_voter = |id: &str| {
+        visit
+            .members
+            .iter()
+            .any(|member| member.id == id && member.is_counted())
+    };
+    let ids = parties.into_iter().flatten().filter_map(Value::as_str);
+    let gone: Vec<&str> = ids.filter(|id| !is_voter(id)).map(|id| visit.names.of(id)).collect();
+    if let Some(name) = gone.first() {
+        let why = format!("{name} is listed as a party but is no longer a voting member.");
+        return Ok(Some(Obstacle::of_terms(why)));
+    }
+    let end = term("validUntil").and_then(Value::as_str).and_then(text::parse);
+    if end.is_some_and(|end| end <= client::now()) {
+        return Ok(Some(Obstacle::of_terms("The contract's last day has already passed.")));
+    }
+    let of_terms = terms::obstacle(now.terms.as_ref(), &now.id, visit.service()).await?;
+    Ok(of_terms.map(Obstacle::of_terms))
+}
+
+/// The version that the page of a removal has shown.
+#[derive(Debug, Deserialize)]
+struct ReadVersion {
+    version: String,
+}
+
+/// Removes a draft that was never accepted.
+async fn remove(kind: TextKind, visit: PageContext, id: String, read: ReadVersion) -> Result {
+    let now = match kind.read(visit.service(), &id).await {
+        // The form was sent twice.
+        Err(ClientError::Refused { status: 404, .. }) => return Ok(lead_to(kind.collection())),
+        now => now?,
+    };
+    if now.state != ContractState::Draft || now.version != read.version {
+        let why = "The draft has changed since you opened it. Go back and review the latest version.";
+        return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was removed.", why));
+    }
+    match delete(&visit, &now).await {
+        // A service of an earlier version removes no contract that has documents, and comments are some.
+        Err(why) if why.code().as_deref() == Some("ContractInUse") => {
+            comments::remove_all(&visit, &id).await?;
+            delete(&visit, &now).await?;
+        }
+        deleted => deleted?,
+    }
+    Ok(lead_to(kind.collection()))
+}
+
+/// Removes a draft unless it has changed since it was read. The comments on a contract go in the same step, or stay with it.
+async fn delete(visit: &PageContext, now: &CurrentText) -> Result<(), Failure> {
+    let version = now.version.parse().ok();
+    visit
+        .session
+        .signed(|service| async move {
+            match now.kind {
+                TextKind::Contract => {
+                    let comments = comments::prefix_of(&now.id);
+                    service.delete_contract_with(&now.id, &comments, version).await
+                }
+                _ => service.delete_draft(now.draft(), version).await,
+            }
+        })
+        .await
+}

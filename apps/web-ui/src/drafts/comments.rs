@@ -1,0 +1,468 @@
+//! Comments on the clauses of a contract. Each is a member document of the contract, whose id says so: it has its author in the ledger,
+//! and is removed like any other draft.
+
+use std::collections::HashMap;
+
+use axum::extract::Path;
+pub(crate) use client::is_comment;
+use client::{Change, ChangeKind, ClientError, ContractState, DraftId, Service, TxId};
+use futures_util::future::join_all;
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use workflows::{CurrentText, Seal, TextKind};
+
+use super::TextPages as _;
+use crate::{
+    colleagues::Authors,
+    context::{AT_ONCE, PageContext},
+    form::Form,
+    page::lead_to,
+    reading::shown,
+    refusal::{Refusal, Result},
+    sheet::clause_id,
+    text::list,
+};
+
+/// Begins the ids of comments, before digits that stand for the contract.
+const PREFIX: &str = "comment-";
+
+/// Most comments that are shown, the latest ones.
+pub(super) const MAX_SHOWN: usize = 200;
+
+/// Longest comment, in characters.
+const MAX_CHARS: usize = 4000;
+
+/// Longest beginning of a clause that a comment quotes, in characters.
+const MAX_QUOTE_CHARS: usize = 80;
+
+/// Returns the beginning of the ids of the comments on a contract.
+pub(super) fn prefix_of(contract: &str) -> String {
+    let digest = hex::encode(crypto::sha256(contract.as_bytes()));
+    format!("{PREFIX}{}-", digest.get(..12).unwrap_or_default())
+}
+
+/// The content of the document.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct StoredComment {
+    pub(super) comment: String,
+    /// Number of the clause; empty for the whole text.
+    #[serde(default)]
+    pub(super) clause: String,
+    /// Beginning of the clause.
+    #[serde(default)]
+    pub(super) words: String,
+    /// Version of the draft that the author has read.
+    #[serde(default)]
+    version: String,
+    /// Place of the clause in that version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    at: Option<usize>,
+    /// Id of the comment that this one answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) to: Option<String>,
+    /// Whether it settles the discussion, or begins it again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) settled: Option<bool>,
+}
+
+/// A comment as it is shown.
+#[derive(Debug, Clone, Default)]
+pub(super) struct ShownComment {
+    pub(super) id: String,
+    pub(super) stored: StoredComment,
+    /// The person, for the own company; else the member.
+    pub(super) author: String,
+    pub(super) is_mine: bool,
+    pub(super) time: Option<i64>,
+    /// Whether the reader has not seen it yet.
+    pub(super) is_new: bool,
+}
+
+/// A comment as the service lists it.
+pub(super) struct ListedComment {
+    id: String,
+    /// Its last change. Who has written a document last is its author, whatever it says.
+    change: Option<Change>,
+}
+
+impl StoredComment {
+    /// Returns the place of the clause in the present text, and whether it still begins as it was; `None` for the whole text, and for a
+    /// clause that is gone.
+    pub(super) fn place(&self, clauses: &[text_diff::Clause<'_>]) -> Option<(usize, bool)> {
+        if self.words.is_empty() {
+            return None;
+        }
+        // Several clauses can begin with the same words.
+        let distance = |at: usize| (at.abs_diff(self.at.unwrap_or_default()), at);
+        let nearest = |fits: &dyn Fn(&text_diff::Clause<'_>) -> bool| {
+            let places = clauses.iter().enumerate().filter(|(_, clause)| fits(clause));
+            places.map(|(at, _)| at).min_by_key(|at| distance(*at))
+        };
+        let is_same = |clause: &text_diff::Clause<'_>| quote(clause.text) == self.words;
+        let has_number = |clause: &text_diff::Clause<'_>| !self.clause.is_empty() && clause.number == self.clause;
+        nearest(&|clause| is_same(clause) && has_number(clause))
+            .or_else(|| nearest(&is_same))
+            .map(|at| (at, true))
+            .or_else(|| nearest(&has_number).map(|at| (at, false)))
+    }
+}
+
+/// Returns the comments of a contract, the latest last.
+pub(super) async fn listed(contract: &str, service: &Service) -> client::Result<Vec<ListedComment>> {
+    let prefix = prefix_of(contract);
+    let mut ids = service.member_documents().await?;
+    ids.retain(|id| id.starts_with(&prefix));
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    // The latest change comes first.
+    let mut written: HashMap<String, Change> = HashMap::new();
+    for change in service.changes(ChangeKind::Documents).await? {
+        written.entry(change.id.clone()).or_insert(change);
+    }
+    let mut listed: Vec<ListedComment> = ids
+        .into_iter()
+        .map(|id| ListedComment {
+            change: written.remove(&id),
+            id,
+        })
+        .collect();
+    listed.sort_by_key(|one| one.change.as_ref().and_then(transaction));
+    Ok(listed)
+}
+
+fn transaction(change: &Change) -> Option<TxId> {
+    change.transaction_id.parse().ok()
+}
+
+/// Reads comments, with the names of their authors.
+pub(super) async fn read(
+    now: &CurrentText,
+    listed: Vec<ListedComment>,
+    visit: &PageContext,
+) -> client::Result<Vec<ShownComment>> {
+    let service = visit.service();
+    let documents = listed.iter().map(|one| service.member_document(&one.id));
+    let documents = documents.collect::<Vec<_>>();
+    let made = listed.iter().filter_map(|one| {
+        let change = one.change.as_ref()?;
+        Some((change.by.as_deref()?, change.transaction_id.as_str()))
+    });
+    let (documents, authors) = tokio::join!(join_all(documents), Authors::of(visit, made));
+    let latest = listed
+        .last()
+        .and_then(|one| Some(one.change.as_ref()?.transaction_id.clone()));
+    let seen = latest.and_then(|latest| seen_before(now, &latest, visit));
+    let mut comments = Vec::new();
+    for (ListedComment { id, change }, document) in listed.into_iter().zip(documents) {
+        // One that was removed in the meantime, or that another program has written.
+        let Ok(document) = document else { continue };
+        let Ok(stored) = serde_json::from_value::<StoredComment>(document.data) else {
+            continue;
+        };
+        let by = change.as_ref().and_then(|change| change.by.as_deref());
+        let is_mine = by.is_some() && by == visit.session.member_id();
+        let written = change.as_ref().and_then(transaction);
+        let author = change
+            .as_ref()
+            .and_then(|change| Some(authors.get(change.by.as_deref()?, &change.transaction_id)));
+        comments.push(ShownComment {
+            is_new: !is_mine && seen.is_some_and(|seen| written > Some(seen)),
+            author: author.unwrap_or("Someone").to_owned(),
+            is_mine,
+            time: change.as_ref().and_then(|change| change.time),
+            id,
+            stored,
+        });
+    }
+    Ok(comments)
+}
+
+/// Returns the transaction of the latest comment that the reader had seen before the new ones, for a day after the first look at those.
+fn seen_before(now: &CurrentText, latest: &str, visit: &PageContext) -> Option<TxId> {
+    let thing = format!("comments/{}", now.id);
+    let before = shown::lately(visit.site.agent(), visit.service(), &thing, &latest.to_owned());
+    before?.parse().ok()
+}
+
+/// Returns the beginning of a clause in one line.
+fn quote(text: &str) -> String {
+    let line = text.lines().next().unwrap_or_default().trim();
+    let mut quote: String = line.chars().take(MAX_QUOTE_CHARS).collect();
+    if line.chars().nth(MAX_QUOTE_CHARS).is_some() {
+        quote.push('…');
+    }
+    quote
+}
+
+/// A new comment, or an answer to one.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct CommentFields {
+    /// Place of the clause; empty for the whole text.
+    clause: String,
+    comment: String,
+    /// Version that the page has shown.
+    version: String,
+    /// Id of the comment that it answers.
+    to: String,
+    /// Id of the last answer that the page has shown.
+    after: String,
+    /// `yes` settles the discussion, and `no` begins it again.
+    settled: String,
+}
+
+/// Stores a comment.
+pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new): Form<CommentFields>) -> Result {
+    let refused = |why: String| Err(Refusal::invalid("The comment was not saved.", why));
+    let settled = match new.settled.as_str() {
+        "yes" => Some(true),
+        "no" => Some(false),
+        _ => None,
+    };
+    let comment = match (new.comment.trim(), settled) {
+        ("", Some(true)) => "Resolved.",
+        ("", Some(false)) => "Reopened.",
+        (comment, _) => comment,
+    };
+    let length = comment.chars().count();
+    if length == 0 {
+        return refused("The comment is empty.".into());
+    }
+    if length > MAX_CHARS {
+        return refused(format!(
+            "The comment is {length} characters long, but the limit is {MAX_CHARS}."
+        ));
+    }
+    let service = visit.service();
+    let now = TextKind::Contract.read(service, &id).await?;
+    if now.seal != Seal::None {
+        return refused("You cannot comment on a sealed contract, because comments are visible to everyone.".into());
+    }
+    let about = if new.to.is_empty() {
+        about_clause(&now, &new, service).await?
+    } else {
+        match answered(&id, &new.to, service).await? {
+            Some(answered) => answered,
+            None => return refused("The comment that you are replying to has been removed.".into()),
+        }
+    };
+    let stored = StoredComment {
+        comment: comment.to_owned(),
+        settled,
+        ..about
+    };
+    // A form that is sent twice makes one comment.
+    let content = json!([visit.session.member_id(), stored, new.after]).to_string();
+    let digest = hex::encode(crypto::sha256(content.as_bytes()));
+    let document = prefix_of(&id) + digest.get(..12).unwrap_or_default();
+    let clauses = now.data.as_str().map(text_diff::clauses).unwrap_or_default();
+    let place = stored
+        .place(&clauses)
+        .map_or_else(|| "comments".to_owned(), |(at, _)| clause_id(at));
+    let contract = id.clone();
+    let written = visit
+        .session
+        .signed(|service| async move {
+            service
+                .put_member_document(&contract, &document, &json!(stored), None)
+                .await
+        })
+        .await;
+    match written {
+        Err(why) if why.code().as_deref() != Some("DocumentAlreadyExists") => Err(why.into()),
+        _ => Ok(lead_to(&format!("{}#{place}", TextKind::Contract.address(&id)))),
+    }
+}
+
+/// Returns a comment without words on the chosen clause.
+async fn about_clause(now: &CurrentText, new: &CommentFields, service: &Service) -> client::Result<StoredComment> {
+    // A comment on an earlier version stays one, and says so if the clause has changed since.
+    let data = if now.version == new.version {
+        now.data.clone()
+    } else {
+        match now.earlier(service, &new.version).await {
+            Ok(earlier) => earlier.data,
+            // Nobody knows which clause was meant, so the comment is on the whole text.
+            Err(ClientError::Refused { .. } | ClientError::Malformed { .. }) => Value::Null,
+            Err(other) => return Err(other),
+        }
+    };
+    let clauses = data.as_str().map(text_diff::clauses).unwrap_or_default();
+    let at = new.clause.parse::<usize>().ok().filter(|at| *at < clauses.len());
+    let clause = at.and_then(|at| clauses.get(at));
+    Ok(StoredComment {
+        clause: clause.map(|clause| clause.number.clone()).unwrap_or_default(),
+        words: clause.map(|clause| quote(clause.text)).unwrap_or_default(),
+        version: new.version.clone(),
+        at,
+        ..StoredComment::default()
+    })
+}
+
+/// Returns an answer without words, on the clause of the comment that it answers; `None` if there is no such comment.
+async fn answered(contract: &str, comment: &str, service: &Service) -> client::Result<Option<StoredComment>> {
+    if !comment.starts_with(&prefix_of(contract)) {
+        return Ok(None);
+    }
+    let document = match service.member_document(comment).await {
+        Err(ClientError::Refused { status: 404, .. } | ClientError::Id { .. }) => return Ok(None),
+        document => document?,
+    };
+    let answered = serde_json::from_value::<StoredComment>(document.data).ok();
+    Ok(answered.map(|answered| StoredComment {
+        comment: String::new(),
+        to: Some(comment.to_owned()),
+        settled: None,
+        ..answered
+    }))
+}
+
+/// Names a comment.
+#[derive(Debug, Deserialize)]
+pub(super) struct NamedComment {
+    comment: String,
+}
+
+/// Removes a comment of the reader.
+pub(super) async fn remove(visit: PageContext, Path(id): Path<String>, Form(named): Form<NamedComment>) -> Result {
+    if !named.comment.starts_with(&prefix_of(&id)) {
+        return Err(Refusal::invalid(
+            "Nothing was removed.",
+            "That comment does not belong to this contract.",
+        ));
+    }
+    remove_one(&visit, &id, &named.comment).await?;
+    Ok(lead_to(&format!("{}#comments", TextKind::Contract.address(&id))))
+}
+
+async fn remove_one(visit: &PageContext, contract: &str, comment: &str) -> Result<()> {
+    let contract = contract.to_owned();
+    let comment = comment.to_owned();
+    visit
+        .session
+        .signed(|service| async move {
+            let draft = DraftId::MemberDocument {
+                contract: &contract,
+                id: &comment,
+            };
+            match service.delete_draft(draft, None).await {
+                // The form was sent twice.
+                Err(ClientError::Refused { status: 404, .. }) => Ok(()),
+                removed => removed,
+            }
+        })
+        .await?;
+    Ok(())
+}
+
+/// Removes all comments on a draft that is removed itself, since they would belong to the next contract of its name. Only services of an
+/// earlier version need this.
+///
+/// # Errors
+/// 409 if something else belongs to the draft. Then the draft stays, and so do its comments.
+pub(super) async fn remove_all(visit: &PageContext, contract: &str) -> Result<()> {
+    let Belongings { comments, others } = Belongings::of(contract, visit.service()).await?;
+    if !others.is_empty() {
+        let why = format!(
+            "The draft still has {}, which a new contract with the same name would inherit. Remove everything \
+             attached to the draft first.",
+            list(&others)
+        );
+        return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was removed.", why));
+    }
+    for comment in comments {
+        remove_one(visit, contract, &comment).await?;
+    }
+    Ok(())
+}
+
+/// What belongs to the draft of a contract.
+struct Belongings {
+    /// Ids of the comments that can be removed.
+    comments: Vec<String>,
+    /// Everything else, in words.
+    others: Vec<String>,
+}
+
+impl Belongings {
+    async fn of(contract: &str, service: &Service) -> client::Result<Self> {
+        let (secrets, of_members, of_users) = tokio::join!(
+            service.secrets(contract),
+            service.member_documents(),
+            service.user_documents(None)
+        );
+        let prefix = prefix_of(contract);
+        let may_belong = |id: &String| !is_comment(id) || id.starts_with(&prefix);
+        let of_members = of_members?.into_iter().filter(may_belong);
+        let mut documents: Vec<(TextKind, String)> = of_members.map(|id| (TextKind::Document, id)).collect();
+        documents.extend(of_users?.into_keys().map(|id| (TextKind::UserDocument, id)));
+        let mut found = Self {
+            comments: Vec::new(),
+            others: match secrets?.len() {
+                0 => Vec::new(),
+                1 => vec!["1 key".to_owned()],
+                keys => vec![format!("{keys} keys")],
+            },
+        };
+        for some in documents.chunks(AT_ONCE) {
+            let read = some.iter().map(|(kind, id)| kind.read(service, id));
+            for document in join_all(read.collect::<Vec<_>>()).await {
+                let document = document?;
+                if document.contract.as_deref() != Some(contract) {
+                    continue;
+                }
+                if document.id.starts_with(&prefix) && document.state == ContractState::Draft {
+                    found.comments.push(document.id);
+                } else {
+                    found.others.push(format!("the document {}", document.id));
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_have_ids_of_their_own() {
+        assert!(is_comment(&(prefix_of("trial") + "0123456789ab")));
+        assert!(!is_comment("comment-on-the-trial") && !is_comment("annex"));
+        assert_ne!(prefix_of("trial"), prefix_of("trial-2"));
+    }
+
+    #[test]
+    fn a_comment_is_found_at_its_clause() {
+        let place = |stored: &StoredComment, text: &str| stored.place(&text_diff::clauses(text));
+        let stored = |clause: &str, words: &str, at: usize| StoredComment {
+            clause: clause.into(),
+            words: words.into(),
+            at: Some(at),
+            ..StoredComment::default()
+        };
+        let text = "1. Purpose\n\n(a) If a party\n\n2. Data\n\n(a) If a party\n\n3. Law";
+        assert_eq!(place(&stored("2", "Data", 2), text), Some((2, true)));
+        // The nearest one of several that are alike.
+        assert_eq!(place(&stored("", "(a) If a party", 4), text), Some((3, true)));
+        // It was moved, changed, or removed.
+        assert_eq!(place(&stored("7", "Law", 9), text), Some((4, true)));
+        assert_eq!(place(&stored("2", "Fields", 2), text), Some((2, false)));
+        assert_eq!(place(&stored("", "Fields", 2), text), None);
+        assert_eq!(place(&StoredComment::default(), text), None);
+    }
+
+    #[test]
+    fn comments_of_earlier_versions_stay_readable() {
+        let stored: StoredComment = serde_json::from_value(json!({"comment": "Why?", "clause": "2"})).unwrap();
+        assert_eq!(
+            (stored.comment.as_str(), stored.to, stored.settled),
+            ("Why?", None, None)
+        );
+        let stored = serde_json::to_value(StoredComment::default()).unwrap();
+        assert_eq!(stored, json!({"comment": "", "clause": "", "words": "", "version": ""}));
+    }
+}

@@ -1,0 +1,154 @@
+//! The versions of a text, any two side by side.
+
+use askama::{Template, filters::Safe};
+use client::{ClientError, ContractState};
+use serde::Deserialize;
+use serde_json::Value;
+use workflows::{CurrentText, Seal, TextKind};
+
+use super::{TextPage as _, removed};
+use crate::{
+    colleagues::Authors,
+    context::PageContext,
+    page::{Frame, Section, page},
+    refusal::{Refusal, Result},
+    sheet::{self, TimeLimit},
+    text::plain,
+};
+
+/// Most versions that a page lists, the latest ones.
+const MAX_VERSIONS: usize = 100;
+
+#[derive(Template)]
+#[template(path = "drafts/compare.html")]
+struct DraftsComparePage<'a> {
+    frame: Frame,
+    now: &'a CurrentText,
+    /// The latest first.
+    versions: &'a [ListedVersion],
+    /// Number of all versions.
+    total: usize,
+    left: &'a str,
+    right: &'a str,
+    sides: Safe<String>,
+    are_equal: bool,
+    is_sealed: bool,
+}
+
+struct ListedVersion {
+    id: String,
+    time: Option<i64>,
+    author: Option<String>,
+    is_agreed: bool,
+}
+
+impl ListedVersion {
+    /// Returns the version without markup, for an option of a list.
+    fn label(&self) -> String {
+        let author = self
+            .author
+            .as_ref()
+            .map(|author| format!(", {author}"))
+            .unwrap_or_default();
+        let time = self.time.map(|time| format!(", {}", plain(time))).unwrap_or_default();
+        format!(
+            "{}{}{author}{time}",
+            self.id,
+            if self.is_agreed { ", agreed" } else { "" }
+        )
+    }
+}
+
+/// Selects two versions.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct WantedVersions {
+    left: String,
+    right: String,
+}
+
+pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted: WantedVersions) -> Result {
+    let service = visit.service();
+    let now = match kind.read(service, &id).await {
+        Err(why) => return removed::show(kind, &visit, &id, why).await,
+        Ok(now) => now,
+    };
+    let drafts = service.draft_versions(now.draft())?.all().await?;
+    let made = drafts
+        .iter()
+        .rev()
+        .take(MAX_VERSIONS)
+        .filter_map(|draft| Some((draft.by.as_ref()?.id.as_str(), draft.version.as_str())));
+    let authors = Authors::of(&visit, made).await;
+    let mut versions: Vec<ListedVersion> = drafts
+        .iter()
+        .rev()
+        .map(|draft| ListedVersion {
+            id: draft.version.clone(),
+            time: draft.time,
+            author: draft
+                .by
+                .as_ref()
+                .map(|by| authors.get(&by.id, &draft.version).to_owned()),
+            is_agreed: false,
+        })
+        .collect();
+    if now.state == ContractState::Accepted {
+        versions.insert(
+            0,
+            ListedVersion {
+                id: now.version.clone(),
+                time: None,
+                author: None,
+                is_agreed: true,
+            },
+        );
+    }
+    let total = versions.len();
+    versions.truncate(MAX_VERSIONS);
+    let known = |id: &str| versions.iter().position(|version| version.id == id);
+    // The agreed text is that of the last draft.
+    let latest = usize::from(now.state == ContractState::Accepted && total > 2);
+    let right = known(&wanted.right).unwrap_or(latest);
+    let left = known(&wanted.left).unwrap_or((right + 1).min(versions.len().saturating_sub(1)));
+    let (Some(left), Some(right)) = (versions.get(left), versions.get(right)) else {
+        return Err(Refusal::new(
+            http::StatusCode::NOT_FOUND,
+            "There are no versions yet.",
+            "The service may still be indexing its ledger. Try again shortly.",
+        ));
+    };
+    let (one, other) = tokio::join!(text(&now, &left.id, &visit), text(&now, &right.id, &visit));
+    let one = one?;
+    let other = other?;
+    // Of a sealed text, the service keeps only the latest version.
+    let is_sealed = now.seal != Seal::None;
+    let sides = if is_sealed {
+        sheet::document(&now.data)
+    } else {
+        sheet::sides((&left.label(), &one), (&right.label(), &other), TimeLimit::new())
+    };
+    Ok(page(&DraftsComparePage {
+        frame: visit.frame(Section::Contracts),
+        now: &now,
+        versions: &versions,
+        total,
+        left: &left.id,
+        right: &right.id,
+        sides,
+        are_equal: one == other,
+        is_sealed,
+    }))
+}
+
+/// Returns the text of a version.
+async fn text(now: &CurrentText, version: &str, visit: &PageContext) -> Result<Value> {
+    if now.version == version {
+        return Ok(now.data.clone());
+    }
+    match now.earlier(visit.service(), version).await {
+        Ok(earlier) => Ok(earlier.data),
+        Err(ClientError::Refused { status: 404, .. }) => Ok("This version is no longer available.".into()),
+        Err(other) => Err(other.into()),
+    }
+}

@@ -1,0 +1,251 @@
+//! The field for the text of a draft: saves a change, merged with those of others, and proposes the draft.
+
+use askama::Template;
+use axum::response::Response;
+use client::{Approver, Ballot, ClientError, ContractState, MAX_REASON_CHARS, PrivateActions, TxId, sealed_commitment};
+use http::StatusCode;
+use serde::Deserialize;
+use workflows::{CurrentText, Seal, TextKind};
+
+use super::{
+    TextPage as _, TextPages as _,
+    conflict::{self, Decided},
+    form_page,
+    merge::{EditedText, Outcome, TextChange, parse, refusal, save_draft},
+    removed,
+};
+use crate::{
+    context::PageContext,
+    form::check_seen,
+    page::{Frame, Section, lead_to},
+    proposals::change,
+    refusal::{Refusal, Result},
+    text::segment,
+};
+
+/// The field for the text of a draft.
+#[derive(Template)]
+#[template(path = "drafts/edit.html")]
+struct DraftsEditPage<'a> {
+    frame: Frame,
+    kind: TextKind,
+    id: &'a str,
+    edit: &'a EditedText,
+    /// Reason why the text is not saved.
+    problem: Option<&'a str>,
+}
+
+pub(super) async fn form(kind: TextKind, visit: PageContext, id: String) -> Result {
+    let now = match kind.read(visit.service(), &id).await {
+        Err(why) => return removed::show(kind, &visit, &id, why).await,
+        Ok(now) => now,
+    };
+    if let Some(why) = refusal(&now) {
+        return Err(Refusal::new(StatusCode::CONFLICT, "This text cannot be edited.", why));
+    }
+    if now.seal == Seal::Closed && sealed_commitment(&now.data).is_some() {
+        let why = "The text is sealed so that only the parties can read it, and you are not a party.";
+        return Err(Refusal::new(StatusCode::FORBIDDEN, "You cannot edit this draft.", why));
+    }
+    Ok(shown(&visit, kind, &id, &EditedText::of(&now), None))
+}
+
+/// Saves what the reader has decided about two changes of the same places.
+pub(super) async fn save_decided(
+    kind: TextKind,
+    visit: PageContext,
+    id: String,
+    fields: conflict::MergeFields,
+) -> Result {
+    match conflict::decide(kind, &visit, &id, &fields).await? {
+        Decided::Saves { edit, change } => finish(kind, &visit, &id, &edit, change).await,
+        Decided::Asks(page) => Ok(page),
+    }
+}
+
+pub(super) async fn save(kind: TextKind, visit: PageContext, id: String, edit: EditedText) -> Result {
+    let data = match parse(&edit.text, edit.json) {
+        Ok(data) => data,
+        Err(why) => return Ok(shown(&visit, kind, &id, &edit, Some(&why))),
+    };
+    let before = edit.before.as_deref();
+    let change = TextChange {
+        data,
+        version: edit.version.clone(),
+        before: before.and_then(|before| parse(before, edit.json).ok()),
+    };
+    finish(kind, &visit, &id, &edit, change).await
+}
+
+/// Saves a change, and shows its page, the places that conflict, or the field again.
+async fn finish(kind: TextKind, visit: &PageContext, id: &str, edit: &EditedText, change: TextChange) -> Result {
+    let named = id.to_owned();
+    let outcome = visit
+        .session
+        .signed(|service| async move { save_draft(&service, kind, &named, change).await })
+        .await;
+    Ok(match outcome {
+        Ok(Outcome::Saved { merged: None, version }) => {
+            // Who has changed a text elsewhere sees here what that was.
+            if let Some(version) = version.filter(|_| edit.is_from_file) {
+                note_changed(kind, visit, id, (&edit.version, version));
+            }
+            lead_to(&kind.address(id))
+        }
+        Ok(Outcome::Saved {
+            merged: Some(theirs),
+            version,
+        }) => {
+            if let Some(version) = version {
+                note_changed(kind, visit, id, (&edit.version, version));
+            }
+            lead_to(&format!("{}?merged={}", kind.address(id), segment(&theirs)))
+        }
+        Ok(Outcome::Conflict(disagreement)) => conflict::ask(visit, &disagreement).await,
+        Ok(Outcome::Refused(why)) => shown(visit, kind, id, edit, Some(&why)),
+        Err(why) if why.status() == 404 => {
+            let why =
+                "The draft was removed while you were editing it. Copy your text from below and create a new draft.";
+            shown(visit, kind, id, edit, Some(why))
+        }
+        Err(why) => shown(visit, kind, id, edit, Some(&crate::refusal::words(&why))),
+    })
+}
+
+/// Has the page of a draft mark what has changed since the version `base`.
+fn note_changed(kind: TextKind, visit: &PageContext, id: &str, (base, version): (&str, TxId)) {
+    let readings = visit.site.readings().of(kind.draft(None, id), visit.service());
+    readings.note_merged(base, version);
+}
+
+/// Shows the field. Its text is not lost by an error.
+pub(super) fn shown(
+    visit: &PageContext,
+    kind: TextKind,
+    id: &str,
+    edit: &EditedText,
+    problem: Option<&str>,
+) -> Response {
+    let editing = DraftsEditPage {
+        frame: visit.frame(Section::Contracts),
+        kind,
+        id,
+        edit,
+        problem,
+    };
+    form_page(&editing, problem)
+}
+
+/// A signed proposal.
+#[derive(Debug, Deserialize)]
+pub(super) struct SignedProposal {
+    /// Digest of the text and terms on the page.
+    seen: String,
+    #[serde(default)]
+    reason: String,
+}
+
+/// Proposes a draft as the page has shown it, and votes for it with the reason.
+pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, signed: SignedProposal) -> Result {
+    let now = kind.read(visit.service(), &id).await?;
+    if let Some(address) = own_proposal(&now, &visit).await? {
+        return Ok(lead_to(&address));
+    }
+    check_seen("The draft", &signed.seen, &now.signed())?;
+    if now.state != ContractState::Draft {
+        let why = format!("This {} is no longer a draft.", kind.noun());
+        return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was signed.", why));
+    }
+    let reason = reason(&signed.reason, now.seal)?;
+    let Some(action) = now.action() else {
+        return propose_to_approvers(&visit, &now).await;
+    };
+    let proposal = visit
+        .session
+        .signed(|service| async move {
+            let made = service.propose_privately(&PrivateActions::new(&[action])?).await?;
+            if made.is_open() {
+                // The proposal stands without the vote too, which its page then asks for.
+                let voted = match reason.as_str() {
+                    "" => service.vote(&made.id, &Ballot::Accept).await,
+                    reason => service.vote_with_reason(&made.id, &Ballot::Accept, reason).await,
+                };
+                voted.map_or_else(|why| tracing::warn!(%why, "the proposer's vote was refused"), drop);
+            }
+            Ok(made.id)
+        })
+        .await?;
+    Ok(lead_to(&change::address(&proposal)))
+}
+
+/// Returns the address of the member's own proposal of a text: a form that is sent twice proposes it once.
+async fn own_proposal(now: &CurrentText, visit: &PageContext) -> client::Result<Option<String>> {
+    if now.state == ContractState::Draft || now.proposal.is_empty() {
+        return Ok(None);
+    }
+    if now.kind == TextKind::UserDocument {
+        return Ok(Some(now.address()));
+    }
+    let proposal = visit.service().proposal(&now.proposal).await?;
+    let is_mine = visit.session.member_id() == Some(&proposal.proposer_id);
+    Ok(is_mine.then(|| change::address(&now.proposal)))
+}
+
+/// Checks a reason before anything is sent. Its line breaks become blanks.
+fn reason(typed: &str, seal: Seal) -> Result<String> {
+    let reason = typed.split_whitespace().collect::<Vec<_>>().join(" ");
+    let refused = |why: String| Err(Refusal::invalid("Nothing was signed.", why));
+    match reason.chars().count() {
+        0 => Ok(reason),
+        _ if seal != Seal::None => {
+            refused("The text is sealed, but a reason would be visible to everyone. Leave the reason blank.".into())
+        }
+        length if length > MAX_REASON_CHARS => refused(format!(
+            "The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}."
+        )),
+        _ => Ok(reason),
+    }
+}
+
+/// Proposes a user document to its approvers.
+async fn propose_to_approvers(visit: &PageContext, now: &CurrentText) -> Result {
+    let Some(document) = now.user_document.clone() else {
+        return Err(ClientError::Malformed {
+            what: "the document",
+            why: "it has no approvers".into(),
+        }
+        .into());
+    };
+    let approvers = approvers(now, visit).await?;
+    visit
+        .session
+        .signed(|service| async move { service.propose_user_document(&document, &approvers).await })
+        .await?;
+    Ok(lead_to(&now.address()))
+}
+
+/// Returns the approvers of a user document: those of its draft, or the usual ones.
+pub(super) async fn approvers(now: &CurrentText, visit: &PageContext) -> client::Result<Vec<Approver>> {
+    let Some(document) = &now.user_document else {
+        return Ok(Vec::new());
+    };
+    match &document.approvers {
+        Some(named) if !named.is_empty() => Ok(named.clone()),
+        _ => {
+            let service = visit.service();
+            service.usual_approvers(&document.contract_id, &document.data).await
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reason_is_one_line_and_no_leak() {
+        assert_eq!(reason(" one\n two ", Seal::None).unwrap(), "one two");
+        assert!(reason(&"x".repeat(MAX_REASON_CHARS + 1), Seal::None).is_err());
+        assert!(reason("x", Seal::Open).is_err() && reason(" \n", Seal::Open).is_ok());
+    }
+}

@@ -1,0 +1,494 @@
+//! Terms of a draft as fields of a form. Terms without fields stay as they are.
+
+use std::collections::BTreeSet;
+
+use jiff::civil::Date;
+use protocol::JsonFields as _;
+use serde_json::{Map, Value, json};
+use workflows::CurrentText;
+
+/// Kinds of releases whose limits have fields, with the ends of their names, and with their words.
+const KINDS: [(&str, &str, &str); 4] = [
+    ("secret", "", "Keys"),
+    ("token", "-token", "Cloud access tokens"),
+    ("certificate", "-certificate", "Certificates"),
+    ("signature", "-signature", "Signatures"),
+];
+
+/// Windows of a limit, in seconds, with their words. Without one, a limit is for all runs together.
+const WINDOWS: [(&str, &str); 5] = [
+    ("", "in total"),
+    ("3600", "per hour"),
+    ("86400", "per day"),
+    ("604800", "per week"),
+    ("2592000", "per 30 days"),
+];
+
+/// Most releases of a limit.
+const MOST_RELEASES: u64 = 1_000_000_000;
+
+/// The terms that have fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct TermFields {
+    /// The version whose terms are changed.
+    pub(super) version: String,
+    parties: BTreeSet<String>,
+    reviewers: BTreeSet<String>,
+    recipients: BTreeSet<String>,
+    /// Reviewers who look at results first, although they receive them.
+    first: BTreeSet<String>,
+    /// Number of reviewers who must approve a result; empty for all.
+    pub(super) needs: String,
+    /// Last day, `2027-06-30`, by UTC.
+    pub(super) until: String,
+    /// The limits of [`KINDS`].
+    pub(super) limits: [LimitFields; KINDS.len()],
+    pub(super) replaces: String,
+    pub(super) sealed: bool,
+}
+
+/// The fields of a limit.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct LimitFields {
+    /// Most releases; empty without a limit.
+    pub(super) most: String,
+    /// Length of a window in seconds; empty for all runs together.
+    pub(super) per: String,
+}
+
+impl LimitFields {
+    /// Returns the windows to choose from, and the present one if it is another.
+    pub(super) fn windows(&self) -> Vec<(String, String)> {
+        let usual = WINDOWS.map(|(seconds, words)| (seconds.to_owned(), words.to_owned()));
+        let other = (!usual.iter().any(|(seconds, _)| *seconds == self.per))
+            .then(|| (self.per.clone(), format!("per {} seconds", self.per)));
+        usual.into_iter().chain(other).collect()
+    }
+}
+
+impl TermFields {
+    /// Returns the limits with the ends of the names of their fields, and their words.
+    pub(super) fn limits(&self) -> impl Iterator<Item = (&LimitFields, &'static str, &'static str)> {
+        let limits = self.limits.iter().zip(KINDS);
+        limits.map(|(limit, (_, end, words))| (limit, end, words))
+    }
+
+    /// Returns whether there are terms besides parties, last day and seal.
+    pub(super) fn has_more(&self) -> bool {
+        let has_limits = self.limits.iter().any(|limit| !limit.most.is_empty());
+        let has_results = !(self.reviewers.is_empty() && self.recipients.is_empty() && self.first.is_empty());
+        has_limits || has_results || !self.needs.is_empty() || !self.replaces.is_empty()
+    }
+
+    /// Returns the roles of a member: party, reviewer, recipient, and reviewer who looks first.
+    pub(super) fn roles(&self, member: &str) -> [bool; 4] {
+        [&self.parties, &self.reviewers, &self.recipients, &self.first].map(|members| members.contains(member))
+    }
+
+    /// Reads the fields of a form.
+    pub(super) fn of_form(form: &[(String, String)]) -> Self {
+        let mut fields = Self::default();
+        for (name, value) in form {
+            let value = value.trim().to_owned();
+            match name.as_str() {
+                "version" => fields.version = value,
+                "party" => drop(fields.parties.insert(value)),
+                "reviewer" => drop(fields.reviewers.insert(value)),
+                "recipient" => drop(fields.recipients.insert(value)),
+                "first" => drop(fields.first.insert(value)),
+                "needs" => fields.needs = value,
+                "until" => fields.until = value,
+                // Blanks in the names of contracts are hyphens.
+                "replaces" => fields.replaces = value.split_whitespace().collect::<Vec<_>>().join("-"),
+                "sealed" => fields.sealed = value == "yes",
+                name => {
+                    for (limit, (_, end, _)) in fields.limits.iter_mut().zip(KINDS) {
+                        if name.strip_prefix("most") == Some(end) {
+                            limit.most.clone_from(&value);
+                        } else if name.strip_prefix("per") == Some(end) {
+                            limit.per.clone_from(&value);
+                        }
+                    }
+                }
+            }
+        }
+        fields
+    }
+
+    /// Reads the terms of a draft.
+    pub(super) fn of_terms(version: &str, terms: Option<&Value>) -> Self {
+        let of = |path: &str| terms.and_then(|terms| terms.pointer(path));
+        let text = |path: &str| of(path).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let items = |path: &str| {
+            of(path)
+                .and_then(Value::as_array)
+                .map(Vec::as_slice)
+                .unwrap_or_default()
+        };
+        let ids = |path: &str| {
+            items(path)
+                .iter()
+                .filter_map(Value::as_str)
+                .map(str::to_owned)
+                .collect()
+        };
+        let reviewers: BTreeSet<String> = ids("/results/reviewers");
+        let needs = of("/results/needs")
+            .and_then(Value::as_u64)
+            .filter(|needs| *needs != reviewers.len() as u64);
+        let limits = KINDS.map(|(kind, _, _)| {
+            let found = items("/limits").iter().find(|limit| has_field(limit, kind));
+            let text = |name: &str| {
+                let value = found.and_then(|limit| limit.get(name)).filter(|value| !value.is_null());
+                value.map(Value::to_string).unwrap_or_default()
+            };
+            LimitFields {
+                most: text("most"),
+                per: text("perSeconds"),
+            }
+        });
+        Self {
+            version: version.to_owned(),
+            parties: ids("/parties"),
+            recipients: items("/results/recipients").iter().filter_map(member).collect(),
+            first: ids("/results/firstReviewers"),
+            reviewers,
+            needs: needs.map(|needs| needs.to_string()).unwrap_or_default(),
+            until: last_day(&text("/validUntil")),
+            limits,
+            replaces: text("/replaces"),
+            sealed: of("/sealed") == Some(&Value::Bool(true)),
+        }
+    }
+
+    /// Returns the terms of an accepted contract for its next version, which replaces it. An end that has passed is left out.
+    pub(super) fn of_next(earlier: &CurrentText) -> Self {
+        let mut fields = Self::of_terms("", earlier.terms.as_ref());
+        let end = earlier.terms.as_ref().and_then(|terms| terms.text("validUntil"));
+        if end.and_then(crate::text::parse).is_some_and(|end| end <= client::now()) {
+            fields.until.clear();
+        }
+        fields.replaces.clone_from(&earlier.id);
+        fields
+    }
+
+    /// Returns the terms of a sealed contract that the same parties read as another one.
+    pub(super) fn sealed_for_parties_of(other: &CurrentText) -> Self {
+        Self {
+            parties: Self::of_terms("", other.terms.as_ref()).parties,
+            sealed: true,
+            ..Self::default()
+        }
+    }
+
+    /// Returns terms with these fields.
+    ///
+    /// # Errors
+    /// A sentence about a field that the service would refuse.
+    pub(super) fn apply(&self, terms: Option<&Value>) -> Result<Value, String> {
+        let old = terms.and_then(Value::as_object).cloned().unwrap_or_default();
+        if self.parties.is_empty() && self.sealed {
+            return Err("Select the parties. Only the parties and their clean rooms can read a sealed text.".into());
+        }
+        if self.parties.is_empty() && !self.reviewers.is_empty() {
+            return Err("Select the parties. Only parties can approve results.".into());
+        }
+        if !self.reviewers.is_subset(&self.parties) {
+            return Err("Only parties can approve results. Select each approver as a party too.".into());
+        }
+        let mut new = old.clone();
+        let mut set = |name: &str, value: Option<Value>| match value {
+            Some(value) => drop(new.insert(name.to_owned(), value)),
+            None => drop(new.shift_remove(name)),
+        };
+        set("parties", (!self.parties.is_empty()).then(|| json!(self.parties)));
+        let end = self.end(&old)?;
+        let is_past = |end: &Value| {
+            end.as_str()
+                .and_then(crate::text::parse)
+                .is_some_and(|end| end <= client::now())
+        };
+        if end
+            .as_ref()
+            .is_some_and(|end| old.get("validUntil") != Some(end) && is_past(end))
+        {
+            return Err(format!(
+                "The last day, {}, has already passed. Choose a later date.",
+                self.until
+            ));
+        }
+        set("validUntil", end);
+        set("limits", self.all_limits(&old)?);
+        set("replaces", (!self.replaces.is_empty()).then(|| json!(self.replaces)));
+        set("sealed", self.sealed.then_some(Value::Bool(true)));
+        set("results", self.results(&old)?);
+        Ok(new.into())
+    }
+
+    /// Returns the end: that of the last day, by UTC. An unchanged day keeps its time.
+    fn end(&self, old: &Map<String, Value>) -> Result<Option<Value>, String> {
+        if self.until.is_empty() {
+            return Ok(None);
+        }
+        let before = old.text("validUntil");
+        if let Some(before) = before.filter(|before| last_day(before) == self.until) {
+            return Ok(Some(before.into()));
+        }
+        let day = self.until.parse::<Date>().and_then(Date::tomorrow);
+        let day = day.map_err(|_| {
+            format!(
+                "{:?} is not a valid date. Enter the last day in the format 2027-06-30.",
+                self.until
+            )
+        })?;
+        Ok(Some(format!("{day}T00:00:00Z").into()))
+    }
+
+    fn all_limits(&self, old: &Map<String, Value>) -> Result<Option<Value>, String> {
+        let mut limits: Vec<Value> = old.get("limits").and_then(Value::as_array).cloned().unwrap_or_default();
+        for (limit, (kind, _, words)) in self.limits.iter().zip(KINDS) {
+            // Those of a single key, and further ones of a kind, have no fields.
+            let before = limits.iter().position(|limit| has_field(limit, kind));
+            if limit.most.is_empty() {
+                before.map(|before| limits.remove(before));
+                continue;
+            }
+            let most = number(&format!("limit for {}", words.to_lowercase()), &limit.most)?;
+            let mut new = json!({ "kind": kind, "most": most });
+            if let (Some(new), false) = (new.as_object_mut(), limit.per.is_empty()) {
+                new.insert("perSeconds".into(), number("limit period", &limit.per)?.into());
+                if self.until.is_empty() {
+                    return Err("A recurring limit requires an end date. Choose a last day for the contract.".into());
+                }
+            }
+            match before.and_then(|before| limits.get_mut(before)) {
+                Some(before) => *before = new,
+                None => limits.push(new),
+            }
+        }
+        Ok((!limits.is_empty()).then(|| limits.into()))
+    }
+
+    fn results(&self, old: &Map<String, Value>) -> Result<Option<Value>, String> {
+        if self.reviewers.is_empty() && self.recipients.is_empty() {
+            return Ok(None);
+        }
+        if self.reviewers.is_empty() || self.recipients.is_empty() {
+            return Err("Select who approves results and who receives them.".into());
+        }
+        let needs = match self.needs.as_str() {
+            "" => self.reviewers.len() as u64,
+            needs => number("number of approvals", needs)?,
+        };
+        let approve = self.reviewers.len() as u64;
+        if needs > approve {
+            return Err(format!(
+                "You cannot require {needs} approvals, because the number of approvers is {approve}."
+            ));
+        }
+        let before = old
+            .get("results")
+            .and_then(|results| results.get("recipients")?.as_array());
+        let users = before
+            .into_iter()
+            .flatten()
+            .filter(|recipient| member(recipient).is_none())
+            .cloned();
+        let members = self.recipients.iter().map(|id| json!({ "id": id, "idType": "member" }));
+        let recipients: Vec<Value> = members.chain(users).collect();
+        let mut results = json!({ "reviewers": self.reviewers, "needs": needs, "recipients": recipients });
+        if let Some(results) = results.as_object_mut().filter(|_| !self.first.is_empty()) {
+            results.insert("firstReviewers".into(), json!(self.first));
+        }
+        if !self.first.is_subset(&self.reviewers) {
+            return Err(
+                "A member that reviews results first must also be an approver. Select both boxes for that member."
+                    .into(),
+            );
+        }
+        if !workflows::terms::is_reviewable(&results) {
+            let why = "No approver would be allowed to see a result first, so no result could ever be approved. \
+                 Select who reviews first, or add an approver that does not receive results.";
+            return Err(why.into());
+        }
+        Ok(Some(results))
+    }
+}
+
+/// Returns the id of a recipient that is a member.
+fn member(recipient: &Value) -> Option<String> {
+    let is_member = recipient.get("idType").is_some_and(|kind| kind == "member");
+    recipient.text("id").filter(|_| is_member).map(str::to_owned)
+}
+
+/// Returns whether a limit is for all releases of a kind, which has fields.
+fn has_field(limit: &Value, kind: &str) -> bool {
+    let has_item = limit.get("item").is_some_and(|value| !value.is_null());
+    limit.get("kind").is_some_and(|value| value == kind) && !has_item
+}
+
+/// Returns the last day of an end, `2027-06-30` for `2027-07-01T00:00:00Z`; empty without an end.
+fn last_day(end: &str) -> String {
+    let whole = crate::text::parse(end).and_then(crate::text::whole_day_before);
+    whole.map_or_else(|| end.get(..10).unwrap_or_default().to_owned(), |day| day.to_string())
+}
+
+fn number(what: &str, typed: &str) -> Result<u64, String> {
+    let number = typed.parse().ok().filter(|number| (1..=MOST_RELEASES).contains(number));
+    number.ok_or_else(|| {
+        format!("{typed:?} is not a valid {what}. Enter a whole number of at least 1, or leave the field blank.")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fields(form: &[(&str, &str)]) -> TermFields {
+        let form: Vec<_> = form
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        TermFields::of_form(&form)
+    }
+
+    #[test]
+    fn terms_survive_their_form() {
+        let terms = json!({
+            "parties": ["ada", "birch"],
+            "validUntil": "2027-06-30T12:00:00Z",
+            "limits": [{"kind": "token", "most": 5, "perSeconds": 60}, {"kind": "secret", "most": 20}],
+            "moon": 1,
+            "sealed": true,
+            "results": {
+                "reviewers": ["ada", "birch"], "needs": 1,
+                "recipients": [{"id": "birch", "idType": "member"}, {"id": "u", "idType": "user"}],
+                "firstReviewers": ["birch"],
+            },
+        });
+        let read = TermFields::of_terms("2.1", Some(&terms));
+        assert_eq!(
+            (read.until.as_str(), read.limits[0].most.as_str(), read.needs.as_str()),
+            ("2027-06-30", "20", "1")
+        );
+        assert_eq!((read.limits[1].most.as_str(), read.limits[1].per.as_str()), ("5", "60"));
+        assert_eq!(read.limits[1].windows().last().unwrap().1, "per 60 seconds");
+        assert_eq!(read.apply(Some(&terms)).unwrap(), terms);
+    }
+
+    #[test]
+    fn empty_fields_remove_terms() {
+        let old =
+            json!({"validUntil": "2027-06-30T00:00:00Z", "limits": [{"kind": "secret", "most": 1}], "sealed": true});
+        assert_eq!(fields(&[("version", "2.1")]).apply(Some(&old)).unwrap(), json!({}));
+        let new = fields(&[
+            ("until", "2028-01-31"),
+            ("party", "ada"),
+            ("party", "birch"),
+            ("most", "7"),
+        ])
+        .apply(Some(&old));
+        let expected = json!({
+            "validUntil": "2028-02-01T00:00:00Z", "limits": [{"kind": "secret", "most": 7}], "parties": ["ada", "birch"],
+        });
+        assert_eq!(new.unwrap(), expected);
+    }
+
+    #[test]
+    fn the_last_day_is_the_one_that_was_chosen() {
+        for end in ["2100-03-01T00:00:00Z", "2100-12-31T12:30:00Z"] {
+            let terms = json!({ "validUntil": end });
+            let read = TermFields::of_terms("2.1", Some(&terms));
+            assert_eq!(read.apply(Some(&terms)).unwrap(), terms);
+            let new = TermFields::of_terms("2.1", Some(&read.apply(None).unwrap()));
+            assert_eq!(new.until, read.until);
+        }
+        assert_eq!(last_day("2100-03-01T00:00:00Z"), "2100-02-28");
+    }
+
+    #[test]
+    fn each_kind_has_its_limit() {
+        let limits = |form: &[(&str, &str)]| fields(form).apply(None).map(|terms| terms["limits"].clone());
+        assert_eq!(
+            limits(&[
+                ("most-token", "3"),
+                ("per-token", "3600"),
+                ("most", "9"),
+                ("per", ""),
+                ("until", "2100-01-31")
+            ]),
+            Ok(json!([{"kind": "secret", "most": 9}, {"kind": "token", "most": 3, "perSeconds": 3600}]))
+        );
+        assert!(
+            limits(&[("most-token", "3"), ("per-token", "3600")])
+                .unwrap_err()
+                .contains("last day")
+        );
+        assert!(limits(&[("most", "0")]).unwrap_err().contains("at least 1"));
+    }
+
+    #[test]
+    fn faults_are_named() {
+        assert!(
+            fields(&[("most", "many")])
+                .apply(None)
+                .unwrap_err()
+                .contains("\"many\"")
+        );
+        assert!(
+            fields(&[("party", "ada"), ("reviewer", "ada")])
+                .apply(None)
+                .unwrap_err()
+                .contains("who approves results and who receives them")
+        );
+        let two = [
+            ("party", "ada"),
+            ("reviewer", "ada"),
+            ("recipient", "ada"),
+            ("needs", "2"),
+        ];
+        assert!(
+            fields(&two)
+                .apply(None)
+                .unwrap_err()
+                .contains("cannot require 2 approvals")
+        );
+        assert_eq!(fields(&[("replaces", "Lease 2026")]).replaces, "Lease-2026");
+        assert!(
+            fields(&[("until", "2020-01-31")])
+                .apply(None)
+                .unwrap_err()
+                .contains("has already passed")
+        );
+        assert!(
+            fields(&[("sealed", "yes")])
+                .apply(None)
+                .unwrap_err()
+                .contains("Select the parties")
+        );
+    }
+
+    #[test]
+    fn d44_somebody_looks_first() {
+        let both = [
+            ("party", "ada"),
+            ("party", "birch"),
+            ("party", "cedar"),
+            ("reviewer", "ada"),
+            ("reviewer", "birch"),
+            ("recipient", "ada"),
+            ("recipient", "birch"),
+        ];
+        let said = |more: &[(&str, &str)]| fields(&[&both[..], more].concat()).apply(None);
+        assert!(said(&[]).unwrap_err().contains("Select who reviews first"));
+        assert_eq!(
+            said(&[("first", "ada")]).unwrap()["results"]["firstReviewers"],
+            json!(["ada"])
+        );
+        assert!(
+            said(&[("first", "cedar")])
+                .unwrap_err()
+                .contains("must also be an approver")
+        );
+    }
+}

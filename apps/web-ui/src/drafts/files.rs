@@ -1,0 +1,284 @@
+//! Texts as files: a lawyer takes a draft to a word processor, and brings the changed one back. The file remembers its version, so that
+//! changes of others in the meantime are merged.
+
+use std::collections::BTreeSet;
+
+use client::{ContractState, Service, TxId, sealed_commitment};
+use futures_util::future::join_all;
+use http::StatusCode;
+use serde_json::Value;
+use workflows::{CurrentText, Seal, TextKind};
+
+use super::{
+    TextPages as _, edit,
+    effect::Effect,
+    fields::TermFields,
+    lines,
+    merge::{EditedText, earlier, merge, refusal},
+    new::{NewText, shown},
+};
+use crate::{
+    context::PageContext,
+    form::Files,
+    page,
+    refusal::{Refusal, Result},
+    word,
+};
+
+/// Longest file that is taken, in bytes.
+pub(super) const MAX_FILE_BYTES: usize = 16 << 20;
+
+/// Most earlier versions with which a file is compared, the latest ones.
+const MAX_COMPARED: usize = 20;
+
+/// Returns the text as a file to download.
+pub(super) async fn download(kind: TextKind, visit: PageContext, id: String, form: String) -> Result {
+    let now = kind.read(visit.service(), &id).await?;
+    if now.seal == Seal::Closed && sealed_commitment(&now.data).is_some() {
+        let why = "Only the parties can read it, and you are not a party.";
+        return Err(Refusal::new(StatusCode::FORBIDDEN, "The text is sealed.", why));
+    }
+    let (text, _) = text_diff::editable(&now.data);
+    let (content, media) = match form.as_str() {
+        "docx" => {
+            let written = word::write(&id, &text, &mark(&now));
+            let failed = |why: zip::result::ZipError| {
+                Refusal::new(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    "The file could not be created.",
+                    why.to_string(),
+                )
+            };
+            (written.map_err(failed)?, word::DOCX)
+        }
+        "txt" => (text.into_bytes(), "text/plain; charset=utf-8"),
+        _ => return Err(crate::refusal::no_such_page().await),
+    };
+    let disposition = format!("attachment; filename=\"{}-{}.{form}\"", plain_name(&id), now.version);
+    Ok(page::download(media, disposition, content))
+}
+
+/// Names a version of a draft in its file.
+fn mark(now: &CurrentText) -> String {
+    format!("{} {} {}", now.kind.collection(), now.id, now.version)
+}
+
+/// Returns the name of a file without its version.
+fn plain_name(id: &str) -> String {
+    id.chars()
+        .filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c))
+        .collect()
+}
+
+/// Returns the version that a file was made from: by its mark, or by its name, such as `trial-2.31 (1).docx`.
+fn version_of(now: &CurrentText, read: &word::FileText, name: &str) -> Option<TxId> {
+    let marked = read
+        .mark
+        .strip_prefix(&format!("{} {} ", now.kind.collection(), now.id));
+    let named = || {
+        let (_, rest) = name.split_once(&format!("{}-", plain_name(&now.id)))?;
+        let is_part = |c: char| c.is_ascii_digit() || c == '.';
+        let version = rest.get(..rest.find(|c| !is_part(c)).unwrap_or(rest.len()))?;
+        Some(version.trim_end_matches('.'))
+    };
+    marked.or_else(named)?.trim().parse().ok()
+}
+
+/// Returns the version whose lines are most like those of a text: a word processor can lose the mark, and people rename files.
+async fn nearest(now: &CurrentText, service: &Service, text: &str) -> client::Result<TxId> {
+    let versions = service.draft_versions(now.draft())?.all().await?;
+    let versions = versions.iter().rev().filter(|version| version.version != now.version);
+    let earlier = versions
+        .take(MAX_COMPARED)
+        .map(|version| now.earlier(service, &version.version));
+    let earlier = join_all(earlier.collect::<Vec<_>>()).await;
+    let earlier = earlier.into_iter().flatten().map(|draft| (draft.version, draft.data));
+    let mut versions = vec![(now.version.clone(), now.data.clone())];
+    versions.extend(earlier);
+    let version = most_like(text, &versions).unwrap_or(&now.version);
+    version.parse().map_err(|_| client::ClientError::Malformed {
+        what: "the version",
+        why: "expected a transaction ID, such as 2.31".into(),
+    })
+}
+
+/// Returns the version that is most like a text; `versions` has the latest first. Of several it is the oldest one: a clause that both
+/// the text and a later version have changed is then a conflict, and that of the version is not replaced without a word.
+fn most_like<'a>(text: &str, versions: &'a [(String, Value)]) -> Option<&'a str> {
+    let of_file: BTreeSet<String> = lines::words(text).into_iter().collect();
+    let difference = |data: &Value| {
+        let of_version = lines::words(&text_diff::editable(data).0).into_iter().collect();
+        of_file.symmetric_difference(&of_version).count()
+    };
+    let (_, oldest) = versions.iter().rev().min_by_key(|(_, data)| difference(data))?;
+    // Between versions with the same text, nobody has changed it.
+    let (version, _) = versions.iter().find(|(_, data)| data == oldest)?;
+    Some(version)
+}
+
+/// Puts the text of a file into the field of a draft, as a change of the version that it was made from.
+pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: Files) -> Result {
+    let now = kind.read(visit.service(), &id).await?;
+    if now.state != ContractState::Draft {
+        return Err(Refusal::new(
+            StatusCode::CONFLICT,
+            "This text cannot be edited.",
+            refusal(&now).unwrap_or_default(),
+        ));
+    }
+    let present = EditedText::of(&now);
+    let Some(file) = form.file("file") else {
+        return Ok(edit::shown(&visit, kind, &id, &present, Some("Choose a file first.")));
+    };
+    let mut read = match word::read(&file.content) {
+        Ok(read) => read,
+        Err(why) => return Ok(edit::shown(&visit, kind, &id, &present, Some(&why))),
+    };
+    let mut remarks = read.remarks.clone();
+    let mut version = version_of(&now, &read, &file.name);
+    if version.is_none() && now.seal == Seal::None {
+        let found = nearest(&now, visit.service(), &read.text).await?;
+        if found.to_string() != now.version {
+            remarks.push(format!(
+                "The file does not record which version it is based on. It most closely matches version {found}, so \
+                 changes that others made after that version have been kept."
+            ));
+        }
+        version = Some(found);
+    } else if version.is_none() {
+        remarks.push(
+            "The file does not record which version it is based on. If anyone has saved a version since you \
+             downloaded the file, their changes will be lost. Compare the texts before you save."
+                .into(),
+        );
+    }
+    // The service keeps only the latest version of a sealed text, so changes of others cannot be merged.
+    if now.seal != Seal::None && version.is_some_and(|version| version.to_string() != now.version) {
+        let why = "Someone has saved a newer version since you downloaded this file, and changes to a sealed text \
+             cannot be merged. Download the latest version and make your changes again.";
+        return Ok(edit::shown(&visit, kind, &id, &present, Some(why)));
+    }
+    let version = version.map_or(now.version.clone(), |version| version.to_string());
+    let mut effect = None;
+    if now.data.is_string() {
+        let base = if version == now.version {
+            now.data.clone()
+        } else {
+            earlier(visit.service(), &now, &version).await?
+        };
+        if read.mark.is_empty() {
+            read.text = lines::set_as(&text_diff::editable(&base).0, &read.text);
+        }
+        // What others have saved since that version is put together with it first.
+        let mine = Value::from(read.text.as_str());
+        let after = if version == now.version {
+            mine
+        } else {
+            merge(&base, &mine, &now.data).0
+        };
+        effect = Some(Effect::new(&now.data, &after));
+    }
+    let changed = EditedText {
+        text: read.text,
+        version,
+        before: present.before,
+        is_from_file: true,
+        remarks,
+        effect,
+        ..EditedText::default()
+    };
+    Ok(edit::shown(&visit, kind, &id, &changed, None))
+}
+
+/// Puts the text of a file into the field of a new draft.
+pub(super) async fn begin(visit: PageContext, form: Files) -> Result {
+    let mut new = NewText::of_form(form.texts());
+    new.look_at_contract(visit.service()).await?;
+    let fields = TermFields::of_form(form.texts());
+    let Some(file) = form.file("file") else {
+        return Ok(shown(&visit, &new, &fields, Some("Choose a file first.")));
+    };
+    if new.id.is_empty() {
+        let name = file.name.rsplit_once('.').map_or(file.name.as_str(), |(name, _)| name);
+        let is_plain = |c: &char| c.is_ascii_alphanumeric() || " ._-".contains(*c);
+        new.id = name
+            .chars()
+            .filter(is_plain)
+            .collect::<String>()
+            .trim_start_matches('.')
+            .to_owned();
+    }
+    match word::read(&file.content) {
+        Ok(read) => {
+            new.remarks = read.remarks;
+            if !new.text.trim().is_empty() && new.text != read.text {
+                new.remarks
+                    .push("The imported text has replaced the text that you had entered.".into());
+                let before = Value::from(new.text.as_str());
+                new.effect = Some(Effect::new(&before, &Value::from(read.text.as_str())));
+            }
+            new.text = read.text;
+            Ok(shown(&visit, &new, &fields, None))
+        }
+        Err(why) => Ok(shown(&visit, &new, &fields, Some(&why))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_known_by_its_mark_or_name() {
+        let now = CurrentText {
+            kind: TextKind::Contract,
+            id: "trial 7".into(),
+            state: ContractState::Draft,
+            version: "2.40".into(),
+            data: Value::Null,
+            seal: Seal::None,
+            proposal: String::new(),
+            contract: None,
+            terms: None,
+            votes: None,
+            user_document: None,
+            whole: Value::Null,
+        };
+        let version = |mark: &str, name: &str| {
+            let read = word::FileText {
+                text: String::new(),
+                mark: mark.into(),
+                remarks: Vec::new(),
+            };
+            version_of(&now, &read, name).map(|version| version.to_string())
+        };
+        assert_eq!(version(&mark(&now), "a.docx").as_deref(), Some("2.40"));
+        for name in [
+            "trial7-2.31.docx",
+            "Copy of trial7-2.31 (1).docx",
+            "trial7-2.31.txt",
+            "trial7-2.31, Lea.txt",
+        ] {
+            assert_eq!(
+                version("/ui/contracts other 2.5", name).as_deref(),
+                Some("2.31"),
+                "{name}"
+            );
+        }
+        assert_eq!(version("", "contract-2026.docx"), None);
+    }
+
+    #[test]
+    fn a_file_that_names_no_version_replaces_no_change_of_others() {
+        let text = |clause: &str| format!("Purpose.\n\n{clause}\n\nSupervision.");
+        let versions = [
+            ("2.40", "Data go after 14 days."),
+            ("2.31", "Data stay."),
+            ("2.30", "Data stay."),
+        ];
+        let versions = versions.map(|(version, clause)| (version.to_owned(), Value::from(text(clause))));
+        let found = |clause: &str| most_like(&text(clause), &versions);
+        assert_eq!(found("Nobody keeps them."), Some("2.31"));
+        assert_eq!(found("Data go after 14 days.\n\nCosts."), Some("2.40"));
+    }
+}

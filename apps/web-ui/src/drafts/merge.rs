@@ -1,0 +1,216 @@
+//! The changed text of a draft: read from its field, merged with versions that others have saved in the meantime, and saved.
+
+use client::{ClientError, ContractState, Service, TxId};
+use serde::Deserialize;
+use serde_json::Value;
+use strict_input::json::NotKept;
+use text_diff::{Conflict, Decision, combine};
+use workflows::{CurrentText, Seal, TextKind};
+
+use super::effect::Effect;
+
+/// A text in its field.
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct EditedText {
+    pub(super) text: String,
+    /// The version that is changed.
+    #[serde(default)]
+    pub(super) version: String,
+    /// Whether the text is JSON.
+    #[serde(default)]
+    pub(super) json: bool,
+    /// The text of that version, if the service keeps only the latest one.
+    pub(super) before: Option<String>,
+    /// Whether the text was taken from a file.
+    #[serde(default)]
+    pub(super) is_from_file: bool,
+    /// What to know of that file.
+    #[serde(skip)]
+    pub(super) remarks: Vec<String>,
+    /// What it changes.
+    #[serde(skip)]
+    pub(super) effect: Option<Effect>,
+}
+
+impl EditedText {
+    /// Returns the present text for its field.
+    pub(super) fn of(now: &CurrentText) -> Self {
+        let (text, is_text) = text_diff::editable(&now.data);
+        let before = (now.seal == Seal::Open).then(|| text.clone());
+        Self {
+            text,
+            version: now.version.clone(),
+            json: !is_text,
+            before,
+            ..Self::default()
+        }
+    }
+}
+
+/// Most concurrent versions with which a change is merged before it is given up.
+const MAX_MERGES: usize = 10;
+
+/// A changed draft.
+#[derive(Debug, Clone)]
+pub(super) struct TextChange {
+    pub(super) data: Value,
+    /// The version that was changed.
+    pub(super) version: String,
+    /// Its text; `None` if the service has it.
+    pub(super) before: Option<Value>,
+}
+
+/// What became of a change.
+pub(super) enum Outcome {
+    /// It is saved, as `version` if that is new. `merged` is the version of another author that it was merged with.
+    Saved {
+        merged: Option<String>,
+        version: Option<TxId>,
+    },
+    /// Another version changes the same places.
+    Conflict(Box<Disagreement>),
+    /// Nothing was saved, for this reason.
+    Refused(String),
+}
+
+/// Two changes that touch the same places.
+pub(super) struct Disagreement {
+    pub(super) base: Value,
+    pub(super) mine: TextChange,
+    pub(super) theirs: CurrentText,
+    pub(super) conflicts: Vec<Conflict>,
+}
+
+/// Saves a change as the next version of its draft, merged with versions that others have saved in the meantime.
+///
+/// # Errors
+/// Those of the service.
+pub(super) async fn save_draft(
+    service: &Service,
+    kind: TextKind,
+    id: &str,
+    mut change: TextChange,
+) -> client::Result<Outcome> {
+    let mut merged = None;
+    for _ in 0..MAX_MERGES {
+        let now = kind.read(service, id).await?;
+        if let Some(why) = refusal(&now) {
+            return Ok(Outcome::Refused(why));
+        }
+        if now.version == change.version {
+            if now.data == change.data {
+                return Ok(Outcome::Saved { merged, version: None });
+            }
+            let version = match now.replace(service, &change.data).await {
+                Err(ClientError::Refused { status: 412, .. }) => continue,
+                written => Some(written?),
+            };
+            return Ok(Outcome::Saved { merged, version });
+        }
+        let base = match change.before.take() {
+            Some(before) => before,
+            None => earlier(service, &now, &change.version).await?,
+        };
+        let (both, conflicts) = merge(&base, &change.data, &now.data);
+        if !conflicts.is_empty() {
+            return Ok(Outcome::Conflict(Box::new(Disagreement {
+                base,
+                mine: change,
+                theirs: now,
+                conflicts,
+            })));
+        }
+        merged = Some(now.version.clone());
+        change = TextChange {
+            data: both,
+            version: now.version,
+            before: Some(now.data),
+        };
+    }
+    Ok(Outcome::Refused(
+        "Your changes could not be merged because others keep saving new versions. Coordinate with them, then save \
+         again."
+            .into(),
+    ))
+}
+
+/// Merges two changes, and returns the places that both touch.
+pub(super) fn merge(base: &Value, mine: &Value, theirs: &Value) -> (Value, Vec<Conflict>) {
+    let mut conflicts = Vec::new();
+    let merged = combine(base, mine, theirs, &mut |conflict| {
+        conflicts.push(conflict.clone());
+        Decision::Mine
+    });
+    (merged.unwrap_or_default(), conflicts)
+}
+
+/// Returns the reason why a text cannot be changed.
+pub(super) fn refusal(now: &CurrentText) -> Option<String> {
+    let why = match now.state {
+        ContractState::Draft => return None,
+        ContractState::Proposed => {
+            "is being voted on, so its text is locked until the vote ends. To edit it, reject the proposal or ask \
+             the proposer to withdraw it."
+        }
+        ContractState::Accepted => "has been agreed and can no longer be changed. Create a new draft to replace it.",
+    };
+    Some(format!("This {} {why}", now.kind.noun()))
+}
+
+/// Returns the text of an earlier version. It is empty if the service no longer has it, so that both changes count as changes of
+/// the whole text.
+pub(super) async fn earlier(service: &Service, now: &CurrentText, version: &str) -> client::Result<Value> {
+    match now.earlier(service, version).await {
+        Ok(earlier) if now.seal == Seal::None => Ok(earlier.data),
+        Ok(_) | Err(ClientError::Refused { status: 404, .. } | ClientError::Malformed { .. }) => {
+            Ok(if now.data.is_string() { "".into() } else { Value::Null })
+        }
+        Err(other) => Err(other),
+    }
+}
+
+/// Parses the text of a field.
+///
+/// # Errors
+/// A sentence about its fault.
+pub(super) fn parse(text: &str, is_json: bool) -> Result<Value, String> {
+    if text.trim().is_empty() {
+        return Err("The text is empty.".into());
+    }
+    if !is_json {
+        return Ok(text.into());
+    }
+    match strict_input::json::from_kept_json(text.as_bytes()) {
+        Ok(Value::Null | Value::Bool(_) | Value::Number(_)) => {
+            Err("Enter a text or a JSON document, not a single value.".into())
+        }
+        Ok(Value::String(text)) if text.is_empty() => Err("The text is empty.".into()),
+        Ok(document) => Ok(document),
+        Err(NotKept::Json(why)) => Err(format!("The text is not valid JSON: {why}.")),
+        Err(NotKept::Number(number)) => Err(format!(
+            "The service cannot store one of the numbers exactly: {number}."
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_field_has_text_or_json() {
+        assert_eq!(parse("{\"a\": 1}", false), Ok(json!("{\"a\": 1}")));
+        assert_eq!(parse("{\"a\": 1}", true), Ok(json!({"a": 1})));
+        for (text, is_json, says) in [
+            (" \n", false, "is empty"),
+            ("{\"a\": 1,}", true, "not valid JSON: trailing comma"),
+            ("{\"a\": 1, \"a\": 2}", true, "duplicate member"),
+            ("{\"a\": 9007199254740993}", true, "9007199254740993"),
+            ("7", true, "single value"),
+        ] {
+            assert!(parse(text, is_json).unwrap_err().contains(says), "{text}");
+        }
+    }
+}

@@ -1,0 +1,304 @@
+//! A new draft of a contract or a document.
+
+use askama::Template;
+use axum::{extract::Query, response::Response};
+use client::{ContractState, Service, TxId, sealed_commitment};
+use serde::{Deserialize, de::value::MapDeserializer};
+use serde_json::Value;
+use workflows::{DraftDetails, TextKind, terms::is_sealed, title};
+
+use super::{
+    TextPages as _,
+    effect::Effect,
+    fields::TermFields,
+    form_page,
+    merge::parse,
+    naming::{is_name, next_name, offered},
+    readers::{self, Disclosing, Disclosure, NewReaders, has_sealed_text},
+    removed,
+    terms::{self, Voters, voters},
+};
+use crate::{
+    context::PageContext,
+    page::{Frame, Section, lead_to},
+    refusal::Result,
+};
+
+/// Fields of a new draft.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct NewText {
+    /// `document`, `user-document`, or a contract.
+    kind: String,
+    /// Contract that a document belongs to.
+    contract: String,
+    pub(super) id: String,
+    pub(super) text: String,
+    /// Accepted contract of which this is the next version.
+    after: String,
+    /// Removed draft that is written again.
+    again: String,
+    /// `text` for one that looks like JSON, and is none.
+    #[serde(rename = "as")]
+    form: String,
+    /// Sealed contract beside which this one is written, for the same parties.
+    beside: String,
+    /// `yes` if all members may read an annex to a sealed contract.
+    open: String,
+    /// Whether the text of the contract that a document belongs to is sealed.
+    #[serde(skip)]
+    has_sealed_contract: bool,
+    /// What to know of the file that the text was taken from.
+    #[serde(skip)]
+    pub(super) remarks: Vec<String>,
+    /// What that text changes in the one that was in the field.
+    #[serde(skip)]
+    pub(super) effect: Option<Effect>,
+}
+
+#[derive(Template)]
+#[template(path = "drafts/new.html")]
+struct DraftsNewPage<'a> {
+    frame: Frame,
+    kind: TextKind,
+    new: &'a NewText,
+    /// Terms of a contract.
+    fields: &'a TermFields,
+    members: Voters<'a>,
+    has_parties: bool,
+    problem: Option<&'a str>,
+}
+
+impl NewText {
+    pub(super) fn of_form(form: &[(String, String)]) -> Self {
+        let fields = form.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        Self::deserialize(MapDeserializer::<_, serde::de::value::Error>::new(fields)).unwrap_or_default()
+    }
+
+    /// Notes whether the contract of a document is sealed.
+    pub(super) async fn look_at_contract(&mut self, service: &Service) -> client::Result<()> {
+        let contract = self.contract.trim();
+        if self.kind() != TextKind::Contract && !contract.is_empty() {
+            self.has_sealed_contract = has_sealed_text(contract, service).await?;
+        }
+        Ok(())
+    }
+
+    fn kind(&self) -> TextKind {
+        match self.kind.as_str() {
+            "document" => TextKind::Document,
+            "user-document" => TextKind::UserDocument,
+            _ => TextKind::Contract,
+        }
+    }
+
+    /// Returns whether the text looks like JSON, so that the page asks what it is meant as.
+    fn is_unsure(&self) -> bool {
+        is_json(&self.text) && parse(&self.text, true).is_err()
+    }
+
+    /// Returns the name as the service accepts it: blanks become hyphens.
+    fn name(&self) -> String {
+        self.id.split_whitespace().collect::<Vec<_>>().join("-")
+    }
+
+    /// Replaces a name that the service does not accept by one that is made from it, or from the title of the text. Returns what to tell
+    /// the reader.
+    async fn take_name(&mut self, data: &Value, is_sealed: bool, service: &Service) -> client::Result<String> {
+        let typed = std::mem::take(&mut self.id);
+        let typed = typed.trim();
+        // Everybody sees the name, also of a sealed text.
+        let title = title(data).filter(|_| !is_sealed).unwrap_or_default();
+        let source = if typed.is_empty() { title } else { typed };
+        self.id = offered(self.kind(), source, &self.text, service).await?;
+        let why = if typed.is_empty() {
+            "The draft needs a name.".to_owned()
+        } else {
+            format!(
+                "“{typed}” is not a valid name. Names can contain only the letters A to Z, digits, dots and hyphens."
+            )
+        };
+        let title = if typed.is_empty() || !title.is_empty() {
+            ""
+        } else {
+            " You can put a title in any language on the first line of the text."
+        };
+        let name = &self.id;
+        Ok(format!("{why} Save it as {name}, or choose another name.{title}"))
+    }
+
+    /// Returns whether there is a draft with exactly this text and these terms.
+    async fn is_saved(&self, service: &Service, (data, terms): &(Value, Option<Value>)) -> bool {
+        let now = self.kind().read(service, &self.name()).await;
+        now.is_ok_and(|now| now.state == ContractState::Draft && now.data == *data && now.terms == *terms)
+    }
+
+    async fn write(&self, service: &Service, data: &Value, terms: Option<Value>) -> client::Result<TxId> {
+        let details = DraftDetails {
+            contract: Some(self.contract.trim().to_owned()),
+            terms,
+            ..DraftDetails::default()
+        };
+        self.kind().write(service, &self.name(), data, &details, None).await
+    }
+}
+
+pub(super) async fn form(visit: PageContext, Query(mut new): Query<NewText>) -> Result {
+    if !new.beside.is_empty() {
+        let sealed = terms::in_force(visit.service(), &new.beside).await?;
+        return Ok(shown(&visit, &new, &TermFields::sealed_for_parties_of(&sealed), None));
+    }
+    if !new.again.is_empty()
+        && let Some(last) = removed::last_version(new.kind(), &new.again, visit.service()).await?
+    {
+        new.id.clone_from(&new.again);
+        new.contract = last.contract_id.unwrap_or_default();
+        if sealed_commitment(&last.data).is_none() {
+            (new.text, _) = text_diff::editable(&last.data);
+        }
+        new.look_at_contract(visit.service()).await?;
+        return Ok(shown(
+            &visit,
+            &new,
+            &TermFields::of_terms("", last.terms.as_ref()),
+            None,
+        ));
+    }
+    new.look_at_contract(visit.service()).await?;
+    if new.after.is_empty() {
+        return Ok(shown(&visit, &new, &TermFields::default(), None));
+    }
+    let earlier = terms::in_force(visit.service(), &new.after).await?;
+    let fields = TermFields::of_next(&earlier);
+    let (text, _) = text_diff::editable(&earlier.data);
+    let next = NewText {
+        id: next_name(&earlier.id),
+        text,
+        ..new
+    };
+    Ok(shown(&visit, &next, &fields, None))
+}
+
+pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclosure: Disclosure) -> Result {
+    let mut new = NewText::of_form(&form);
+    let fields = TermFields::of_form(&form);
+    new.look_at_contract(visit.service()).await?;
+    if form.iter().any(|(name, value)| name == "file" && !value.is_empty()) {
+        let why = "You chose a file but have not imported its text. Choose the file again and select “Import text”.";
+        return Ok(shown(&visit, &new, &fields, Some(why)));
+    }
+    if new.has_sealed_contract && new.open != "yes" {
+        let why = "This contract is sealed, but all members can read an annex. Tick the box to allow this, or create a \
+             sealed contract instead.";
+        return Ok(shown(&visit, &new, &fields, Some(why)));
+    }
+    let is_json = new.form != "text" && is_json(&new.text);
+    // Terms without fields go on in the next version.
+    let earlier = match (new.after.as_str(), new.again.as_str()) {
+        ("", "") => None,
+        ("", again) => {
+            let last = removed::last_version(new.kind(), again, visit.service()).await?;
+            last.and_then(|last| last.terms)
+        }
+        (after, _) => terms::in_force(visit.service(), after).await?.terms,
+    };
+    let read = parse(&new.text, is_json).and_then(|data| Ok((data, fields.apply(earlier.as_ref())?)));
+    let (data, terms) = match read {
+        Ok((data, terms)) => (
+            data,
+            Some(terms).filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty())),
+        ),
+        Err(why) => return Ok(shown(&visit, &new, &fields, Some(&why))),
+    };
+    let name = new.name();
+    if !is_name(new.kind(), &name, visit.service()) {
+        let is_sealed = is_sealed(terms.as_ref());
+        let why = new.take_name(&data, is_sealed, visit.service()).await?;
+        return Ok(shown(&visit, &new, &fields, Some(&why)));
+    }
+    // What was removed has no readers any more.
+    if disclosure == Disclosure::Asked
+        && !new.after.is_empty()
+        && let Some(readers) = NewReaders::of(earlier.as_ref(), terms.as_ref())
+    {
+        let disclosing = Disclosing {
+            contract: &new.after,
+            terms: earlier.as_ref(),
+            form: &form,
+            disclose: "/ui/drafts/disclose",
+            keep: "/ui/drafts/new",
+        };
+        return Ok(readers::ask(&visit, &readers, disclosing));
+    }
+    let written = new.clone();
+    let sent = (data.clone(), terms.clone());
+    match visit
+        .session
+        .signed(|service| async move { written.write(&service, &data, terms).await })
+        .await
+    {
+        Ok(_) => Ok(lead_to(&new.kind().address(&new.name()))),
+        // The form was sent twice, and the first time it was saved.
+        Err(why) if why.status() == 409 && new.is_saved(visit.service(), &sent).await => {
+            Ok(lead_to(&new.kind().address(&new.name())))
+        }
+        Err(why) if why.status() == 409 => {
+            let why = format!(
+                "A {} with this name already exists. Choose another name.",
+                new.kind().noun()
+            );
+            Ok(shown(&visit, &new, &fields, Some(&why)))
+        }
+        Err(why) => Ok(shown(&visit, &new, &fields, Some(&crate::refusal::words(&why)))),
+    }
+}
+
+/// Returns whether a text is meant as JSON. A text can begin with a bracket, too: `{Company A} and …`.
+fn is_json(text: &str) -> bool {
+    let text = text.trim_start();
+    let is_object = text
+        .strip_prefix('{')
+        .is_some_and(|rest| rest.trim_start().is_empty() || rest.trim_start().starts_with(['"', '}']));
+    is_object || (text.starts_with('[') && parse(text, true).is_ok())
+}
+
+/// Shows the fields. Their texts are not lost by an error.
+pub(super) fn shown(visit: &PageContext, new: &NewText, fields: &TermFields, problem: Option<&str>) -> Response {
+    let writing = DraftsNewPage {
+        frame: visit.frame(Section::Contracts),
+        kind: new.kind(),
+        new,
+        fields,
+        members: voters(visit),
+        has_parties: true,
+        problem,
+    };
+    form_page(&writing, problem)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_may_be_typed_as_words() {
+        let new = NewText {
+            id: " readmissions by  district ".into(),
+            ..NewText::default()
+        };
+        assert_eq!(new.name(), "readmissions-by-district");
+    }
+
+    #[test]
+    fn json_is_recognized_by_its_beginning() {
+        for (text, expected) in [
+            ("{\"a\": 1", true),
+            (" [1]", true),
+            ("[Draft] We agree", false),
+            ("{Company A} and {Company B} agree", false),
+            ("1. Purpose", false),
+        ] {
+            assert_eq!(is_json(text), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! A draft that somebody has removed: who it was, its last version, and the way to write it again. The ledger keeps all versions.
+
+use askama::{Template, filters::Safe};
+use client::{ClientError, EarlierDraft, LogEntry, LogFilter, Service, sealed_commitment};
+use workflows::TextKind;
+
+use crate::{
+    Act,
+    colleagues::Authors,
+    context::PageContext,
+    page::{Frame, Section, page},
+    person,
+    refusal::Result,
+    sheet,
+};
+
+/// Most pages of the log that are read for the removal.
+const MAX_PAGES: usize = 3;
+
+#[derive(Template)]
+#[template(path = "drafts/removed.html")]
+struct DraftsRemovedPage<'a> {
+    frame: Frame,
+    kind: TextKind,
+    last: &'a EarlierDraft,
+    /// Who has removed it, and when; `None` while the service does not know.
+    by: Option<String>,
+    time: Option<i64>,
+    /// Author of the last version.
+    author: Option<String>,
+    /// The text; `None` if it was sealed, and went with the draft.
+    text: Option<Safe<String>>,
+    may_write: bool,
+}
+
+/// Returns the last version of a draft that is not there any more; `None` if there was none.
+///
+/// # Errors
+/// Those of the service.
+pub(super) async fn last_version(kind: TextKind, id: &str, service: &Service) -> client::Result<Option<EarlierDraft>> {
+    let draft = kind.draft(None, id);
+    let versions = match service.draft_versions(draft) {
+        Ok(versions) => versions.all().await,
+        // Nothing can have this name.
+        Err(_) => return Ok(None),
+    };
+    let last = match versions {
+        Err(ClientError::Refused { .. } | ClientError::NotYet { .. }) => return Ok(None),
+        versions => versions?.pop(),
+    };
+    let Some(version) = last.and_then(|last| last.version.parse().ok()) else {
+        return Ok(None);
+    };
+    service.draft_version(draft, version).await.map(Some)
+}
+
+/// Shows what became of a text that cannot be read. `why` is the answer of the service, which the reader gets about anything but a
+/// removed draft.
+///
+/// # Errors
+/// `why`, and those of the service.
+pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: ClientError) -> Result {
+    if !matches!(why, ClientError::Refused { status: 404, .. }) {
+        return Err(why.into());
+    }
+    let service = visit.service();
+    let Some(last) = last_version(kind, id, service).await? else {
+        return Err(why.into());
+    };
+    let removal = removal(kind, id, service).await?;
+    let made = |by: Option<&str>, transaction: &str| by.map(|by| (by.to_owned(), transaction.to_owned()));
+    let removed = removal
+        .as_ref()
+        .and_then(|entry| made(entry.by.as_deref(), &entry.transaction_id));
+    let written = made(last.by.as_ref().map(|by| by.id.as_str()), &last.version);
+    let both = removed.iter().chain(&written);
+    let authors = Authors::of(visit, both.map(|(by, at)| (by.as_str(), at.as_str()))).await;
+    let named = |one: &Option<(String, String)>| one.as_ref().map(|(by, at)| authors.get(by, at).to_owned());
+    Ok(page(&DraftsRemovedPage {
+        frame: visit.frame(Section::Contracts),
+        kind,
+        by: named(&removed),
+        time: removal.and_then(|entry| entry.time),
+        author: named(&written),
+        text: sealed_commitment(&last.data)
+            .is_none()
+            .then(|| sheet::document(&last.data)),
+        may_write: crate::propose::require_membership(visit).is_ok() && person::may(Act::Draft),
+        last: &last,
+    }))
+}
+
+/// Returns the removal in the log.
+async fn removal(kind: TextKind, id: &str, service: &Service) -> client::Result<Option<LogEntry>> {
+    let subject = (kind != TextKind::Contract).then_some(id);
+    let is_removal = |entry: &LogEntry| {
+        entry.kind == "draft" && entry.subject.as_deref() == subject && entry.text.as_deref() == Some("deleted")
+    };
+    let filter = match kind {
+        TextKind::Contract => LogFilter::of_contract(id),
+        // The log of its contract has no documents that are gone.
+        _ => LogFilter::default(),
+    };
+    let mut pages = service.log(&filter)?;
+    for _ in 0..MAX_PAGES {
+        match pages.next().await {
+            Ok(Some(entries)) => {
+                if let Some(found) = entries.into_iter().find(is_removal) {
+                    return Ok(Some(found));
+                }
+            }
+            Ok(None) | Err(ClientError::NotYet { .. } | ClientError::Refused { .. }) => break,
+            Err(other) => return Err(other),
+        }
+    }
+    Ok(None)
+}

@@ -1,0 +1,207 @@
+//! The terms of a draft: their page, and the contract that they replace.
+
+use askama::{Template, filters::Safe};
+use axum::{extract::Path, response::Response};
+use client::{ClientError, ContractState, Member, Service};
+use http::StatusCode;
+use protocol::JsonFields as _;
+use serde_json::{Map, Value};
+use workflows::{CurrentText, TextKind};
+
+use super::{
+    TextPages as _,
+    fields::TermFields,
+    form_page,
+    merge::refusal,
+    readers::{self, Disclosing, Disclosure, NewReaders},
+    removed,
+};
+use crate::{
+    context::PageContext,
+    page::{Frame, Section, lead_to},
+    proposals::change,
+    refusal::{Refusal, Result},
+};
+
+#[derive(Template)]
+#[template(path = "drafts/terms.html")]
+struct DraftsTermsPage<'a> {
+    frame: Frame,
+    id: &'a str,
+    fields: &'a TermFields,
+    members: Voters<'a>,
+    /// Whether the draft has parties: one without them cannot gain them.
+    has_parties: bool,
+    /// What others have changed since the page was loaded.
+    theirs: Option<Safe<String>>,
+    problem: Option<&'a str>,
+}
+
+/// Ids and names of the members who can be parties.
+pub(super) type Voters<'a> = Vec<(&'a String, &'a str)>;
+
+/// Reads an accepted contract with the terms in force: its parties can have extended those of its text.
+///
+/// # Errors
+/// Those of the service.
+pub(super) async fn in_force(service: &Service, id: &str) -> client::Result<CurrentText> {
+    let mut contract = TextKind::Contract.read(service, id).await?;
+    let terms = match service.contract_terms(id).await {
+        Ok(status) => status.terms,
+        // A draft, or a service that knows no extensions.
+        Err(ClientError::Refused { status: 404 | 405, .. }) => None,
+        Err(other) => return Err(other),
+    };
+    if let Some(terms) = terms.and_then(|terms| serde_json::to_value(terms).ok()) {
+        contract.terms = Some(terms);
+    }
+    Ok(contract)
+}
+
+/// Returns the reason why the service would not accept terms, which only it can know.
+///
+/// # Errors
+/// Those of the service.
+pub(super) async fn obstacle(terms: Option<&Value>, id: &str, service: &Service) -> client::Result<Option<String>> {
+    let Some(replaced) = terms.and_then(|terms| terms.text("replaces")) else {
+        return Ok(None);
+    };
+    if replaced == id {
+        return Ok(Some("A contract cannot replace itself.".into()));
+    }
+    let is_accepted = match service.contract(replaced).await {
+        Err(ClientError::Refused { .. } | ClientError::Name { .. }) => false,
+        contract => contract?.state == ContractState::Accepted,
+    };
+    if !is_accepted {
+        let why = format!(
+            "There is no accepted contract named {replaced} to replace. Enter the name exactly as it appears in the \
+             contract list."
+        );
+        return Ok(Some(why));
+    }
+    let later = match service.contract_terms(replaced).await {
+        Err(ClientError::Refused { .. }) => None,
+        status => status?.replaced_by,
+    };
+    Ok(later
+        .filter(|later| later != id)
+        .map(|later| format!("{replaced} has already been replaced by {later}. Replace {later} instead.")))
+}
+
+pub(super) async fn form(visit: PageContext, Path(id): Path<String>) -> Result {
+    let now = match TextKind::Contract.read(visit.service(), &id).await {
+        Err(why) => return removed::show(TextKind::Contract, &visit, &id, why).await,
+        Ok(now) => now,
+    };
+    if let Some(why) = refusal(&now) {
+        return Err(Refusal::new(StatusCode::CONFLICT, "The terms cannot be edited.", why));
+    }
+    let fields = TermFields::of_terms(&now.version, now.terms.as_ref());
+    Ok(shown(&visit, &id, &fields, has_parties(&now), (None, None)))
+}
+
+pub(super) async fn save(
+    visit: PageContext,
+    id: String,
+    form: Vec<(String, String)>,
+    disclosure: Disclosure,
+) -> Result {
+    let mut fields = TermFields::of_form(&form);
+    let mut now = TextKind::Contract.read(visit.service(), &id).await?;
+    let has_parties = has_parties(&now);
+    let theirs = changed_since(&fields.version, &now, &visit).await?;
+    if refusal(&now).is_none() && theirs.is_some() {
+        let why = "Someone else changed the terms while you were editing. Your terms are shown below. Save again to \
+             overwrite theirs.";
+        fields.version.clone_from(&now.version);
+        return Ok(shown(&visit, &id, &fields, has_parties, (theirs, Some(why))));
+    }
+    let terms = match refusal(&now).map_or_else(|| fields.apply(now.terms.as_ref()), Err) {
+        Ok(terms) => terms,
+        Err(why) => return Ok(shown(&visit, &id, &fields, has_parties, (None, Some(&why)))),
+    };
+    if disclosure == Disclosure::Asked
+        && let Some(readers) = NewReaders::of(now.terms.as_ref(), Some(&terms))
+    {
+        let address = TextKind::Contract.address(&id);
+        let disclosing = Disclosing {
+            contract: &id,
+            terms: now.terms.as_ref(),
+            form: &form,
+            disclose: &format!("{address}/disclose"),
+            keep: &format!("{address}/terms"),
+        };
+        return Ok(readers::ask(&visit, &readers, disclosing));
+    }
+    now.terms = terms
+        .as_object()
+        .is_some_and(|terms| !terms.is_empty())
+        .then_some(terms);
+    let written = visit
+        .session
+        .signed(|service| async move { now.replace(&service, &now.data).await })
+        .await;
+    match written {
+        Ok(_) => Ok(lead_to(&format!("{}#terms", TextKind::Contract.address(&id)))),
+        Err(why) => Ok(shown(
+            &visit,
+            &id,
+            &fields,
+            has_parties,
+            (None, Some(&crate::refusal::words(&why))),
+        )),
+    }
+}
+
+/// Returns the terms with marks where others have changed them since a version; `None` if they are the same.
+async fn changed_since(version: &str, now: &CurrentText, visit: &PageContext) -> Result<Option<Safe<String>>> {
+    if now.version == version {
+        return Ok(None);
+    }
+    let earlier = match now.earlier(visit.service(), version).await {
+        // Nobody knows what the page has shown, so all terms count as new.
+        Err(ClientError::Refused { .. } | ClientError::Malformed { .. }) => None,
+        earlier => earlier?.terms,
+    };
+    let none = Value::Object(Map::new());
+    let [before, after] = [&earlier, &now.terms].map(|terms| terms.as_ref().unwrap_or(&none));
+    if before == after {
+        return Ok(None);
+    }
+    Ok(Some(change::part("", Some(before), Some(after), &visit.names)?.body))
+}
+
+fn has_parties(now: &CurrentText) -> bool {
+    now.terms.as_ref().is_some_and(|terms| terms.get("parties").is_some())
+}
+
+/// Returns the members who can be parties.
+pub(super) fn voters(visit: &PageContext) -> Voters<'_> {
+    let is_listed = |member: &&Member| member.decides();
+    visit
+        .members
+        .iter()
+        .filter(is_listed)
+        .map(|member| (&member.id, visit.names.of(&member.id)))
+        .collect()
+}
+
+fn shown(
+    visit: &PageContext,
+    id: &str,
+    fields: &TermFields,
+    has_parties: bool,
+    (theirs, problem): (Option<Safe<String>>, Option<&str>),
+) -> Response {
+    let choosing = DraftsTermsPage {
+        frame: visit.frame(Section::Contracts),
+        id,
+        fields,
+        members: voters(visit),
+        has_parties,
+        theirs,
+        problem,
+    };
+    form_page(&choosing, problem)
+}

@@ -1,0 +1,538 @@
+//! The inbox: the first request as a whole with its answers, then the other items, and the latest decisions.
+
+mod news;
+mod waiting;
+
+use askama::{Template, filters::Safe};
+use axum::extract::Query;
+use client::{ClientError, InboxItem, InboxKind, Member, Names, Proposal, Service, Switch};
+use futures_util::future::join_all;
+use jiff::civil::Date;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::{
+    context::{PageContext, PartContext, awaiting},
+    live::{self, Known},
+    page::{Frame, Section, page},
+    person::{self, Stage},
+    proposals::{
+        self,
+        answer::{AnswerForm, Draft},
+        change::{self, Part, address},
+        details::ProposalDetails,
+        outlook::lead,
+        show::headline,
+    },
+    questions,
+    refusal::Result,
+    routes::Routes,
+    text::{escape, list, name, phrase, segment},
+};
+
+pub(crate) fn routes() -> Routes {
+    Routes::new()
+        .page("/ui", inbox)
+        .page("/ui/inbox/lists", live)
+        .page("/ui/inbox/waiting", waiting::page)
+}
+
+#[derive(Template)]
+#[template(path = "inbox.html")]
+struct Inbox {
+    frame: Frame,
+    request: Option<FirstRequest>,
+    lists: Safe<String>,
+}
+
+async fn inbox(visit: PageContext) -> Result {
+    let request = FirstRequest::first(&visit).await?;
+    let shown = request.as_ref().map(|request| request.details.proposal.id.as_str());
+    let lists = Lists::load(&visit, &visit.inbox.items, shown).await?;
+    Ok(page(&Inbox {
+        frame: visit.frame(Section::Inbox),
+        lists: lists.part(shown)?.html(),
+        request,
+    }))
+}
+
+// Lists below the first request, which follow the service.
+
+/// Most rows in a list.
+const MAX_ROWS: usize = 3;
+
+/// Most items that wait.
+const MAX_WAITING: usize = 20;
+
+/// Most proposals of the member, with the votes that are missing.
+const MAX_MINE: usize = 5;
+
+/// Number of decisions below which a service is young, so that its next steps are looked for.
+const FEW_DECISIONS: usize = 30;
+
+/// A link with its state, both HTML.
+#[derive(Debug)]
+struct InboxRow {
+    address: String,
+    text: String,
+    state: String,
+    /// End of the day by which to answer, if somebody has set one.
+    answer_by: Option<i64>,
+}
+
+#[derive(Template)]
+#[template(path = "lists.html")]
+struct Lists {
+    /// The first sentences of an inbox without a request.
+    headline: Option<Headline>,
+    /// Items other than the first request.
+    waiting: Vec<InboxRow>,
+    /// Number of items that are not in the list.
+    more: usize,
+    /// What a colleague confirms, or has just confirmed.
+    asked: Vec<InboxRow>,
+    news: Safe<String>,
+    mine: Vec<InboxRow>,
+    /// Number of the member's open proposals that are not in the list.
+    more_mine: usize,
+    decided: Vec<InboxRow>,
+    /// Number of all decisions.
+    decisions: usize,
+    /// Number of all items, which stands in the title of the page.
+    count: usize,
+    /// Name of the reader, for the title.
+    me: String,
+}
+
+/// The first sentences of an inbox without a request: what awaits the member, or the next step of a service that begins.
+enum Headline {
+    First(InboxRow),
+    /// Nobody has invited the founder of a service.
+    Founder,
+    Nothing,
+    /// The service is not open, and a proposal of the member asks for it.
+    Opening,
+    Closed,
+    /// Names of those who may not have their invitations yet, as HTML, and the id of a single one.
+    Invited(String, Option<String>),
+    /// There is no other member.
+    Alone,
+    NoContract,
+}
+
+/// The request that a page shows above the lists.
+#[derive(Debug, Default, Deserialize)]
+struct But {
+    #[serde(default)]
+    but: String,
+}
+
+/// Answers the page that asks for new items.
+async fn live(context: PartContext, Query(But { but }): Query<But>, Query(known): Query<Known>) -> Result {
+    let inbox = awaiting(context.service()).await?;
+    let shown = Some(but.as_str()).filter(|but| !but.is_empty());
+    let lists = Lists::load(&context, &inbox.items, shown).await?;
+    Ok(lists.part(shown)?.answer(&known))
+}
+
+impl Lists {
+    /// Returns the part of the page, which also keeps the number of items up to date.
+    fn part(&self, shown: Option<&str>) -> Result<live::Part> {
+        let address = format!("/ui/inbox/lists?but={}", segment(shown.unwrap_or_default()));
+        let count = if self.count > 0 {
+            format!(" <b>{}</b>", self.count)
+        } else {
+            String::new()
+        };
+        let beside = format!(
+            "<span id=\"inbox-count\" hx-swap-oob=\"innerHTML\">{count}</span><title>{} · {}</title>",
+            title(self.count),
+            escape(&self.me)
+        );
+        Ok(live::Part::new(&address, self)?.with_beside(beside))
+    }
+
+    /// Requests the lists. `shown` is the request that the page shows as a whole, also if it does not wait any more.
+    async fn load(context: &PartContext, items: &[InboxItem], shown: Option<&str>) -> Result<Self, ClientError> {
+        let service = context.service();
+        let names = &context.names;
+        let me = context.session.member_id();
+        let proposals = proposals::latest_first(service).await?;
+        let (mut open, mut closed): (Vec<Proposal>, Vec<Proposal>) = proposals.into_iter().partition(Proposal::is_open);
+        open.retain(|proposal| Some(proposal.proposer_id.as_str()) == me);
+        let decisions = closed.len();
+        let accepted: Vec<String> = closed
+            .iter()
+            .filter(|proposal| Some(proposal.proposer_id.as_str()) == me && proposal.state == "Accepted")
+            .map(|proposal| proposal.id.clone())
+            .collect();
+        let electorate = context.electorate();
+        let more_mine = open.len().saturating_sub(MAX_MINE);
+        open.truncate(MAX_MINE);
+        closed.truncate(MAX_ROWS);
+        let loaded = open
+            .into_iter()
+            .chain(closed)
+            .map(|proposal| ProposalDetails::of(&context.site, &electorate, proposal))
+            .collect::<Vec<_>>();
+        let loaded = join_all(loaded)
+            .await
+            .into_iter()
+            .collect::<Result<Vec<ProposalDetails>, _>>()?;
+        let (open, closed): (Vec<ProposalDetails>, Vec<ProposalDetails>) =
+            loaded.into_iter().partition(|details| details.proposal.is_open());
+        let others: Vec<&InboxItem> = items
+            .iter()
+            .filter(|item| item.kind != InboxKind::Proposal || Some(item.id.as_str()) != shown)
+            .collect();
+        let more = others.len().saturating_sub(MAX_WAITING);
+        let listed = others.into_iter().take(MAX_WAITING).collect::<Vec<_>>();
+        let mut waiting: Vec<InboxRow> = [Stage::Confirm, Stage::Ended]
+            .into_iter()
+            .flat_map(errand_rows)
+            .collect();
+        let errands = waiting.len();
+        waiting.extend(rows(&listed, context).await);
+        let headline = match shown {
+            Some(_) => None,
+            None if waiting.is_empty() => Some(next_step(context, &open, decisions, &accepted).await?),
+            None => {
+                let first = waiting.remove(0);
+                let item = listed.first().filter(|_| errands == 0);
+                let is_founder = item.is_some_and(|item| item.kind == InboxKind::Membership)
+                    && !context.members.iter().any(Member::is_active);
+                Some(if is_founder {
+                    Headline::Founder
+                } else {
+                    Headline::First(first)
+                })
+            }
+        };
+        Ok(Self {
+            headline,
+            waiting,
+            more,
+            asked: [Stage::Signed, Stage::Asked]
+                .into_iter()
+                .flat_map(errand_rows)
+                .collect(),
+            news: news::section(&context.site, service, names).await,
+            mine: open
+                .iter()
+                .map(|details| row(details, names, missing(details, names, me)))
+                .collect(),
+            more_mine,
+            decided: closed
+                .iter()
+                .map(|details| row(details, names, proposals::summary(details, names)))
+                .collect(),
+            decisions,
+            count: items.len() + errands,
+            me: context.me().to_owned(),
+        })
+    }
+}
+
+/// Returns the title of the inbox without the name of the reader.
+fn title(count: usize) -> String {
+    if count > 0 {
+        format!("Inbox ({count})")
+    } else {
+        "Inbox".to_owned()
+    }
+}
+
+/// Returns the signatures for two people that are at a stage.
+fn errand_rows(stage: Stage) -> Vec<InboxRow> {
+    let rows = person::errands(stage).into_iter().map(|errand| InboxRow {
+        text: escape(&errand.words),
+        state: crate::text::moment(errand.since).0,
+        address: errand.address,
+        answer_by: None,
+    });
+    rows.collect()
+}
+
+/// Describes items, with the requests of proposals.
+async fn rows(items: &[&InboxItem], context: &PartContext) -> Vec<InboxRow> {
+    let service = context.service();
+    let names = &context.names;
+    let requests = items.iter().map(|item| request(item, service, names));
+    let (requests, sentences) = tokio::join!(
+        join_all(requests.collect::<Vec<_>>()),
+        questions::sentences(service, items)
+    );
+    let rows = items.iter().zip(requests.into_iter().zip(sentences));
+    rows.map(|(item, (request, sentence))| InboxRow {
+        answer_by: context.site.agent().answer_by(item),
+        ..waiting_row(item, request.or(sentence), names)
+    })
+    .collect()
+}
+
+/// Returns the next step of a service that begins; for others, that nothing awaits the member. `mine` are the open proposals of the
+/// reader, and `accepted` the ids of those that were accepted.
+async fn next_step(
+    context: &PartContext,
+    mine: &[ProposalDetails],
+    decisions: usize,
+    accepted: &[String],
+) -> client::Result<Headline> {
+    let service = context.service();
+    let members = &context.members;
+    let may_propose = context.my_record().is_some_and(|me| me.decides());
+    if !may_propose || decisions > FEW_DECISIONS {
+        return Ok(Headline::Nothing);
+    }
+    let asks = |action: &str| {
+        mine.iter()
+            .any(|details| details.actions.iter().any(|one| one.name == action))
+    };
+    if !service.is_open().await? {
+        let is_asked = asks("transition_service_to_open");
+        return Ok(if is_asked { Headline::Opening } else { Headline::Closed });
+    }
+    let invited: Vec<&Member> = members.iter().filter(|member| !member.is_active()).collect();
+    // Others than the one who has invited them cannot know whether the file was sent.
+    if !invited.is_empty() && has_invited(service, accepted).await {
+        let names: Vec<String> = invited
+            .iter()
+            .map(|member| name(context.names.of(&member.id)))
+            .collect();
+        let single = invited.first().filter(|_| invited.len() == 1);
+        return Ok(Headline::Invited(list(&names), single.map(|member| member.id.clone())));
+    }
+    if members.len() == 1 && !asks("set_member") {
+        return Ok(Headline::Alone);
+    }
+    if members.len() > 1 && service.contracts(None).await?.is_empty() {
+        return Ok(Headline::NoContract);
+    }
+    Ok(Headline::Nothing)
+}
+
+/// Returns whether accepted proposals have invited members. A young service has few of them.
+async fn has_invited(service: &Service, accepted: &[String]) -> bool {
+    let actions = accepted.iter().map(|id| service.proposal_actions(id));
+    let actions = join_all(actions.collect::<Vec<_>>()).await;
+    let mut actions = actions.into_iter().flatten().flatten();
+    actions.any(|action| action.name == "set_member")
+}
+
+fn row(details: &ProposalDetails, names: &Names, state: String) -> InboxRow {
+    let request = workflows::request(&details.actions, names).capitalized();
+    InboxRow {
+        address: address(&details.proposal.id),
+        text: phrase(&request).0,
+        state,
+        answer_by: None,
+    }
+}
+
+/// Says whose signature an open proposal waits for.
+fn missing(details: &ProposalDetails, names: &Names, me: Option<&str>) -> String {
+    let others = proposals::people(&details.missing().unwrap_or_default(), names, me);
+    if others.is_empty() {
+        proposals::summary(details, names)
+    } else {
+        format!("Waiting for {}", list(&others))
+    }
+}
+
+/// Describes the request of a proposal; `None` if it was decided and removed.
+async fn request(item: &InboxItem, service: &Service, names: &Names) -> Option<String> {
+    let actions = match item.kind {
+        InboxKind::Proposal => service.proposal_actions(&item.id).await.ok()?,
+        _ => return None,
+    };
+    Some(phrase(&workflows::request(&actions, names).capitalized()).0)
+}
+
+/// Returns the day that a summary ends with, as `15 January 2027`.
+fn day_in(summary: &str) -> Option<String> {
+    let mut words = summary.rsplit([' ', ',', '(', ')']);
+    let day = words.find_map(|word| word.parse::<Date>().ok())?;
+    Some(day.strftime("%-d %B %Y").to_string())
+}
+
+/// Describes an item, with the request of a proposal, or the sentence of an analysis. Names in braces are inserted as HTML.
+fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> InboxRow {
+    let contract = item.contract.as_deref().unwrap_or_default();
+    let by = item.by.as_deref().map(|by| name(names.of(by)));
+    let template = match item.kind {
+        InboxKind::Membership => "Verify the service and accept your invitation to become a member",
+        InboxKind::Invitation => "You have been invited as a user: {id}",
+        InboxKind::UserDocument if request.is_some() => "An analysis needs your approval: {request}",
+        InboxKind::Review if request.is_some() => "An answer needs your review: {request}",
+        InboxKind::Result if request.is_some() => "An answer is ready: {request}",
+        InboxKind::UserDocument => "The document {id} needs your approval",
+        InboxKind::Review => "A result from {contract} needs your review: {result}",
+        InboxKind::Result => "A result from {contract} is ready: {result}",
+        InboxKind::Resume => "The service has restarted. Confirm that nothing is missing from the ledger",
+        InboxKind::Rollback => {
+            "Review your consents after the rollback. None of your data will be released until you confirm them"
+        }
+        InboxKind::Certificate => "Run cgs member renew to renew {summary}",
+        InboxKind::ServiceCertificate => "Vote to renew {summary}. Note: {pods}",
+        InboxKind::CaBundle => "Vote to renew {summary}",
+        InboxKind::Recovery if item.contract.is_none() => {
+            "The service was recovered without you. Verify and sign its state before any of your data can be released"
+        }
+        InboxKind::Recovery => "Verify and sign the service state to resume {summary}",
+        InboxKind::Date => "Sign the service state again to correct the {summary}",
+        InboxKind::Withdrawal => "Clean rooms for {contract} are blocked following the {summary}",
+        InboxKind::TokenIssuer => "Fix {summary}. Its users will be locked out when the keys change",
+        InboxKind::Rules => "Vote to adopt the {summary}",
+        InboxKind::Rehearsal => "Run cgs member rehearse to check that your key can decrypt your recovery share",
+        InboxKind::OwnRemoval => {
+            "All other members have voted to remove you{ on }. Sign any request to cancel the removal"
+        }
+        InboxKind::SpareKey => {
+            "Your spare key will be replaced{ on }. If you did not request this, run cgs member show"
+        }
+        InboxKind::Budget | InboxKind::Limit => "Usage alert for {contract}: {summary}",
+        InboxKind::Software => "Clean rooms for {contract} are running {summary}",
+        InboxKind::Removal => "All other members have voted to remove a member ({summary})",
+        _ => "{request}",
+    };
+    let field = |field: &str| match field {
+        "id" => name(&item.id),
+        "contract" => name(contract),
+        "result" => name(item.summary.strip_prefix("result").unwrap_or(&item.summary).trim()),
+        "pods" => escape(workflows::PODS_AFTER_RENEWAL),
+        " on " => day_in(&item.summary).map_or_else(String::new, |day| format!("{field}{day}")),
+        "request" if request.is_some() => request.clone().unwrap_or_default(),
+        _ => escape(&item.summary),
+    };
+    let parts = template.split(['{', '}']).enumerate();
+    let text = parts.map(|(at, part)| if at % 2 == 0 { part.to_owned() } else { field(part) });
+    let since = item.since.map(|at| crate::text::moment(at).0);
+    InboxRow {
+        address: agent::item_page(item),
+        text: text.collect(),
+        state: [by, since].into_iter().flatten().collect::<Vec<_>>().join(", "),
+        answer_by: None,
+    }
+}
+
+/// The proposal that waits first, with its answers.
+struct FirstRequest {
+    address: String,
+    headline: Safe<String>,
+    lead: Safe<String>,
+    answer_by: Option<i64>,
+    details: ProposalDetails,
+    parts: Vec<Part>,
+    /// Whether the whole change stands in the inbox.
+    is_short: bool,
+    answer: Option<AnswerForm>,
+    /// The accepted contract that the member can stop, with the address of its consent.
+    stop: Option<(String, String)>,
+}
+
+impl FirstRequest {
+    /// Reads the first proposal in the inbox, unless it was decided in the meantime.
+    async fn first(visit: &PageContext) -> Result<Option<Self>> {
+        if person::awaiting() > 0 {
+            // A colleague waits, and comes first.
+            return Ok(None);
+        }
+        let Some(item) = visit.inbox.items.iter().find(|item| item.kind == InboxKind::Proposal) else {
+            return Ok(None);
+        };
+        let service = visit.service();
+        let details = ProposalDetails::load(&visit.site, &visit.electorate(), &item.id).await?;
+        if !details.proposal.is_open() {
+            return Ok(None);
+        }
+        let (parts, stop) = tokio::join!(change::parts(&details, visit), stop(&details, service));
+        let parts = parts?;
+        let stop = stop?;
+        let is_short = change::is_short(&parts) && details.personal.is_empty();
+        if is_short {
+            change::note_shown(&details, &parts, visit);
+        }
+        let answer = visit
+            .my_record()
+            .filter(|_| is_short)
+            .and_then(|me| AnswerForm::new(&details, visit, me, &Draft::default()));
+        Ok(Some(Self {
+            address: address(&details.proposal.id),
+            headline: headline(&details, visit),
+            lead: Safe(lead(&details, visit.into())),
+            answer_by: visit.site.agent().answer_by(item),
+            parts,
+            is_short,
+            answer,
+            stop,
+            details,
+        }))
+    }
+}
+
+/// Returns the accepted contract that a proposal is about, if all parties consent to its execution.
+async fn stop(details: &ProposalDetails, service: &Service) -> Result<Option<(String, String)>, ClientError> {
+    let contract = details.actions.iter().find_map(|action| {
+        let args = action.args.as_ref()?;
+        let replaced = args
+            .get("contract")
+            .and_then(|contract| contract.get("terms")?.get("replaces"));
+        replaced.or_else(|| args.get("contractId")).and_then(Value::as_str)
+    });
+    let Some(contract) = contract else { return Ok(None) };
+    match service.contract_option(contract, "execution").await {
+        Ok(status) if status.status == Switch::Enabled => Ok(Some((
+            contract.to_owned(),
+            format!("/ui/contracts/{}/consent", segment(contract)),
+        ))),
+        Ok(_) | Err(ClientError::Refused { .. }) => Ok(None),
+        Err(other) => Err(other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_removal_names_its_day_and_whom_it_concerns() {
+        let said = |kind: &str, summary: &str| {
+            let item = json!({"kind": kind, "id": "a", "summary": summary});
+            waiting_row(&serde_json::from_value(item).unwrap(), None, &Names::default()).text
+        };
+        assert_eq!(
+            said("ownRemoval", "removal of ada on 2027-01-15"),
+            "All other members have voted to remove you on 15 January 2027. Sign any request to cancel the removal"
+        );
+        assert!(
+            said("spareKey", "replacement of my spare key on 2027-01-15")
+                .contains("will be replaced on 15 January 2027.")
+        );
+    }
+
+    #[test]
+    fn each_kind_of_item_leads_to_its_page_and_stays_text() {
+        let item = |kind: &str| {
+            let item = json!({"kind": kind, "id": "a/b", "contract": "<i>", "summary": "result <b>", "by": "<u>"});
+            waiting_row(&serde_json::from_value(item).unwrap(), None, &Names::default())
+        };
+        for (kind, address) in [
+            ("membership", "/ui/start"),
+            ("resume", "/ui/restart"),
+            ("userDocument", "/ui/user-documents/a%2Fb"),
+            ("review", "/ui/contracts/%3Ci%3E/results/a%2Fb"),
+            ("result", "/ui/contracts/%3Ci%3E/results/a%2Fb"),
+            ("proposal", "/ui/proposals/a%2Fb"),
+        ] {
+            let row = item(kind);
+            assert_eq!(row.address, address);
+            let html = row.text + &row.state;
+            assert!(
+                !["<i>", "<b>", "<u>"].iter().any(|markup| html.contains(markup)),
+                "{kind}: {html}"
+            );
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! News in the inbox: what the member may want to know, until the reader has seen it. They await no signature.
+
+use askama::{Template, filters::Safe};
+use client::{DraftId, Names, News, NewsKind, Service, TxId};
+use futures_util::future::join_all;
+use serde_json::Value;
+
+use crate::{
+    reading::shown,
+    site::Site,
+    text::{escape, last_day_in_words, name, phrase},
+};
+
+/// Most news in the list.
+const MAX_ROWS: usize = 10;
+
+/// Seconds for which a decision is news.
+const DECISION_SECONDS: i64 = 7 * 24 * 3600;
+
+#[derive(Template)]
+#[template(path = "news.html")]
+struct Section {
+    rows: Vec<NewsRow>,
+    /// Number of news that are not in the list.
+    more: usize,
+}
+
+/// News with their page.
+struct NewsRow {
+    address: String,
+    text: Safe<String>,
+    time: Option<i64>,
+}
+
+/// Renders the list; empty without news.
+pub(super) async fn section(site: &Site, service: &Service, names: &Names) -> Safe<String> {
+    let mut news = site.agent().news().await;
+    news.retain(|one| !is_read(site, service, one));
+    let more = news.len().saturating_sub(MAX_ROWS);
+    news.truncate(MAX_ROWS);
+    let rows = news.iter().map(|one| row(one, service, names));
+    let section = Section {
+        rows: join_all(rows.collect::<Vec<_>>()).await,
+        more,
+    };
+    // The template has no part that can fail.
+    Safe(section.render().unwrap_or_default())
+}
+
+/// Returns whether the reader has seen the page with the news. The end of a contract stays news until then.
+fn is_read(site: &Site, service: &Service, news: &News) -> bool {
+    let contract = news.contract.as_deref().unwrap_or_default();
+    let has_shown = |draft: DraftId<'_>| site.readings().of(draft, service).has_shown(&news.event);
+    match (news.kind, &news.document) {
+        (NewsKind::Draft, _) => has_shown(DraftId::Contract(contract)),
+        (NewsKind::Document, Some(id)) => has_shown(DraftId::MemberDocument { contract, id }),
+        (NewsKind::Comment, _) => {
+            let thing = format!("comments/{contract}");
+            let last = shown::before(site.agent(), service, &thing, &String::new());
+            last.and_then(|(last, _)| last.parse::<TxId>().ok()) >= news.transaction()
+        }
+        (NewsKind::Accepted, _) => {
+            let thing = format!("in-force/{contract}");
+            shown::before(site.agent(), service, &thing, &Value::Null).is_some()
+        }
+        (NewsKind::Decision, _) => news.time.is_some_and(|time| time < client::now() - DECISION_SECONDS),
+        _ => false,
+    }
+}
+
+async fn row(news: &News, service: &Service, names: &Names) -> NewsRow {
+    let contract = name(news.contract.as_deref().unwrap_or_default());
+    let by = news.by.as_deref().map_or("Someone".into(), |by| name(names.of(by)));
+    let text = match news.kind {
+        NewsKind::Draft => format!("{by} saved a new version of the draft {contract}"),
+        NewsKind::Document => {
+            let document = name(news.document.as_deref().unwrap_or_default());
+            format!("{by} added the document {document} to {contract}")
+        }
+        NewsKind::Comment => format!("{by} commented on {contract}"),
+        NewsKind::Ending => {
+            let day = news.ends.map(last_day_in_words).unwrap_or_default();
+            format!("{contract} expires on {day}")
+        }
+        NewsKind::Accepted => format!("{contract} has been agreed. View the signed copy"),
+        _ => decision(news, service, names).await,
+    };
+    NewsRow {
+        address: agent::news_page(news),
+        text: Safe(text),
+        time: news.time,
+    }
+}
+
+/// Describes the decision on a proposal of the member.
+async fn decision(news: &News, service: &Service, names: &Names) -> String {
+    let state = escape(news.state.as_deref().unwrap_or("Decided"));
+    let actions = match &news.proposal {
+        Some(proposal) => service.proposal_actions(proposal).await.ok(),
+        None => None,
+    };
+    let request = match actions {
+        Some(actions) => phrase(&workflows::request(&actions, names)).0,
+        None => escape(news.summary.as_deref().unwrap_or_default()),
+    };
+    format!("{state}: your proposal to {request}")
+}

@@ -1,0 +1,222 @@
+//! Users, who work with contracts and have no vote, and their invitations.
+
+use client::{Change, ChangeKind, ClientError, Service, User, UserIdentity, UserInvitation};
+use crypto::Certificate;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::times;
+use crate::text::segment;
+
+/// Most users on a page.
+const PAGE: usize = 50;
+
+/// Query of the list.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Search {
+    /// Part of a name or id.
+    find: String,
+    /// Number of users before those on the page.
+    after: usize,
+}
+
+/// A part of the users, and the open invitations.
+#[derive(Debug)]
+pub(super) struct Users {
+    pub(super) find: String,
+    /// Number of all users.
+    pub(super) all: usize,
+    /// Number of users that match the search.
+    pub(super) found: usize,
+    pub(super) shown: Vec<Person>,
+    /// Query for the next page.
+    pub(super) next: Option<String>,
+    pub(super) invitations: Vec<Invited>,
+    /// Number of further invitations.
+    pub(super) more_invitations: usize,
+}
+
+/// A user.
+#[derive(Debug)]
+pub(super) struct Person {
+    pub(super) id: String,
+    pub(super) name: String,
+    /// How the user signs in.
+    pub(super) sign_in: String,
+    /// Time of the last change.
+    pub(super) changed: Option<i64>,
+    /// Name of the proposal that removes the user.
+    pub(super) removal: &'static str,
+}
+
+/// An invitation.
+#[derive(Debug)]
+pub(super) struct Invited {
+    pub(super) id: String,
+    /// What the token of the invited user must say.
+    pub(super) claims: String,
+    /// Whether a user has accepted it, whom the members can admit now.
+    pub(super) is_accepted: bool,
+}
+
+impl Users {
+    /// Requests users and invitations. Callers who may not see them get none.
+    pub(super) async fn of(service: &Service, search: Search) -> client::Result<Self> {
+        let (users, identities, invitations, user_changes, identity_changes) = tokio::join!(
+            service.users(),
+            service.user_identities(),
+            service.user_invitations(),
+            service.changes(ChangeKind::Users),
+            service.changes(ChangeKind::Identities),
+        );
+        let mut people = dated(visible(users)?, user_changes)?;
+        people.extend(dated(visible(identities)?, identity_changes)?);
+        people.sort_by_key(|person| std::cmp::Reverse(person.changed));
+        let open = visible(invitations)?
+            .into_iter()
+            .filter(|one| one.status != "Finalized")
+            .map(Invited::from);
+        Ok(Self::page(people, open.collect(), search))
+    }
+
+    fn page(people: Vec<Person>, mut invitations: Vec<Invited>, search: Search) -> Self {
+        let Search { find, after } = search;
+        let wanted = find.trim().to_lowercase();
+        let has = |text: &str| text.to_lowercase().contains(&wanted);
+        let all = people.len();
+        let found: Vec<Person> = people
+            .into_iter()
+            .filter(|one| has(&one.name) || has(&one.id) || has(&one.sign_in))
+            .collect();
+        let count = found.len();
+        let end = after.saturating_add(PAGE);
+        let next = (end < count).then(|| format!("?find={}&after={end}#users", segment(&find)));
+        invitations.retain(|one| has(&one.claims) || has(&one.id));
+        invitations.sort_by_key(|one| !one.is_accepted);
+        let more_invitations = invitations.len().saturating_sub(PAGE);
+        invitations.truncate(PAGE);
+        let shown = found.into_iter().skip(after).take(PAGE).collect();
+        Self {
+            find,
+            all,
+            found: count,
+            shown,
+            next,
+            invitations,
+            more_invitations,
+        }
+    }
+}
+
+/// Returns users with the times at which they have changed last.
+fn dated<T: Into<Person>>(users: Vec<T>, changes: client::Result<Vec<Change>>) -> client::Result<Vec<Person>> {
+    let times = times(changes)?;
+    let mut people: Vec<Person> = users.into_iter().map(Into::into).collect();
+    for person in &mut people {
+        person.changed = times.get(&person.id).copied();
+    }
+    Ok(people)
+}
+
+/// Returns a list, or none if the caller may not see it, or the service is not open yet.
+pub(super) fn visible<T>(list: client::Result<Vec<T>>) -> client::Result<Vec<T>> {
+    match list {
+        Err(ClientError::Refused { .. }) => Ok(Vec::new()),
+        list => list,
+    }
+}
+
+impl From<User> for Person {
+    fn from(user: User) -> Self {
+        let certificate = Certificate::from_pem(&user.certificate).ok();
+        let subject = certificate.as_ref().map_or("", Certificate::subject);
+        let name = protocol::given_name(user.data())
+            .unwrap_or_else(|| subject.strip_prefix("CN=").unwrap_or(subject))
+            .to_owned();
+        Self {
+            name,
+            sign_in: "Certificate".into(),
+            changed: None,
+            removal: "user-removal",
+            id: user.id,
+        }
+    }
+}
+
+impl From<UserIdentity> for Person {
+    fn from(user: UserIdentity) -> Self {
+        let UserIdentity { id, data, .. } = user;
+        let sign_in = match data.tenant_id.strip_prefix("https://") {
+            Some(issuer) => format!("Token from {issuer}"),
+            None => format!("Token from tenant {}", data.tenant_id),
+        };
+        Self {
+            name: data.identifier.unwrap_or_else(|| id.clone()),
+            sign_in,
+            changed: None,
+            removal: "identity-removal",
+            id,
+        }
+    }
+}
+
+impl From<UserInvitation> for Invited {
+    fn from(invitation: UserInvitation) -> Self {
+        let value = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let values = invitation.claims.values().flatten().map(value).collect::<Vec<_>>();
+        Self {
+            claims: values.join(", "),
+            is_accepted: invitation.status == "Accepted",
+            id: invitation.id,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn person(number: usize) -> Person {
+        let user =
+            json!({"id": format!("u{number}"), "data": {"tenantId": "t", "identifier": format!("Ana {number}")}});
+        serde_json::from_value::<UserIdentity>(user).unwrap().into()
+    }
+
+    #[test]
+    fn a_long_list_has_pages() {
+        let page = |find: &str, after| {
+            let search = Search {
+                find: find.into(),
+                after,
+            };
+            Users::page((0..120).map(person).collect(), Vec::new(), search)
+        };
+        let first = page("ana", 0);
+        assert_eq!((first.all, first.found, first.shown.len()), (120, 120, PAGE));
+        assert_eq!(first.next.as_deref(), Some("?find=ana&after=50#users"));
+        let last = page("", 100);
+        assert_eq!((last.shown.len(), last.next), (20, None));
+        assert_eq!(page("ANA 11", 0).found, 11);
+        assert_eq!(page("", usize::MAX).shown.len(), 0);
+    }
+
+    #[test]
+    fn accepted_invitations_come_first() {
+        let invitation = |id: &str, status: &str| {
+            let one =
+                json!({"invitationId": id, "status": status, "claims": {"preferred_username": ["a@x"], "tid": [5]}});
+            Invited::from(serde_json::from_value::<UserInvitation>(one).unwrap())
+        };
+        let list = vec![invitation("a", "Open"), invitation("b", "Accepted")];
+        let users = Users::page(Vec::new(), list, Search::default());
+        let shown: Vec<_> = users
+            .invitations
+            .iter()
+            .map(|one| (one.id.as_str(), one.claims.as_str()))
+            .collect();
+        assert_eq!(shown, [("b", "a@x, 5"), ("a", "a@x, 5")]);
+    }
+}

@@ -1,0 +1,362 @@
+//! Clean room policies in plain words.
+
+use askama::{Template, filters::Safe};
+use attestation::{EvidenceKind, trusted_verifiers, uvm::AZURE_ISSUER};
+use serde_json::{Map, Value};
+use workflows::policy_lint::{HOST_DATA, NO_HOST_DATA, allows_everything, check_claim};
+
+use crate::text::{escape, hash};
+
+/// Claims about who has signed the system below the containers. One sentence describes them together.
+const ENDORSEMENT: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
+/// Ends of the names of claims about a signed release of the software. One sentence describes them together.
+const RELEASE: [&str; 4] = ["software-issuer", "software-feed", "software-svn", "software-ledgers"];
+/// Length from which hexadecimal digits are a digest.
+const MIN_DIGEST_DIGITS: usize = 32;
+
+/// A sentence about clean rooms, and the claims that prove it.
+pub(crate) struct Claim {
+    pub(crate) sentence: String,
+    /// Whether the policy admits what it should not.
+    pub(crate) is_bad: bool,
+    /// The claims with their values, as HTML.
+    pub(crate) proof: Safe<String>,
+}
+
+/// The claims for one kind of evidence. The kinds are alternatives.
+pub(crate) struct Alternative {
+    /// Such as "A group of containers proves".
+    pub(crate) title: String,
+    pub(crate) claims: Vec<Claim>,
+}
+
+#[derive(Template)]
+#[template(path = "policy.html")]
+struct Policy {
+    alternatives: Vec<Alternative>,
+}
+
+/// Renders a policy; an empty text for one without claims.
+pub(crate) fn html(policy: &Map<String, Value>) -> askama::Result<Safe<String>> {
+    let alternatives = alternatives(policy);
+    Policy { alternatives }.render().map(Safe)
+}
+
+/// Returns what each kind of clean rooms has to prove. What none can prove stands at the end, so that nothing is left out.
+pub(crate) fn alternatives(policy: &Map<String, Value>) -> Vec<Alternative> {
+    let alternative = |kind: &EvidenceKind| Alternative {
+        title: format!("{} must meet these requirements", kind.holder),
+        claims: claims(&kind.part(policy)),
+    };
+    let mut alternatives: Vec<Alternative> = EvidenceKind::of_policies().map(alternative).collect();
+    let unknown = policy.iter().filter(|(name, _)| EvidenceKind::of_claim(name).is_none());
+    alternatives.push(Alternative {
+        title: "No clean room can meet these requirements".to_owned(),
+        claims: claims(&unknown.map(|(name, values)| (name.clone(), values.clone())).collect()),
+    });
+    alternatives.retain(|alternative| !alternative.claims.is_empty());
+    alternatives
+}
+
+/// Returns the claims of a policy in words.
+fn claims(policy: &Map<String, Value>) -> Vec<Claim> {
+    let mut claims = Vec::new();
+    if let Some(values) = policy.get(HOST_DATA) {
+        claims.push(containers(values));
+    }
+    if let Some(values) = policy.get("x-ms-sevsnpvm-is-debuggable") {
+        let is_open = list(values).contains(&&Value::Bool(true));
+        let sentence = if is_open {
+            "Debugging is allowed, so the host can see inside the clean room."
+        } else {
+            "Debugging is disabled, so the host cannot see inside the clean room."
+        };
+        claims.push(Claim {
+            sentence: sentence.into(),
+            is_bad: is_open,
+            proof: proof("x-ms-sevsnpvm-is-debuggable", values),
+        });
+    }
+    let endorsement = endorsement(policy);
+    let has_endorsement = endorsement.is_some();
+    let release = release(policy);
+    let has_release = release.is_some();
+    claims.extend(endorsement);
+    claims.extend(release);
+    let told = [HOST_DATA, "x-ms-sevsnpvm-is-debuggable"];
+    let is_told = |name: &str| {
+        told.contains(&name)
+            || (has_endorsement && ENDORSEMENT.contains(&name))
+            || (has_release && RELEASE.iter().any(|one| name.ends_with(one)))
+    };
+    let others = policy.iter().filter(|(name, _)| !is_told(name));
+    claims.extend(others.map(|(name, values)| Claim {
+        sentence: sentence(name, values),
+        is_bad: false,
+        proof: proof(name, values),
+    }));
+    claims
+}
+
+/// Describes the containers that may run. Some policies allow every one.
+fn containers(values: &Value) -> Claim {
+    if !open_containers(values).is_empty() {
+        return Claim {
+            sentence: "Any program can run in the clean room, because its container policy allows everything."
+                .to_owned(),
+            is_bad: true,
+            proof: proof(HOST_DATA, values),
+        };
+    }
+    let digests = list(values).into_iter().filter(|value| *value != NO_HOST_DATA).count();
+    let sentence = match digests {
+        0 => "No containers are currently allowed.".to_owned(),
+        1 => "The clean room runs only the agreed containers.".to_owned(),
+        more => format!("The clean room runs only one of the {more} agreed sets of containers."),
+    };
+    Claim {
+        sentence,
+        is_bad: false,
+        proof: proof(HOST_DATA, values),
+    }
+}
+
+/// Returns the host data in a claim that stands for container policies that allow every program.
+fn open_containers(host_data: &Value) -> Vec<&Value> {
+    let mut open = list(host_data);
+    open.retain(|value| allows_everything(value));
+    open
+}
+
+/// Returns whether a policy accepts a container policy that allows every program.
+pub(crate) fn allows_any_program(policy: &Map<String, Value>) -> bool {
+    policy
+        .get(HOST_DATA)
+        .is_some_and(|values| !open_containers(values).is_empty())
+}
+
+/// Returns the warnings about a policy that its sentences do not say already.
+pub(crate) fn warnings(policy: &Map<String, Value>) -> Vec<String> {
+    let open = policy.get(HOST_DATA).map(open_containers).unwrap_or_default();
+    let told: Vec<String> = open
+        .into_iter()
+        .flat_map(|value| check_claim(HOST_DATA, value))
+        .collect();
+    let mut warnings = workflows::policy_lint::check_policy(policy);
+    warnings.retain(|warning| !told.contains(warning));
+    warnings
+}
+
+/// Describes who has signed the system below the containers.
+fn endorsement(policy: &Map<String, Value>) -> Option<Claim> {
+    let [did, feed, release] = ENDORSEMENT.map(|name| policy.get(name));
+    let release = release.and_then(|values| list(values).into_iter().map(text).next());
+    let release = release
+        .map(|release| format!(" (version {release} or later)"))
+        .unwrap_or_default();
+    let is_foreign = did.is_some_and(|values| list(values).into_iter().any(|value| value != AZURE_ISSUER));
+    let sentence = match (did, feed) {
+        (None, None) if release.is_empty() => return None,
+        _ if is_foreign => format!(
+            "The underlying virtual machine{release} is signed by an issuer other than Microsoft. Whoever holds that \
+             issuer's key controls what runs in it."
+        ),
+        (Some(_), _) => format!("The underlying virtual machine{release} is signed by its publisher."),
+        _ => format!("The underlying virtual machine{release} comes from the agreed product line."),
+    };
+    let proofs = ENDORSEMENT
+        .iter()
+        .filter_map(|name| Some(proof(name, policy.get(*name)?).0));
+    Some(Claim {
+        sentence,
+        is_bad: is_foreign,
+        proof: Safe(proofs.collect::<Vec<_>>().join("<br>")),
+    })
+}
+
+/// Describes whose signed releases may run.
+fn release(policy: &Map<String, Value>) -> Option<Claim> {
+    let named = RELEASE.map(|end| policy.iter().find(|(name, _)| name.ends_with(end)));
+    let said = |claim: Option<(&String, &Value)>| {
+        let values = claim.map(|(_, values)| list(values)).unwrap_or_default();
+        values.into_iter().map(text).collect::<Vec<_>>().join(" or ")
+    };
+    let [issuer, feed, version, ledgers] = named;
+    issuer?;
+    let proofs = named.iter().flatten().map(|(name, values)| proof(name, values).0);
+    Some(Claim {
+        sentence: format!(
+            "The clean room runs version {} or later of {}, signed by its publisher and registered with {}. New \
+             versions do not require a vote.",
+            said(version),
+            said(feed),
+            said(ledgers)
+        ),
+        is_bad: false,
+        proof: Safe(proofs.collect::<Vec<_>>().join("<br>")),
+    })
+}
+
+/// Describes a claim that has no words of its own.
+fn sentence(name: &str, values: &Value) -> String {
+    let value = list(values).into_iter().map(text).collect::<Vec<_>>().join(" or ");
+    match name {
+        "x-ms-sevsnpvm-launchmeasurement" => "The underlying virtual machine starts exactly as agreed.".into(),
+        "x-ms-sevsnpvm-migration-allowed" if value == "false" => {
+            "The clean room cannot be moved to another machine.".into()
+        }
+        "x-ms-sevsnpvm-smt-allowed" if value == "false" => {
+            "The clean room does not share processor cores with other workloads.".into()
+        }
+        "vm-configuration-secure-boot" if value == "true" => "The machine boots only signed software.".into(),
+        "container-nonce-bound" | "machine-nonce-bound" => "The evidence is freshly generated for each request.".into(),
+        "uvm_endorsements-ledgers" => {
+            format!("The underlying virtual machine's signature is registered with {value}.")
+        }
+        "iss" => "The workload's token comes from this issuer.".into(),
+        "sub" | "oid" | "appid" => "The token identifies this workload.".into(),
+        "tid" => "The token identifies this organisation.".into(),
+        "verifier" => {
+            let policy = Map::from_iter([(name.to_owned(), values.clone())]);
+            let owners = trusted_verifiers(&policy).join(" or ");
+            format!("{owners} is trusted to verify the clean room. No one else sees its evidence.")
+        }
+        _ if name.ends_with("-age") => {
+            format!("Third-party information about the machine is no more than {value} days old.")
+        }
+        _ if name.ends_with("-gpu-measres") && value == "success" => {
+            "The GPUs run the driver and firmware published by NVIDIA.".into()
+        }
+        _ if RELEASE.iter().any(|end| name.ends_with(end)) => "The signed software version matches this value.".into(),
+        _ if name.ends_with("-svn") => format!("The firmware is version {value} or later."),
+        _ if name.starts_with("pcr") => "The machine has booted exactly the agreed software.".into(),
+        _ => "The evidence contains exactly this value.".into(),
+    }
+}
+
+fn proof(name: &str, values: &Value) -> Safe<String> {
+    let is_digest = |value: &&Value| {
+        value
+            .as_str()
+            .is_some_and(|text| text.len() >= MIN_DIGEST_DIGITS && text.bytes().all(|digit| digit.is_ascii_hexdigit()))
+    };
+    let values = list(values);
+    if values.iter().any(is_digest) {
+        let digests: Vec<String> = values.iter().map(|value| hash(&text(value)).0).collect();
+        return Safe(format!("<code>{}</code> {}", escape(name), digests.join(" or ")));
+    }
+    let values: Vec<String> = values.into_iter().map(text).collect();
+    Safe(format!(
+        "<code>{}: {}</code>",
+        escape(name),
+        escape(&values.join(" or "))
+    ))
+}
+
+/// Returns the accepted values of a claim; some policies have a single one.
+fn list(values: &Value) -> Vec<&Value> {
+    values
+        .as_array()
+        .map_or_else(|| vec![values], |values| values.iter().collect())
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn of(policy: &Value) -> Vec<Claim> {
+        claims(policy.as_object().unwrap())
+    }
+
+    #[test]
+    fn a_policy_is_a_few_sentences() {
+        let policy = json!({
+            "uvm_endorsements-did": [AZURE_ISSUER],
+            "uvm_endorsements-svn": ["101"],
+            "x-ms-sevsnpvm-hostdata": ["ab".repeat(32)],
+            "x-ms-sevsnpvm-is-debuggable": [false],
+            "pcr4": ["<b>"],
+        });
+        let claims = of(&policy);
+        let sentences: Vec<&str> = claims.iter().map(|claim| claim.sentence.as_str()).collect();
+        assert_eq!(
+            sentences,
+            [
+                "The clean room runs only the agreed containers.",
+                "Debugging is disabled, so the host cannot see inside the clean room.",
+                "The underlying virtual machine (version 101 or later) is signed by its publisher.",
+                "The machine has booted exactly the agreed software."
+            ]
+        );
+        assert!(
+            claims[0].proof.0.contains("<span>abababab</span>"),
+            "{}",
+            claims[0].proof.0
+        );
+        assert_eq!(claims[3].proof.0, "<code>pcr4: &#60;b&#62;</code>");
+        assert!(claims.iter().all(|claim| !claim.is_bad));
+    }
+
+    #[test]
+    fn another_issuer_than_the_maker_is_named() {
+        let claims = of(&json!({"uvm_endorsements-did": [AZURE_ISSUER, "did:x509:0"]}));
+        assert!(claims[0].is_bad && claims[0].sentence.contains("an issuer other than Microsoft"));
+    }
+
+    #[test]
+    fn a_policy_that_allows_debugging_says_so() {
+        for values in [json!([true]), json!([false, true]), json!(true)] {
+            let claims = of(&json!({ "x-ms-sevsnpvm-is-debuggable": values.clone() }));
+            assert!(
+                claims[0].is_bad && claims[0].sentence.contains("can see inside"),
+                "{values}"
+            );
+        }
+        assert!(
+            of(&json!({"x-ms-sevsnpvm-hostdata": ["none"]}))[0]
+                .sentence
+                .starts_with("No containers")
+        );
+        assert!(of(&json!({})).is_empty());
+        // The digest of the policy with which tools of Azure allow every container.
+        let open = of(
+            &json!({"x-ms-sevsnpvm-hostdata": ["73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"]}),
+        );
+        assert!(
+            open[0].is_bad && open[0].sentence.starts_with("Any program"),
+            "{}",
+            open[0].sentence
+        );
+    }
+
+    #[test]
+    fn every_claim_of_a_policy_is_shown() {
+        let policy = json!({"container-software-feed": ["trainer"], "uvm_endorsements-svn": [], "no-such-claim": [1]});
+        let html = html(policy.as_object().unwrap()).unwrap().0;
+        for name in policy.as_object().unwrap().keys() {
+            assert!(html.contains(name), "{name}: {html}");
+        }
+        assert!(html.contains("No clean room can meet these requirements"), "{html}");
+    }
+
+    #[test]
+    fn kinds_of_evidence_are_alternatives() {
+        let one = html(json!({"x-ms-sevsnpvm-hostdata": ["ab"]}).as_object().unwrap())
+            .unwrap()
+            .0;
+        let two = html(
+            json!({"x-ms-sevsnpvm-hostdata": ["ab"], "oid": ["u"]})
+                .as_object()
+                .unwrap(),
+        )
+        .unwrap()
+        .0;
+        assert!(!one.contains("<h3>") && two.matches("<h3>").count() == 2, "{two}");
+    }
+}

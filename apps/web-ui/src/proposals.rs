@@ -1,0 +1,287 @@
+//! Decisions: the page of a proposal with its effect and votes, and the list of all.
+
+pub(crate) mod answer;
+pub(crate) mod change;
+pub(crate) mod deciders;
+pub(crate) mod details;
+pub(crate) mod outlook;
+pub(crate) mod show;
+
+use std::collections::HashMap;
+
+use askama::{Template, filters::Safe};
+use axum::{
+    extract::{Path, Query},
+    response::{IntoResponse, Response},
+};
+use client::{Action, Ballot, ChangeKind, Names, Proposal, Service};
+use futures_util::future::join_all;
+use serde::Deserialize;
+
+use crate::{
+    Act,
+    context::{PageContext, PartContext},
+    live::{self, Known},
+    page::{Frame, Section, page as respond},
+    refusal::Result,
+    routes::Routes,
+    signatures::{self, Signature},
+    text::{self, list, name, phrase},
+};
+use change::address;
+pub(crate) use deciders::Electorate;
+use details::ProposalDetails;
+use outlook::Reader;
+
+pub(crate) fn routes() -> Routes {
+    Routes::new()
+        .page("/ui/proposals", page)
+        .page("/ui/proposals/{id}", show::page)
+        .page("/ui/proposals/{id}/signed", show::signed)
+        .page("/ui/proposals/{id}/votes", live)
+        .page("/ui/proposals/{id}/vote", show::back)
+        .form("/ui/proposals/{id}/vote", Act::Votes, show::vote)
+        .page("/ui/proposals/{id}/withdraw", show::back)
+        .form("/ui/proposals/{id}/withdraw", Act::Proposals, show::withdraw)
+}
+
+// All decisions, newest first.
+
+/// Proposals on a page.
+const PER_PAGE: usize = 20;
+
+#[derive(Debug, Deserialize)]
+struct Wanted {
+    #[serde(default)]
+    page: usize,
+}
+
+struct ProposalRow {
+    address: String,
+    /// These three are HTML.
+    request: String,
+    by: String,
+    state: String,
+}
+
+#[derive(Template)]
+#[template(path = "proposals.html")]
+struct ProposalsPage {
+    frame: Frame,
+    rows: Vec<ProposalRow>,
+    first: usize,
+    count: usize,
+    open: usize,
+    newer: Option<usize>,
+    older: Option<usize>,
+}
+
+async fn page(visit: PageContext, Query(wanted): Query<Wanted>) -> Result {
+    let service = visit.service();
+    let mut proposals = latest_first(service).await?;
+    proposals.sort_by_key(|one| !one.is_open());
+    let count = proposals.len();
+    let open = proposals.iter().filter(|proposal| proposal.is_open()).count();
+    let number = wanted.page.min(count.saturating_sub(1) / PER_PAGE);
+    let first = number * PER_PAGE;
+    let shown: Vec<Proposal> = proposals.into_iter().skip(first).take(PER_PAGE).collect();
+    let electorate = visit.electorate();
+    let loaded = join_all(
+        shown
+            .into_iter()
+            .map(|one| ProposalDetails::of(&visit.site, &electorate, one))
+            .collect::<Vec<_>>(),
+    )
+    .await;
+    let rows = loaded
+        .into_iter()
+        .map(|details| Ok(row(&details?, &visit)))
+        .collect::<Result<Vec<ProposalRow>>>()?;
+    Ok(respond(&ProposalsPage {
+        frame: visit.frame(Section::Inbox),
+        first: first + 1,
+        newer: number.checked_sub(1),
+        older: Some(number + 1).filter(|_| first + rows.len() < count),
+        rows,
+        count,
+        open,
+    }))
+}
+
+fn row(details: &ProposalDetails, visit: &PageContext) -> ProposalRow {
+    ProposalRow {
+        address: address(&details.proposal.id),
+        request: phrase(&workflows::request(&details.actions, &visit.names).capitalized()).0,
+        by: name(visit.names.of(&details.proposal.proposer_id)),
+        state: summary(details, &visit.names),
+    }
+}
+
+/// Shows actions as text, for those who read the signed request word for word.
+pub(crate) fn word_for_word(actions: &[Action]) -> Response {
+    let text: Vec<String> = actions
+        .iter()
+        .map(|action| {
+            let arguments = action.args.as_ref().map(text_diff::lines).unwrap_or_default();
+            format!("{} {arguments}\n", action.name)
+        })
+        .collect();
+    text_diff::visible(&text.join("\n")).into_owned().into_response()
+}
+
+/// Submits a ballot, with a reason unless that is empty.
+///
+/// # Errors
+/// Those of the service.
+pub(crate) async fn vote(service: &Service, proposal: &str, ballot: &Ballot, reason: &str) -> client::Result<Proposal> {
+    if reason.is_empty() {
+        service.vote(proposal, ballot).await
+    } else {
+        service.vote_with_reason(proposal, ballot, reason).await
+    }
+}
+
+/// Returns all proposals, the one that has changed last first.
+///
+/// # Errors
+/// Those of the service.
+pub(crate) async fn latest_first(service: &Service) -> client::Result<Vec<Proposal>> {
+    let (proposals, changes) = tokio::join!(service.proposals(), service.changes(ChangeKind::Decisions));
+    let mut proposals = proposals?;
+    let changes = changes?;
+    let ranks: HashMap<&str, usize> = changes
+        .iter()
+        .enumerate()
+        .map(|(rank, change)| (change.id.as_str(), rank))
+        .collect();
+    proposals.sort_by_key(|one| ranks.get(one.id.as_str()).copied().unwrap_or(usize::MAX));
+    Ok(proposals)
+}
+
+// Votes on a proposal, which follow the service.
+
+/// The part of a page with the votes.
+#[derive(Template)]
+#[template(path = "votes.html")]
+struct Votes {
+    summary: Safe<String>,
+    signatures: Safe<String>,
+}
+
+/// Answers the page that asks for new votes.
+async fn live(context: PartContext, Path(id): Path<String>, Query(known): Query<Known>) -> Result {
+    let electorate = context.electorate();
+    let (details, rules) = tokio::join!(
+        ProposalDetails::load(&context.site, &electorate, &id),
+        context.site.has_shipped_rules(context.service())
+    );
+    let details = details?;
+    let reader = Reader::new(&context, rules?);
+    // What the votes mean stands above the change.
+    let lead = outlook::lead(&details, reader);
+    let beside = format!("<p id=\"outlook\" hx-swap-oob=\"innerHTML\">{lead}</p>");
+    let part = live::Part::new(&of(&id), &votes(&details, reader.names, reader.me))?;
+    Ok(part.with_beside(beside).answer(&known))
+}
+
+/// Renders the votes.
+pub(crate) fn part(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Result<Safe<String>> {
+    live::part(&of(&details.proposal.id), &votes(details, names, me))
+}
+
+fn of(id: &str) -> String {
+    format!("{}/votes", address(id))
+}
+
+fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Votes {
+    let signature = |voter: details::Voter| Signature {
+        name: names.of(&voter.id).to_owned(),
+        is_me: me == Some(voter.id.as_str()),
+        vote: voter.vote,
+        time: voter.time,
+        reason: voter.reason,
+        is_needed: voter.is_needed,
+    };
+    let mut signatures: Vec<Signature> = details.voters().into_iter().map(signature).collect();
+    // Votes are in their order, missing ones in that of the names, with the reader's at the end.
+    signatures.sort_by_cached_key(|one| {
+        let is_missing = one.vote.is_none();
+        (
+            is_missing,
+            is_missing && one.is_me,
+            if is_missing { one.name.clone() } else { String::new() },
+        )
+    });
+    Votes {
+        summary: Safe(summary(details, names)),
+        signatures: signatures::html(&signatures),
+    }
+}
+
+/// Returns the names of members as HTML, sorted, and "you" at the end.
+pub(crate) fn people(ids: &[String], names: &Names, me: Option<&str>) -> Vec<String> {
+    let is_me = |id: &&String| me == Some(id.as_str());
+    let mut people: Vec<String> = ids
+        .iter()
+        .filter(|id| !is_me(id))
+        .map(|id| name(names.of(id)))
+        .collect();
+    people.sort_unstable();
+    people.extend(ids.iter().find(is_me).map(|_| "you".to_owned()));
+    people
+}
+
+/// Says how things stand, in HTML.
+pub(crate) fn summary(details: &ProposalDetails, names: &Names) -> String {
+    let proposal = &details.proposal;
+    let voters = details.voters();
+    let by = |vote: bool| {
+        let names = voters
+            .iter()
+            .filter(|voter| voter.vote == Some(vote))
+            .map(|voter| name(names.of(&voter.id)));
+        list(&names.collect::<Vec<_>>())
+    };
+    let on = details
+        .decided()
+        .map(|at| format!(", {}", text::moment(at).0))
+        .unwrap_or_default();
+    match proposal.state.as_str() {
+        "Open" => {
+            let needed = voters.iter().filter(|voter| voter.is_needed);
+            let signed = needed.clone().filter(|voter| voter.vote == Some(true)).count();
+            match (signed, needed.count()) {
+                _ if !details.has_known_deciders() => {
+                    let have = if signed == 1 { "member has" } else { "members have" };
+                    format!(
+                        "{signed} {have} signed. This service's custom rules determine whose signatures are required."
+                    )
+                }
+                (0, _) => "No one has signed yet.".to_owned(),
+                (signed, all) => format!("Signed by {signed} of {all}."),
+            }
+        }
+        "Accepted" => format!("<b>Accepted</b>{on}"),
+        "Rejected" if by(false).is_empty() => format!("<b class=\"no\">Rejected</b>{on}"),
+        "Rejected" => format!("<b class=\"no\">Rejected</b> by {}{on}", by(false)),
+        "Withdrawn" => format!("<b>Withdrawn</b> by {}{on}", name(names.of(&proposal.proposer_id))),
+        "Failed" => format!("<b class=\"no\">Failed</b> without making any changes{on}"),
+        "Dropped" => format!("<b>Dropped</b> as a result of another decision{on}"),
+        other => format!("{}{on}", crate::text::escape(other)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reader_is_named_last() {
+        let ids = ["c", "a", "b"].map(str::to_owned);
+        assert_eq!(
+            people(&ids, &Names::default(), Some("a")),
+            ["<bdi>b</bdi>", "<bdi>c</bdi>", "you"]
+        );
+        assert_eq!(people(&ids, &Names::default(), None).len(), 3);
+    }
+}

@@ -1,0 +1,187 @@
+//! The reader's answer to a proposal: the form below it, and what can be signed.
+
+use client::{MAX_REASON_CHARS, Member, sealed_commitment};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::details::ProposalDetails;
+use crate::{context::PageContext, form};
+
+/// The form below a proposal.
+#[derive(Debug)]
+pub(crate) struct AnswerForm {
+    /// Digest of the signed actions.
+    pub(crate) seen: String,
+    /// Digest of the state that the effect was computed for.
+    pub(crate) basis: String,
+    /// The subject in the text of the buttons.
+    pub(crate) subject: String,
+    /// Consequence of a yes vote.
+    pub(crate) approve: Result<String, String>,
+    /// Consequence of a no vote.
+    pub(crate) reject: &'static str,
+    pub(crate) reason: Option<String>,
+}
+
+/// An answer that was not accepted, for the next try.
+#[derive(Debug, Default)]
+pub(crate) struct Draft {
+    pub(crate) reason: String,
+    pub(crate) error: Option<String>,
+}
+
+/// The form as the reader has sent it.
+#[derive(Debug, Deserialize)]
+pub(super) struct GivenAnswer {
+    pub(super) vote: Vote,
+    #[serde(default)]
+    pub(super) reason: String,
+    pub(super) seen: String,
+    #[serde(default)]
+    basis: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Vote {
+    Yes,
+    No,
+}
+
+impl AnswerForm {
+    /// Creates the form; `None` if the member has voted, or its vote does not matter.
+    pub(crate) fn new(details: &ProposalDetails, visit: &PageContext, member: &Member, draft: &Draft) -> Option<Self> {
+        if !details.awaits(member) {
+            return None;
+        }
+        let approve = match details.missing() {
+            Some(missing) if missing == [member.id.clone()] => {
+                "Everyone else has signed, so the proposal takes effect immediately. You cannot undo your signature."
+            }
+            Some(_) => "The proposal takes effect once everyone has signed. You cannot undo your signature.",
+            None => {
+                "This service's custom rules determine whose signatures are required. You cannot undo your signature."
+            }
+        };
+        let reject = match (
+            visit.has_shipped_rules,
+            workflows::ends_with_rejection(&details.actions),
+        ) {
+            (false, _) => "This service's custom rules determine what happens next. You cannot undo your signature.",
+            (true, true) => "This ends the vote for everyone.",
+            (true, false) => "This prevents the proposal from being accepted. You cannot undo your signature.",
+        };
+        Some(Self {
+            seen: form::seen(&details.signed()),
+            basis: form::seen(&details.basis()),
+            subject: subject(details),
+            approve: details.unknown_person().map_or_else(|| Ok(approve.to_owned()), Err),
+            reject,
+            reason: (!has_sealed_text(details)).then(|| draft.reason.clone()),
+        })
+    }
+}
+
+/// Returns the name of the text that a proposal is about, or `this proposal`.
+fn subject(details: &ProposalDetails) -> String {
+    let mut texts = details.actions.iter().filter_map(|action| {
+        let name = match action.name.as_str() {
+            "set_contract" => "contractId",
+            "set_member_document" => "documentId",
+            _ => return None,
+        };
+        action.args.as_ref()?.get(name)?.as_str()
+    });
+    let first = texts.next().filter(|_| texts.next().is_none());
+    first.unwrap_or("this proposal").to_owned()
+}
+
+/// Returns whether a proposal has a text that only the parties read. Everybody can read the reason of a vote.
+fn has_sealed_text(details: &ProposalDetails) -> bool {
+    let data = |action: &client::Action| action.args.as_ref()?.get("contract")?.get("data").cloned();
+    details
+        .actions
+        .iter()
+        .filter_map(data)
+        .any(|data: Value| sealed_commitment(&data).is_some())
+}
+
+/// Returns the reason why an answer cannot be signed.
+pub(super) fn problem(details: &ProposalDetails, given: &GivenAnswer, reason: &str) -> Option<String> {
+    let length = reason.chars().count();
+    if length > MAX_REASON_CHARS {
+        return Some(format!(
+            "The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}."
+        ));
+    }
+    if !reason.is_empty() && has_sealed_text(details) {
+        return Some("The text is sealed, but a reason would be visible to everyone. Leave the reason blank.".into());
+    }
+    if given.vote == Vote::No {
+        return None;
+    }
+    if given.basis != form::seen(&details.basis()) {
+        return Some(
+            "Another decision has changed the effect of this proposal. Review it again before you sign.".into(),
+        );
+    }
+    details.unknown_person()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::proposals::details::tests::details;
+
+    fn contract(data: Value) -> ProposalDetails {
+        let contract = json!([{"name": "set_contract", "args": {"contractId": "trial", "contract": {"data": data}}}]);
+        details(&contract, &json!({}), &[])
+    }
+
+    #[test]
+    fn an_answer_is_signed_for_what_was_shown_only() {
+        let details = contract(json!("text"));
+        let given = |vote, basis: &str| GivenAnswer {
+            vote,
+            reason: String::new(),
+            seen: String::new(),
+            basis: basis.into(),
+        };
+        let basis = form::seen(&details.basis());
+        assert_eq!(problem(&details, &given(Vote::Yes, &basis), ""), None);
+        assert!(
+            problem(&details, &given(Vote::Yes, "other"), "")
+                .unwrap()
+                .contains("Review it again")
+        );
+        // A rejection is possible whatever the effect is.
+        assert_eq!(problem(&details, &given(Vote::No, "other"), ""), None);
+        let long = "ü".repeat(MAX_REASON_CHARS + 1);
+        assert!(
+            problem(&details, &given(Vote::No, ""), &long)
+                .unwrap()
+                .contains("1001 characters")
+        );
+    }
+
+    #[test]
+    fn a_sealed_text_has_no_public_reason() {
+        let details = contract(json!({"sealed": "ab".repeat(32)}));
+        let given = GivenAnswer {
+            vote: Vote::No,
+            reason: String::new(),
+            seen: String::new(),
+            basis: String::new(),
+        };
+        assert!(problem(&details, &given, "since § 3 …").is_some() && problem(&details, &given, "").is_none());
+    }
+
+    #[test]
+    fn buttons_name_a_single_text() {
+        assert_eq!(subject(&contract(json!(1))), "trial");
+        let other = json!([{"name": "remove_member", "args": {"member_id": "m"}}]);
+        assert_eq!(subject(&details(&other, &json!({}), &[])), "this proposal");
+    }
+}

@@ -1,0 +1,356 @@
+//! The change that a proposal makes, as parts of a page: texts, terms and policies in words, then the other records.
+
+mod earlier;
+mod policies;
+mod records;
+mod text;
+
+use askama::{Template, filters::Safe};
+use client::{ClientError, Names, Service, Write};
+use protocol::tables::CONTRACT_TERMS;
+use serde_json::Value;
+use workflows::check::{Finding, Severity, check_actions};
+
+use super::details::ProposalDetails;
+use crate::{
+    context::PageContext,
+    findings,
+    propose::meaning,
+    reading::sealed::SealedClauses,
+    refusal::Result,
+    sheet::TimeLimit,
+    terms::{Fact, facts, risks},
+    text::{escape, phrase, segment},
+};
+pub(crate) use policies::{policy_part, proposed_policy_part};
+use text::Text;
+
+/// Most characters of a change that is answered in the inbox: as much as fits on a screen.
+const MAX_SHORT_CHARS: usize = 1200;
+
+/// A part of a page about a change.
+pub(crate) struct Part {
+    pub(crate) title: String,
+    /// Stands beside the title.
+    pub(crate) note: String,
+    pub(crate) body: Safe<String>,
+    /// What stays the same, with its heading.
+    pub(crate) rest: Option<(String, Safe<String>)>,
+    /// The clauses of a sealed text in this part.
+    pub(crate) sealed: Option<SealedClauses>,
+}
+
+impl Part {
+    pub(crate) fn new(title: &str, note: impl Into<String>, body: Safe<String>) -> Self {
+        Self {
+            title: title.to_owned(),
+            note: note.into(),
+            body,
+            rest: None,
+            sealed: None,
+        }
+    }
+}
+
+/// Returns the parts of the page about the change.
+pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Result<Vec<Part>> {
+    let service = visit.service();
+    let names = &visit.names;
+    let limit = TimeLimit::new();
+    let (earlier, texts, policies, deployments, meaning, risks, warnings) = tokio::join!(
+        earlier::parts(details, visit, limit),
+        text::load(details, &visit.site, service),
+        policies::load(details, service),
+        deployments(details, service),
+        meaning(details, visit),
+        risks(&visit.site, service),
+        warnings(details, service)
+    );
+    let texts = texts?;
+    let risks = risks?;
+    let policies = policies?;
+    let deployments = deployments?;
+    let meaning = meaning?;
+    let is_explained = meaning.as_ref().is_some_and(|meaning| meaning.is_complete);
+    let mut parts: Vec<Part> = meaning
+        .into_iter()
+        .map(|meant| Part::new(meant.title, "", meant.html))
+        .collect();
+    parts.extend(departures(details, service, names).await?);
+    let renewed = renewed_budgets(details, service).await?;
+    for text in &texts {
+        parts.extend(text.mistake(details.proposal.is_open()));
+        // The terms come first: who, until when, and who gets results.
+        let mut terms = text.terms(details, names)?;
+        if let Some((first, brief)) = terms.first_mut().zip(text.brief(&risks)) {
+            first.body.0 += &brief;
+        }
+        parts.extend(terms);
+        parts.extend(text.parts(limit));
+    }
+    parts.extend(renewed);
+    parts.extend(extensions(details, &texts, names)?);
+    parts.extend(policies.iter().filter_map(|policy| policy.part(&[])));
+    parts.extend(policies::without_effect(details, &policies)?);
+    parts.extend(earlier?);
+    parts.extend(deployments);
+    parts.extend(records::part(
+        details,
+        &texts,
+        &policies,
+        names,
+        (parts.is_empty(), is_explained),
+        limit,
+    )?);
+    parts.extend(warnings?);
+    Ok(parts)
+}
+
+/// Returns the part with the findings for the actions of an open proposal, if there are any.
+async fn warnings(details: &ProposalDetails, service: &Service) -> Result<Option<Part>> {
+    if !details.proposal.is_open() {
+        return Ok(None);
+    }
+    let findings = check_actions(&details.actions, service).await?;
+    let paragraph = |finding: &Finding| format!("<p class=\"no\">{}</p>", escape(&finding_sentence(finding)));
+    let body: String = findings.iter().map(paragraph).collect();
+    Ok((!body.is_empty()).then(|| Part::new("Before you sign", "", Safe(body))))
+}
+
+/// Returns a finding as a sentence. It is not capitalised, because it can begin with the name of a member, contract or claim.
+pub(crate) fn finding_sentence(finding: &Finding) -> String {
+    let label = if finding.severity == Severity::Note {
+        "Note"
+    } else {
+        "Warning"
+    };
+    format!("{label}: {}.", finding.text)
+}
+
+/// Notes that a page shows the texts of a proposal as a whole, in these parts.
+pub(crate) fn note_shown(details: &ProposalDetails, parts: &[Part], visit: &PageContext) {
+    if !details.proposal.is_open() {
+        return;
+    }
+    let service = visit.service();
+    text::note_shown(details, &visit.site, service);
+    for sealed in parts.iter().filter_map(|part| part.sealed.as_ref()) {
+        sealed.note(visit.site.agent(), service);
+    }
+}
+
+/// Says what ends with the members whom an open proposal removes, the contracts first.
+async fn departures(details: &ProposalDetails, service: &Service, names: &Names) -> Result<Vec<Part>> {
+    let is_about_members = |name: &str| ["remove_member", "set_member_data"].contains(&name);
+    if !details.proposal.is_open() || !details.actions.iter().any(|action| is_about_members(&action.name)) {
+        return Ok(Vec::new());
+    }
+    let members = service.members().await?;
+    let removed = details.actions.iter().any(|action| action.name == "remove_member");
+    let mut lines = Vec::new();
+    for id in workflows::leaving(&details.actions, members.iter()) {
+        let contracts = service.contracts_of_member(id).await?;
+        lines.extend(
+            workflows::Departure {
+                name: names.of(id),
+                contracts: &contracts,
+                removed,
+            }
+            .lines(),
+        );
+    }
+    let mut items: String = lines.iter().map(|line| format!("<li>{}</li>", escape(line))).collect();
+    for (id, removal) in service.removals().await? {
+        if removal.proposal_id == details.proposal.id {
+            let name = escape(names.of(&id));
+            let end = crate::text::moment(removal.until).0;
+            items += &format!(
+                "<li>All other members have agreed. Unless {name} signs a request first, the removal takes \
+                     effect: {end}</li>"
+            );
+        }
+    }
+    let part = Part::new("Consequences", "", Safe(format!("<ul>{items}</ul>")));
+    Ok(if items.is_empty() { Vec::new() } else { vec![part] })
+}
+
+/// Says for each budget of a contract that would replace another one whether it goes on or begins anew.
+async fn renewed_budgets(details: &ProposalDetails, service: &Service) -> Result<Option<Part>> {
+    if !details.proposal.is_open() {
+        return Ok(None);
+    }
+    let mut items = String::new();
+    for action in &details.actions {
+        let terms = action.args.as_ref().and_then(|args| args.pointer("/contract/terms"));
+        let Some(terms) = terms.filter(|_| action.name == "set_contract").cloned() else {
+            continue;
+        };
+        let Ok(terms) = serde_json::from_value::<client::Terms>(terms) else {
+            continue;
+        };
+        let Some(spent) = service.spending_before(&terms).await? else {
+            continue;
+        };
+        for budget in workflows::terms::renewed_budgets(&terms, &spent) {
+            items += &format!("<li>{}</li>", phrase(&budget).0);
+        }
+    }
+    let part = Part::new("Budgets", "", Safe(format!("<ul>{items}</ul>")));
+    Ok(Some(part).filter(|_| !items.is_empty()))
+}
+
+/// Judges the deployments that an open proposal would make.
+async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec<Part>> {
+    if !details.proposal.is_open() {
+        return Ok(Vec::new());
+    }
+    let plans = match deployment::plans_of(service, &details.proposal.id, &details.actions).await {
+        // Of a contract that is not accepted yet.
+        Err(ClientError::Refused { .. }) => Vec::new(),
+        plans => plans?,
+    };
+    let part = |plan: deployment::Plan| {
+        let found = plan.check(None);
+        Ok(Part::new(
+            "Deployment",
+            findings::verdict(&found),
+            findings::html(&found)?,
+        ))
+    };
+    plans.into_iter().filter(|plan| !plan.is_empty()).map(part).collect()
+}
+
+/// Returns whether a change is short enough to be answered in the inbox.
+pub(crate) fn is_short(parts: &[Part]) -> bool {
+    parts.iter().map(|part| visible_chars(&part.body.0)).sum::<usize>() <= MAX_SHORT_CHARS
+}
+
+impl Part {
+    /// Returns whether it has place beside others, such as the terms of a contract above a link to its text.
+    pub(crate) fn is_brief(&self) -> bool {
+        visible_chars(&self.body.0) <= MAX_SHORT_CHARS
+    }
+}
+
+/// Counts the characters outside tags.
+fn visible_chars(html: &str) -> usize {
+    html.split('<')
+        .map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text).chars().count())
+        .sum()
+}
+
+/// Returns the address of a proposal.
+pub(crate) fn address(proposal: &str) -> String {
+    format!("/ui/proposals/{}", segment(proposal))
+}
+
+#[derive(Template)]
+#[template(path = "terms.html")]
+struct Terms {
+    facts: Vec<Fact>,
+}
+
+/// Puts each new item beside the earlier one that is about the same, and then what is gone.
+fn paired<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<(Option<T>, Option<T>)> {
+    let mut pairs = Vec::new();
+    for now in new {
+        let earlier = old.iter().position(|one| is_same(one, &now)).map(|at| old.remove(at));
+        pairs.push((earlier, Some(now)));
+    }
+    pairs.extend(old.into_iter().map(|gone| (Some(gone), None)));
+    pairs
+}
+
+/// Marks how a piece of HTML changes.
+fn marked(before: Option<&str>, after: Option<&str>) -> String {
+    let before = before.map(|before| format!("<del>{before}</del>"));
+    let after = after.map(|after| format!("<ins>{after}</ins>"));
+    before.into_iter().chain(after).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the part about terms; those that change are marked.
+pub(crate) fn part(title: &str, before: Option<&Value>, after: Option<&Value>, names: &Names) -> Result<Part> {
+    let old = before
+        .map(|before| facts(Some(before), None, &[], names))
+        .unwrap_or_default();
+    let pairs = paired(old, facts(after, None, &[], names), |old, new| old.label == new.label);
+    let mut changes = 0;
+    let mut shown = Vec::new();
+    for (earlier, now) in pairs {
+        let text = |fact: &Option<Fact>| fact.as_ref().map(|fact| fact.text.0.clone());
+        let was = text(&earlier);
+        let is = text(&now);
+        // Without earlier terms, everything is new.
+        let is_marked = before.is_some() && was != is;
+        changes += usize::from(is_marked);
+        shown.extend(now.or(earlier).map(|fact| Fact {
+            text: if is_marked {
+                Safe(marked(was.as_deref(), is.as_deref()))
+            } else {
+                fact.text
+            },
+            ..fact
+        }));
+    }
+    let note = match (before, changes) {
+        (None, _) => "",
+        (_, 0) => "No changes.",
+        _ => "Changes are highlighted.",
+    };
+    Ok(Part::new(title, note, Safe(Terms { facts: shown }.render()?)))
+}
+
+/// Returns the key of a record, if it is a text.
+fn key(write: &Write) -> Option<&str> {
+    write.key.as_ref().and_then(Value::as_str)
+}
+
+/// Returns the parts about contracts whose terms are extended.
+fn extensions(details: &ProposalDetails, texts: &[Text], names: &Names) -> Result<Vec<Part>> {
+    let writes = details
+        .writes()
+        .iter()
+        .filter(|write| write.table == CONTRACT_TERMS && write.after.is_some());
+    let extended = writes.filter(|write| !texts.iter().any(|text| text.covers(write)));
+    let terms = |value: &Option<Value>| value.as_ref().and_then(|value| value.get("terms")).cloned();
+    extended
+        .map(|write| {
+            let title = format!("Terms of {}", key(write).unwrap_or_default());
+            part(
+                &title,
+                terms(&write.before).as_ref(),
+                terms(&write.after).as_ref(),
+                names,
+            )
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_what_is_read_counts_as_length() {
+        assert_eq!(visible_chars("<p class=\"x\">ab<b>ü</b></p> d"), 5);
+        let part = |chars: usize| Part::new("", "", Safe(format!("<p>{}</p>", "x".repeat(chars))));
+        assert!(is_short(&[part(600), part(600)]) && !is_short(&[part(600), part(601)]));
+    }
+
+    #[test]
+    fn changed_terms_are_marked() {
+        let [old, new] = ["2100-06-30T00:00:00Z", "2100-12-31T00:00:00Z"].map(|end| json!({ "validUntil": end }));
+        let part = |before: Option<&Value>| part("", before, Some(&new), &Names::default()).ok().unwrap();
+        let changed = part(Some(&old));
+        assert!(
+            changed.body.0.contains("<del>") && changed.body.0.contains("<ins>"),
+            "{}",
+            changed.body.0
+        );
+        assert_eq!(changed.body.0.matches("<ins>").count(), 1);
+        assert_eq!(part(Some(&new)).note, "No changes.");
+        assert!(!part(None).body.0.contains("<ins>"));
+    }
+}

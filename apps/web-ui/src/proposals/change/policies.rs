@@ -1,0 +1,314 @@
+//! Policies of clean rooms in proposals, in words, with marks where they change.
+
+use askama::{Template, filters::Safe};
+use client::{ClientError, Service, Write};
+use protocol::{
+    JsonFields as _,
+    tables::{NEXT_POLICIES, POLICIES},
+};
+use serde_json::{Map, Value};
+
+use super::{Part, key, marked, paired};
+use crate::{
+    judgement::warning,
+    policy::{self, Alternative},
+    proposals::details::ProposalDetails,
+    refusal::Result,
+    text::escape,
+};
+
+/// Name of the action that changes a policy.
+pub(super) const ACTION: &str = "set_clean_room_policy";
+
+/// The policy of a contract, before and after a proposal.
+pub(super) struct ChangedPolicy {
+    contract: String,
+    before: Map<String, Value>,
+    after: Map<String, Value>,
+    /// Time from which it holds, if that is not the acceptance.
+    from: Option<String>,
+}
+
+/// A claim in words, and how it changes. Both parts are HTML.
+struct Line {
+    /// Whether it stays the same.
+    is_same: bool,
+    sentence: String,
+    proof: String,
+}
+
+/// What one kind of clean rooms has to prove, with the changes.
+struct Group {
+    /// HTML.
+    title: String,
+    lines: Vec<Line>,
+}
+
+#[derive(Template)]
+#[template(path = "claims.html")]
+struct Groups {
+    groups: Vec<Group>,
+    mistakes: Vec<String>,
+}
+
+/// Reads the policies that a proposal changes.
+pub(super) async fn load(details: &ProposalDetails, service: &Service) -> Result<Vec<ChangedPolicy>, ClientError> {
+    let mut policies: Vec<ChangedPolicy> = Vec::new();
+    for write in details.writes() {
+        let next = key(write).filter(|_| write.table == NEXT_POLICIES && write.after.is_some());
+        let Some(contract) = write.table.strip_prefix(POLICIES).or(next) else {
+            continue;
+        };
+        if !policies.iter().any(|policy| policy.contract == contract) {
+            let before = match service.policy(contract).await {
+                // Of a contract that is proposed with its policy.
+                Err(ClientError::Refused { .. }) => Map::new(),
+                policy => policy?.claims,
+            };
+            policies.push(ChangedPolicy::new(contract, before.clone(), before));
+        }
+        if let Some(policy) = policies.iter_mut().find(|policy| policy.contract == contract) {
+            policy.apply(write);
+        }
+    }
+    Ok(policies)
+}
+
+/// Returns the signed policies that `changed` does not show: those of decided proposals, whose effect is past, and those that change
+/// nothing now. Another proposal can take away what is there already, and then these add it again.
+pub(super) fn without_effect(details: &ProposalDetails, changed: &[ChangedPolicy]) -> Result<Vec<Part>> {
+    let is_open = details.proposal.is_open();
+    // Without a known effect, the page shows the actions word for word.
+    if is_open && details.known_effect().is_none() {
+        return Ok(Vec::new());
+    }
+    let fails = details.known_effect().is_some_and(|effect| effect.failure.is_some());
+    let mut parts = Vec::new();
+    let changes = details.actions.iter().filter(|action| action.name == ACTION);
+    for arguments in changes.filter_map(|action| action.args.as_ref()) {
+        let text = |name: &str| arguments.text(name).unwrap_or_default();
+        let contract = text("contractId");
+        let is_shown = |policy: &ChangedPolicy| policy.contract == contract && policy.before != policy.after;
+        if is_open && changed.iter().any(is_shown) {
+            continue;
+        }
+        let none = Map::new();
+        let claims = arguments.get("claims").and_then(Value::as_object).unwrap_or(&none);
+        let note = match text("type") {
+            _ if is_open && fails => format!("Requested for {contract}"),
+            _ if is_open => format!("This does not change the current policy for {contract}"),
+            "add" => format!("Added to the policy for {contract}"),
+            "remove" => format!("Removed from the policy for {contract}"),
+            _ => format!("Replaced the policy for {contract}"),
+        };
+        parts.push(Part::new("Attestation policy", note, policy::html(claims)?));
+    }
+    Ok(parts)
+}
+
+/// Returns the part about the difference of two policies of a contract, in words and with the mistakes of the second one; `None` if
+/// they are the same.
+pub(crate) fn policy_part(contract: &str, before: Map<String, Value>, after: Map<String, Value>) -> Option<Part> {
+    let mistakes = workflows::policy_lint::check_policy(&after);
+    ChangedPolicy::new(contract, before, after).part(&mistakes)
+}
+
+/// As [`policy_part`], without the mistakes, for a page that shows the findings for the whole proposal.
+pub(crate) fn proposed_policy_part(
+    contract: &str,
+    before: Map<String, Value>,
+    after: Map<String, Value>,
+) -> Option<Part> {
+    ChangedPolicy::new(contract, before, after).part(&[])
+}
+
+impl ChangedPolicy {
+    fn new(contract: &str, before: Map<String, Value>, after: Map<String, Value>) -> Self {
+        Self {
+            contract: contract.to_owned(),
+            before,
+            after,
+            from: None,
+        }
+    }
+
+    fn apply(&mut self, write: &Write) {
+        match (&write.after, key(write)) {
+            (Some(next), _) if write.table == NEXT_POLICIES => {
+                self.after = next
+                    .get("claims")
+                    .and_then(Value::as_object)
+                    .cloned()
+                    .unwrap_or_default();
+                self.from = next.text("from").map(str::to_owned);
+            }
+            (Some(values), Some(claim)) => drop(self.after.insert(claim.to_owned(), values.clone())),
+            (None, Some(claim)) => drop(self.after.shift_remove(claim)),
+            _ => {}
+        }
+    }
+
+    /// Returns the part with the claims in words; `None` if nothing changes.
+    pub(super) fn part(&self, mistakes: &[String]) -> Option<Part> {
+        if self.before == self.after {
+            return None;
+        }
+        let is_first = self.before.is_empty();
+        let new = policy::alternatives(&self.after);
+        let kept = new.len();
+        let pairs = paired(policy::alternatives(&self.before), new, |old, new| {
+            old.title == new.title
+        });
+        let groups: Vec<Group> = pairs
+            .iter()
+            .map(|(before, after)| Group::new(before.as_ref(), after.as_ref(), is_first))
+            .collect();
+        let lines = || groups.iter().flat_map(|group| &group.lines);
+        let changes = lines().filter(|line| !line.is_same).count();
+        let count = match changes {
+            _ if is_first => String::new(),
+            1 => format!("This changes 1 of {} requirements. ", lines().count()),
+            changes => format!("This changes {changes} of {} requirements. ", lines().count()),
+        };
+        let from = self.from.as_deref().and_then(crate::text::parse);
+        let from = from
+            .map(|from| format!("The policy takes effect on {}. ", crate::text::in_full(from)))
+            .unwrap_or_default();
+        let contract = &self.contract;
+        let rule = match kept {
+            0 => format!("Clean rooms for {contract} will no longer receive keys."),
+            1 => {
+                format!("A clean room for {contract} receives keys only if it proves that it meets every requirement.")
+            }
+            _ => format!(
+                "A clean room for {contract} receives keys only if it meets every requirement in at least one of \
+                 these {kept} lists."
+            ),
+        };
+        let mistakes = mistakes.iter().map(|mistake| warning(mistake)).collect();
+        // The template has no part that can fail.
+        let body = Groups { groups, mistakes }.render().unwrap_or_default();
+        Some(Part::new(
+            "Attestation policy",
+            format!("{from}{count}{rule}"),
+            Safe(body),
+        ))
+    }
+
+    /// Returns whether a record is a part of this policy.
+    pub(super) fn covers(&self, write: &Write) -> bool {
+        write.table.strip_prefix(POLICIES) == Some(&self.contract)
+            || (write.table == NEXT_POLICIES && write.after.is_some() && key(write) == Some(&self.contract))
+    }
+}
+
+impl Group {
+    /// Compares what a kind of clean rooms had to prove with what it has to prove.
+    fn new(before: Option<&Alternative>, after: Option<&Alternative>, is_first: bool) -> Self {
+        let old = before.map(sentences).unwrap_or_default();
+        let new = after.map(sentences).unwrap_or_default();
+        let lines = paired(old, new, |old, new| claim(old) == claim(new))
+            .iter()
+            .map(|(before, after)| Line::new(before.as_ref(), after.as_ref(), is_first))
+            .collect();
+        let title = after.or(before).map(|one| escape(&one.title)).unwrap_or_default();
+        let title = match (before, after) {
+            (None, Some(_)) if !is_first => format!("<ins>{title}</ins>"),
+            (Some(_), None) => format!("<del>{title}</del>"),
+            _ => title,
+        };
+        Self { title, lines }
+    }
+}
+
+impl Line {
+    fn new(before: Option<&Sentence>, after: Option<&Sentence>, is_new: bool) -> Self {
+        let is_same = before == after;
+        let both = |part: fn(&Sentence) -> &String| match (before.map(part), after.map(part)) {
+            (Some(before), Some(after)) if before == after => after.clone(),
+            (None, Some(after)) if is_new => after.clone(),
+            (before, after) => marked(before.map(String::as_str), after.map(String::as_str)),
+        };
+        Self {
+            is_same,
+            sentence: both(|one| &one.0),
+            proof: both(|one| &one.1),
+        }
+    }
+}
+
+/// A claim in words, and its proof, in HTML.
+type Sentence = (String, String);
+
+fn sentences(alternative: &Alternative) -> Vec<Sentence> {
+    let claims = alternative.claims.iter();
+    claims
+        .map(|claim| (escape(&claim.sentence), claim.proof.0.clone()))
+        .collect()
+}
+
+/// Returns the name of the claim that a proof begins with.
+fn claim(sentence: &Sentence) -> &str {
+    let name = sentence.1.strip_prefix("<code>").unwrap_or(&sentence.1);
+    name.split([':', '<']).next().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn part(before: &Value, after: &Value) -> Option<Part> {
+        let claims = |value: &Value| value.as_object().unwrap().clone();
+        policy_part("trial", claims(before), claims(after))
+    }
+
+    #[test]
+    fn a_changed_claim_is_marked_in_its_line() {
+        let [one, other] = ["ab", "cd"].map(|digits| json!([digits.repeat(32)]));
+        let claims =
+            |host_data: &Value| json!({"x-ms-sevsnpvm-hostdata": host_data, "x-ms-sevsnpvm-is-debuggable": false});
+        let changed = part(&claims(&one), &claims(&other)).unwrap();
+        assert!(
+            changed.note.starts_with("This changes 1 of 2 requirements."),
+            "{}",
+            changed.note
+        );
+        let count = |mark: &str| changed.body.0.matches(mark).count();
+        assert_eq!((count("<del>"), count("<ins>"), count("class=\"same\"")), (1, 1, 1));
+        assert!(part(&claims(&one), &claims(&one)).is_none());
+    }
+
+    #[test]
+    fn a_first_policy_is_not_marked_and_a_removed_claim_is() {
+        let claims = json!({"x-ms-sevsnpvm-is-debuggable": false});
+        let first = part(&json!({}), &claims).unwrap();
+        assert!(
+            !first.body.0.contains("<ins>") && first.note.starts_with("A clean room for trial"),
+            "{}",
+            first.note
+        );
+        let last = part(&claims, &json!({})).unwrap();
+        assert!(
+            last.body.0.contains("<del>")
+                && last
+                    .note
+                    .ends_with("Clean rooms for trial will no longer receive keys.")
+        );
+    }
+
+    #[test]
+    fn another_way_in_is_not_told_as_one_more_condition() {
+        let before = json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]});
+        let mut after = before.clone();
+        after["oid"] = json!(["u"]);
+        let part = part(&before, &after).unwrap();
+        assert!(part.note.contains("at least one of these 2 lists"), "{}", part.note);
+        assert!(
+            part.body.0.contains("a token must meet these requirements</ins>"),
+            "{}",
+            part.body.0
+        );
+    }
+}

@@ -1,0 +1,173 @@
+//! Records that have no words of their own, each with its difference.
+
+use askama::{Template, filters::Safe};
+use client::{Action, Names, Write};
+use protocol::tables::CONTRACT_TERMS;
+use serde_json::Value;
+use workflows::Records;
+
+use super::{
+    Part,
+    policies::{self, ChangedPolicy},
+    text::{Text, has_text},
+};
+use crate::{
+    proposals::details::ProposalDetails,
+    refusal::Result,
+    sheet::{self, TimeLimit},
+    text::{escape, name, phrase, short},
+};
+
+/// Longest difference that stands on the page unfolded, in bytes.
+const MAX_BYTES: usize = 6000;
+/// Longest record that stands whole beside its difference, in bytes. The signed request has longer ones.
+const MAX_WHOLE_BYTES: usize = 30_000;
+
+/// A record with its difference.
+struct Item {
+    title: Safe<String>,
+    sheet: Safe<String>,
+    is_long: bool,
+    /// The whole record, if the difference leaves parts of it out.
+    whole: Option<Safe<String>>,
+    remarks: Vec<String>,
+}
+
+#[derive(Template)]
+#[template(path = "records.html")]
+struct Items {
+    items: Vec<Item>,
+    /// Effects other than records.
+    effects: Vec<String>,
+}
+
+/// Returns the part about the records that no other part shows. If the words of the page explain them, they are folded.
+pub(super) fn part(
+    details: &ProposalDetails,
+    texts: &[Text],
+    policies: &[ChangedPolicy],
+    names: &Names,
+    (is_first, is_explained): (bool, bool),
+    limit: TimeLimit,
+) -> Result<Option<Part>> {
+    let items = match details.known_effect() {
+        Some(effect) => {
+            let records = Records::new(names, effect);
+            let is_shown = |write: &&Write| {
+                write.table == CONTRACT_TERMS
+                    || is_personal(write, details)
+                    || texts.iter().any(|text| text.covers(write))
+                    || policies.iter().any(|policy| policy.covers(write))
+            };
+            let ended = effect.writes.iter().filter(|write| ends_proposal(write)).count();
+            let writes = effect
+                .writes
+                .iter()
+                .filter(|write| !is_shown(write) && !ends_proposal(write));
+            let mut effects: Vec<String> = effect
+                .effects
+                .iter()
+                .map(|name| workflows::effect(name).to_owned())
+                .collect();
+            match ended {
+                0 => {}
+                1 => effects.push("the other open proposal is dropped without a decision".into()),
+                more => effects.push(format!(
+                    "the {more} other open proposals are dropped without a decision"
+                )),
+            }
+            Items {
+                items: writes.map(|write| of_record(write, &records, limit)).collect(),
+                effects,
+            }
+        }
+        // The words say what was signed, and the effect of a decided proposal is past.
+        None if is_explained && !details.proposal.is_open() => return Ok(None),
+        None => {
+            let is_past_policy = |action: &Action| !details.proposal.is_open() && action.name == policies::ACTION;
+            let is_other = |action: &&Action| !has_text(action) && !is_past_policy(action);
+            let others = details.actions.iter().filter(is_other);
+            Items {
+                items: others.map(|action| of_action(action, names)).collect(),
+                effects: Vec::new(),
+            }
+        }
+    };
+    if items.items.is_empty() && items.effects.is_empty() {
+        return Ok(None);
+    }
+    let count = match items.items.len() {
+        0 => String::new(),
+        1 => "1 record".to_owned(),
+        more => format!("{more} records"),
+    };
+    let html = Safe(items.render()?);
+    if is_explained {
+        // The words above say what they mean. An engineer compares them.
+        let summary = ("Show each changed record".to_owned(), html);
+        return Ok(Some(Part {
+            rest: Some(summary),
+            ..Part::new("Ledger changes", count, Safe(String::new()))
+        }));
+    }
+    let title = if is_first { "The change" } else { "Other changes" };
+    Ok(Some(Part::new(title, count, html)))
+}
+
+/// Returns whether a record is that of another open proposal, which ends with this one.
+fn ends_proposal(write: &Write) -> bool {
+    let state = write.after.as_ref().and_then(|after| after.get("state"));
+    write.table == "public:ccf.gov.proposals_info" && state.is_some_and(|state| state == "Dropped")
+}
+
+/// Returns whether all values of a claim in an invitation stand on the page as personal data.
+fn is_personal(write: &Write, details: &ProposalDetails) -> bool {
+    let values = write.after.as_ref().and_then(Value::as_array);
+    let is_known = |value: &Value| details.personal.iter().any(|one| value == one.digest.as_str());
+    write.table.starts_with("public:ccf.gov.user_invitations-")
+        && write.before.is_none()
+        && values.is_some_and(|values| values.iter().all(is_known))
+}
+
+fn of_record(write: &Write, records: &Records<'_>, limit: TimeLimit) -> Item {
+    let record = records.of(write);
+    let subject = match (&record.member, &record.key) {
+        (Some(member), _) => format!(" {}", name(member)),
+        (None, Some(key)) => format!(" {}", name(if crypto::is_sha256(key) { short(key) } else { key })),
+        (None, None) => String::new(),
+    };
+    let change = match record.change {
+        "new" => "New",
+        "removed" => "Removed",
+        _ => "Changed",
+    };
+    let title = Safe(format!("{change}: {}{subject}", escape(record.kind)));
+    let difference = sheet::difference(write.before.as_ref(), write.after.as_ref(), limit);
+    let whole = difference.rest.filter(|whole| whole.0.len() <= MAX_WHOLE_BYTES);
+    Item {
+        whole,
+        ..Item::new(title, difference.changed, workflows::remarks(write))
+    }
+}
+
+/// Shows an action with its arguments, for a decided proposal, whose effect is past.
+fn of_action(action: &Action, names: &Names) -> Item {
+    let request = workflows::request(std::slice::from_ref(action), names).capitalized();
+    let sheet = action
+        .args
+        .as_ref()
+        .map_or_else(|| Safe(String::new()), sheet::document);
+    Item::new(phrase(&request), sheet, Vec::new())
+}
+
+impl Item {
+    fn new(title: Safe<String>, sheet: Safe<String>, remarks: Vec<String>) -> Self {
+        Self {
+            is_long: sheet.0.len() > MAX_BYTES,
+            title,
+            sheet,
+            whole: None,
+            remarks,
+        }
+    }
+}

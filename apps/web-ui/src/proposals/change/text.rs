@@ -1,0 +1,405 @@
+//! Texts in a proposal, contracts, documents and rules, each compared with the one that it replaces.
+
+use askama::filters::Safe;
+use client::{Action, ClientError, DraftId, Names, Service, Write, sealed_commitment};
+use protocol::{JsonFields as _, tables::CONTRACT_TERMS};
+use serde_json::Value;
+use workflows::TextKind;
+
+use super::{Part, key};
+use crate::{
+    drafts::TextPages as _,
+    proposals::{change, details::ProposalDetails},
+    reading::{
+        self, LastRead,
+        sealed::{SealedClauses, Unread},
+    },
+    refusal::Result,
+    service::rules::Difference,
+    sheet::{self, TimeLimit},
+    site::Site,
+    text::{escape, list, segment},
+};
+
+/// Most bytes of clauses that stay the same: the page of a longer text has them.
+const MAX_REST_BYTES: usize = 40_000;
+
+/// A text in a proposal.
+pub(super) struct Text {
+    title: &'static str,
+    /// The record that has it once it is accepted: its table and key.
+    record: (&'static str, Option<String>),
+    /// The accepted contract that ends with this one.
+    replaces: Option<String>,
+    before: Option<Value>,
+    /// The version that the reader has read last, if this one is another.
+    read: Option<LastRead>,
+    /// The clauses of a sealed text, and what has changed since the reader has seen it.
+    sealed: Option<(SealedClauses, Option<Unread>)>,
+    /// Address of the versions, with this one and its number.
+    version: Option<(String, String)>,
+    /// The new text; `None` if only the parties read it.
+    after: Option<Value>,
+    terms: Option<Value>,
+}
+
+/// Reads the texts in a proposal, and those that they replace.
+pub(super) async fn load(details: &ProposalDetails, site: &Site, service: &Service) -> Result<Vec<Text>, ClientError> {
+    let mut texts = Vec::new();
+    for action in &details.actions {
+        let Some(mut text) = read(action, details.proposal.is_open(), service).await? else {
+            continue;
+        };
+        if let Some(draft) = draft(action).filter(|_| details.proposal.is_open()) {
+            let past = reading::past(draft.id, service).await?;
+            text.read = site
+                .readings()
+                .of(draft.id, service)
+                .last_read(&past, draft.version)
+                .await?;
+            text.sealed = sealed(action).zip(text.after.as_ref()).map(|(contract, after)| {
+                let sealed = SealedClauses::new(contract, after);
+                let unread = sealed.unread(site.agent(), service, after);
+                (sealed, unread)
+            });
+            text.version = Some((draft.address, draft.version.to_owned()));
+        }
+        texts.push(text);
+    }
+    Ok(texts)
+}
+
+/// The draft that an action proposes.
+struct Draft<'a> {
+    id: DraftId<'a>,
+    version: &'a str,
+    /// Address of its page.
+    address: String,
+}
+
+fn draft(action: &Action) -> Option<Draft<'_>> {
+    let args = action.args.as_ref()?;
+    let text = |value: &'static str| args.text(value);
+    let (id, whole, address) = match action.name.as_str() {
+        "set_contract" => {
+            let id = text("contractId")?;
+            (
+                DraftId::Contract(id),
+                args.get("contract")?,
+                TextKind::Contract.address(id),
+            )
+        }
+        "set_member_document" => {
+            let id = text("documentId")?;
+            let whole = args.get("document")?;
+            let contract = whole.text("contractId")?;
+            (
+                DraftId::MemberDocument { contract, id },
+                whole,
+                TextKind::Document.address(id),
+            )
+        }
+        _ => return None,
+    };
+    Some(Draft {
+        id,
+        version: whole.text("version")?,
+        address,
+    })
+}
+
+/// Returns the contract whose text an action seals.
+fn sealed(action: &Action) -> Option<&str> {
+    let args = action.args.as_ref().filter(|_| action.name == "set_contract")?;
+    sealed_commitment(args.get("contract")?.get("data")?)?;
+    args.text("contractId")
+}
+
+/// Notes that a page shows the texts of a proposal.
+pub(super) fn note_shown(details: &ProposalDetails, site: &Site, service: &Service) {
+    for draft in details.actions.iter().filter_map(draft) {
+        site.readings().of(draft.id, service).note(draft.version);
+    }
+}
+
+/// Returns whether an action has a text.
+pub(super) fn has_text(action: &Action) -> bool {
+    matches!(
+        action.name.as_str(),
+        "set_contract" | "set_member_document" | "set_constitution"
+    )
+}
+
+async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Option<Text>, ClientError> {
+    let Some(args) = action.args.as_ref().filter(|_| has_text(action)) else {
+        return Ok(None);
+    };
+    let id = |name: &str| args.text(name).map(str::to_owned);
+    let data = |name: &str| {
+        args.get(name)
+            .and_then(|one| one.get("data"))
+            .cloned()
+            .unwrap_or_default()
+    };
+    let text = |title, record, before, after| Text {
+        title,
+        record,
+        replaces: None,
+        before,
+        read: None,
+        sealed: None,
+        version: None,
+        after,
+        terms: None,
+    };
+    Ok(Some(match action.name.as_str() {
+        "set_contract" => {
+            let id = id("contractId").unwrap_or_default();
+            let terms = args.get("contract").and_then(|contract| contract.get("terms"));
+            let replaces = terms.and_then(|terms| terms.text("replaces"));
+            let before = match replaces {
+                Some(earlier) => open(earlier, service.contract(earlier).await?.data, service).await?,
+                None => None,
+            };
+            let after = open(&id, data("contract"), service).await?;
+            let record = ("accepted_contracts", Some(id));
+            let terms = Some(terms.cloned().unwrap_or_default());
+            let replaces = replaces.map(str::to_owned);
+            Text {
+                replaces,
+                terms,
+                ..text("The text", record, before, after)
+            }
+        }
+        "set_member_document" => text(
+            "The document",
+            ("accepted_member_documents", id("documentId")),
+            None,
+            Some(data("document")),
+        ),
+        // The rules before an earlier change are not known any more.
+        _ if !is_open => return Ok(None),
+        _ => {
+            let before = Some(Value::String(service.constitution().await?));
+            text(
+                "The rules",
+                ("constitution", None),
+                before,
+                args.get("constitution").cloned(),
+            )
+        }
+    }))
+}
+
+/// Returns the text of a contract. A sealed one is read, and checked against the commitment in `data`; `None` if the reader is no
+/// party.
+async fn open(contract: &str, data: Value, service: &Service) -> Result<Option<Value>, ClientError> {
+    if sealed_commitment(&data).is_none() {
+        return Ok(Some(data));
+    }
+    match service.sealed_text(contract).await {
+        Ok(text) => Ok(Some(text.open(contract, &data)?.data)),
+        Err(ClientError::Refused {
+            status: 401 | 403 | 404,
+            ..
+        }) => Ok(None),
+        Err(other) => Err(other),
+    }
+}
+
+/// Returns the part about new rules. They are a program, so their lines are compared.
+fn rules(before: Option<&Value>, after: &Value) -> Part {
+    let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
+    let difference = Difference::new(&text(before), &text(Some(after)));
+    let mut body = format!(
+        "<pre class=\"sheet\" lang=\"\" translate=\"no\">{}</pre>",
+        difference.lines.0
+    );
+    for (what, names) in [
+        ("can be proposed under the new rules", &difference.further),
+        ("can no longer be proposed", &difference.missing),
+    ] {
+        let names: Vec<String> = names
+            .iter()
+            .map(|name| format!("<code>{}</code>", escape(name)))
+            .collect();
+        if !names.is_empty() {
+            body += &format!("<p>{} {what}.</p>", list(&names));
+        }
+    }
+    let more = if difference.more == 0 {
+        String::new()
+    } else {
+        format!(" ({} not shown)", difference.more)
+    };
+    let added = difference.added_lines;
+    let removed = difference.removed_lines;
+    let lines = if added == 1 { "line" } else { "lines" };
+    let note = format!(
+        "{added} {lines} added, {removed} removed{more}. The rules (the constitution) determine who can do what."
+    );
+    Part::new("The rules", note, Safe(body))
+}
+
+impl Text {
+    /// Returns the key of the record.
+    pub(super) fn id(&self) -> Option<&str> {
+        self.record.1.as_deref()
+    }
+
+    /// Returns the parts about the text. What has changed since the reader has read it comes first, then how it differs from the one
+    /// that it replaces.
+    pub(super) fn parts(&self, limit: TimeLimit) -> Vec<Part> {
+        let Some(after) = &self.after else {
+            let body = Safe("<p>Only the parties and their clean rooms can read this text.</p>".to_owned());
+            return vec![Part::new(self.title, "Sealed", body)];
+        };
+        let mut parts: Vec<Part> = self.since_read(after, limit).into_iter().collect();
+        let has_read = !parts.is_empty();
+        match &self.before {
+            Some(before) if self.record.0 == "constitution" => parts.push(rules(Some(before), after)),
+            Some(before) if has_read => {
+                let compared = self.part(before, after, "", limit);
+                let title = format!(
+                    "Compared with {}",
+                    self.replaces.as_deref().unwrap_or("the current text")
+                );
+                parts.push(Part { title, ..compared });
+            }
+            Some(before) => {
+                let mut part = self.part(before, after, "", limit);
+                // A reader sees at once which text the marks are about.
+                if let Some(replaced) = &self.replaces {
+                    part.note = format!("Compared with {replaced}: {}", part.note);
+                }
+                parts.push(part);
+            }
+            None if has_read => {}
+            None => parts.push(Part::new(self.title, "", sheet::document(after))),
+        }
+        if let Some(part) = parts.first_mut() {
+            part.body.0 += &self.links().unwrap_or_default();
+            part.sealed = self.sealed.as_ref().map(|(sealed, _)| sealed.clone());
+        }
+        parts
+    }
+
+    /// Marks what has changed since the reader has read the text; `None` if it reads the first version.
+    fn since_read(&self, after: &Value, limit: TimeLimit) -> Option<Part> {
+        if let Some(read) = self.read.as_ref().filter(|read| read.has_text()) {
+            let since = format!(" since {}", read.since());
+            return Some(self.part(&read.draft.data, after, &since, limit));
+        }
+        let (_, unread) = self.sealed.as_ref()?;
+        let unread = unread.as_ref()?;
+        Some(Part::new(self.title, unread.note(), Safe(unread.text.html.0.clone())))
+    }
+
+    /// Returns the way to the whole text, and to the versions of a draft.
+    fn links(&self) -> Option<String> {
+        let (address, version) = self.version.as_ref()?;
+        let right = segment(version);
+        let left = self
+            .read
+            .as_ref()
+            .map(|read| format!("&amp;left={}", segment(&read.draft.version)));
+        Some(format!(
+            "<p class=\"note\"><a href=\"{address}\">Read the full text</a> · <a \
+             href=\"{address}/versions?right={right}{}\">Compare versions</a></p>",
+            left.unwrap_or_default()
+        ))
+    }
+
+    /// Compares the text with another one. `since` ends the sentence about the number of changes.
+    fn part(&self, before: &Value, after: &Value, since: &str, limit: TimeLimit) -> Part {
+        let difference = sheet::difference(Some(before), Some(after), limit);
+        let changes = difference.changes;
+        let total = difference.total;
+        let units = if after.is_string() { "clauses" } else { "lines" };
+        let note = match (changes, since) {
+            (0, "") => "No changes.".to_owned(),
+            (0, since) => format!("Unchanged{since}"),
+            (_, "") => difference.count(after),
+            (_, since) => sheet::changed(changes, total, units) + since,
+        };
+        if changes == 0 {
+            return Part::new(self.title, note, sheet::document(after));
+        }
+        let rest = difference.rest.filter(|rest| rest.0.len() <= MAX_REST_BYTES);
+        let heading = match total.saturating_sub(changes) {
+            1 => "Show the unchanged text".to_owned(),
+            same => format!("Show {same} unchanged {units}"),
+        };
+        Part {
+            rest: rest.map(|rest| (heading, rest)),
+            ..Part::new(self.title, note, difference.changed)
+        }
+    }
+
+    /// Returns a part about a sealed contract that could not be deployed after its acceptance. The check of the actions covers other
+    /// contracts, but it sees only the digest of a sealed text.
+    pub(super) fn mistake(&self, is_open: bool) -> Option<Part> {
+        let after = self.after.as_ref().filter(|_| is_open && self.sealed.is_some())?;
+        let why = deployment::mistake(after)?;
+        let body = format!("<p class=\"no\">{}.</p>", escape(&why));
+        Some(Part::new(
+            "This contract cannot be deployed",
+            "The text cannot be changed once the contract is accepted",
+            Safe(body),
+        ))
+    }
+
+    /// Returns what a reader with little time has to know besides the terms: the headings of the text, with links to its page, and what
+    /// can go wrong.
+    pub(super) fn brief(&self, risks: &Safe<String>) -> Option<String> {
+        let (address, _) = self.version.as_ref().filter(|_| self.terms.is_some())?;
+        let text = self.after.as_ref().and_then(Value::as_str).unwrap_or_default();
+        let headings = sheet::headings(text, address)
+            .map(|Safe(headings)| format!("<nav class=\"about\" aria-label=\"Contents\">{headings}</nav>"));
+        Some(headings.unwrap_or_default() + &format!("<p class=\"risks\">{risks}</p>"))
+    }
+
+    /// Returns the parts about the terms of a contract. What has changed since the reader has read them comes first, then how they
+    /// differ from those of the contract that it replaces.
+    pub(super) fn terms(&self, details: &ProposalDetails, names: &Names) -> Result<Vec<Part>> {
+        let Some(after) = &self.terms else {
+            return Ok(Vec::new());
+        };
+        let after = Some(after).filter(|terms| !terms.is_null());
+        let mut parts = Vec::new();
+        if let Some(read) = &self.read {
+            let none = Value::Object(serde_json::Map::new());
+            let before = read.draft.terms.as_ref().unwrap_or(&none);
+            let after = after.unwrap_or(&none);
+            let mut part = change::part("Terms", Some(before), Some(after), names)?;
+            part.note = if before == after {
+                format!("Unchanged since {}", read.since())
+            } else {
+                format!("Changes since {} are highlighted", read.since())
+            };
+            parts.push(part);
+        }
+        let earlier = details.writes().iter().find(|write| {
+            write.table == CONTRACT_TERMS && key(write).is_some() && key(write) == self.replaces.as_deref()
+        });
+        let before = earlier.and_then(|write| write.before.as_ref()?.get("terms"));
+        let title = match (&self.replaces, parts.is_empty()) {
+            (Some(replaced), false) if before.is_some() => format!("Terms compared with {replaced}"),
+            (_, false) => return Ok(parts),
+            (_, true) if details.actions.len() == 1 => "Terms".to_owned(),
+            (_, true) => "Contract terms".to_owned(),
+        };
+        parts.push(change::part(&title, before, after, names)?);
+        Ok(parts)
+    }
+
+    /// Returns whether a record has nothing but this text with its terms, or the end of the contract that it replaces.
+    pub(super) fn covers(&self, write: &Write) -> bool {
+        let Some(table) = write.table.strip_prefix("public:ccf.gov.") else {
+            return false;
+        };
+        let is_terms = write.table == CONTRACT_TERMS
+            && key(write).is_some_and(|key| [self.id(), self.replaces.as_deref()].contains(&Some(key)));
+        (table, key(write)) == (self.record.0, self.id()) || is_terms
+    }
+}

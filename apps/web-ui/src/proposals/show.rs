@@ -1,0 +1,241 @@
+//! The page of one proposal, with what its forms sign: votes and withdrawals.
+
+use askama::{Template, filters::Safe};
+use axum::{extract::Path, response::Response};
+use client::{Ballot, PersonalValue, PersonalValueState};
+use http::StatusCode;
+use serde_json::Value;
+
+use super::{
+    answer::{AnswerForm, Draft, GivenAnswer, Vote, problem},
+    change::{self, Part, address},
+    details::ProposalDetails,
+    outlook::lead,
+};
+use crate::{
+    context::PageContext,
+    form::{self, Form, Nothing},
+    page::{Frame, Section, lead_to, page_with},
+    proposals,
+    refusal::{Refusal, Result},
+    sheet,
+    text::{name, phrase},
+};
+
+/// Most bytes of the signed request that its page shows; longer ones are a page of their own.
+const MAX_SIGNED_BYTES: usize = 12_000;
+
+#[derive(Template)]
+#[template(path = "proposal.html")]
+struct ProposalsShowPage<'a> {
+    frame: Frame,
+    details: &'a ProposalDetails,
+    address: String,
+    title: String,
+    headline: Safe<String>,
+    lead: Safe<String>,
+    parts: Vec<Part>,
+    votes: Safe<String>,
+    /// The signed actions, word for word, if they are short.
+    signed: Option<Safe<String>>,
+    answer: Option<AnswerForm>,
+    can_withdraw: bool,
+    /// The contract that it is about, once there is nothing left to sign here.
+    contract: Option<&'a str>,
+    error: Option<&'a str>,
+}
+
+pub(super) async fn page(visit: PageContext, Path(id): Path<String>) -> Result {
+    let details = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await?;
+    render(&visit, &details, &Draft::default()).await
+}
+
+/// Shows all that the proposer has signed, as text.
+pub(super) async fn signed(visit: PageContext, Path(id): Path<String>) -> Result {
+    let actions = visit.service().proposal_actions(&id).await?;
+    Ok(proposals::word_for_word(&actions))
+}
+
+/// Renders the page of a proposal, with an answer that was not accepted.
+async fn render(visit: &PageContext, details: &ProposalDetails, draft: &Draft) -> Result {
+    let names = &visit.names;
+    let me = visit.session.member_id();
+    let request = workflows::request(&details.actions, names);
+    let parts = change::parts(details, visit).await?;
+    change::note_shown(details, &parts, visit);
+    let actions: Vec<Value> = details.actions.iter().map(|action| serde_json::json!(action)).collect();
+    let signed = sheet::document(&Value::Array(actions));
+    let page = ProposalsShowPage {
+        frame: visit.frame(Section::Inbox),
+        address: address(&details.proposal.id),
+        title: request.clone().capitalized().to_string(),
+        headline: headline(details, visit),
+        lead: Safe(lead(details, visit.into())),
+        parts,
+        votes: proposals::part(details, names, me)?,
+        signed: Some(signed).filter(|signed| signed.0.len() <= MAX_SIGNED_BYTES),
+        answer: visit
+            .my_record()
+            .and_then(|member| AnswerForm::new(details, visit, member, draft)),
+        contract: contract_of(details),
+        can_withdraw: details.proposal.is_open() && me == Some(details.proposal.proposer_id.as_str()),
+        details,
+        error: draft.error.as_deref(),
+    };
+    let status = if draft.error.is_some() {
+        StatusCode::CONFLICT
+    } else {
+        StatusCode::OK
+    };
+    Ok(page_with(status, &page))
+}
+
+/// Signs the answer of the reader.
+pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given): Form<GivenAnswer>) -> Result {
+    let is_yes = given.vote == Vote::Yes;
+    let details = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await?;
+    let has_signed =
+        |details: &ProposalDetails| visit.session.member_id().and_then(|me| details.vote_of(me)) == Some(is_yes);
+    if has_signed(&details) {
+        // The form was sent twice.
+        return Ok(lead_to(&address(&id)));
+    }
+    if !details.proposal.is_open() {
+        return Err(decided_meanwhile(&details));
+    }
+    form::check_seen("The proposal", &given.seen, &details.signed())?;
+    let reason: Vec<&str> = given.reason.split_whitespace().collect();
+    let reason = reason.join(" ");
+    let again = |error| Draft {
+        reason: given.reason.clone(),
+        error: Some(error),
+    };
+    if let Some(error) = problem(&details, &given, &reason) {
+        return render(&visit, &details, &again(error)).await;
+    }
+    let ballot = if is_yes { Ballot::Accept } else { Ballot::Reject };
+    let proposal = id.clone();
+    let sent = visit
+        .session
+        .signed(|service| async move { proposals::vote(&service, &proposal, &ballot, &reason).await });
+    if let Err(why) = sent.await {
+        // Of two forms at the same time, only one is counted.
+        let now = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await;
+        if now.is_ok_and(|now| has_signed(&now)) {
+            return Ok(lead_to(&address(&id)));
+        }
+        return render(&visit, &details, &again(crate::refusal::words(&why))).await;
+    }
+    visit.site.forget_rules();
+    Ok(lead_to(&address(&id)))
+}
+
+pub(super) async fn withdraw(Path(id): Path<String>, visit: PageContext, Form(Nothing {}): Form<Nothing>) -> Result {
+    let details = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await?;
+    let is_mine = visit.session.member_id() == Some(&details.proposal.proposer_id);
+    if is_mine && details.proposal.state == "Withdrawn" {
+        return Ok(lead_to(&address(&id)));
+    }
+    if !details.proposal.is_open() {
+        return Err(decided_meanwhile(&details));
+    }
+    let proposal = id.clone();
+    visit
+        .session
+        .signed(|service| async move { service.withdraw(&proposal).await })
+        .await?;
+    Ok(lead_to(&address(&id)))
+}
+
+/// Answers a reader who asks again for the page after an error.
+pub(super) async fn back(Path(id): Path<String>) -> Response {
+    lead_to(&address(&id))
+}
+
+fn decided_meanwhile(details: &ProposalDetails) -> Refusal {
+    let state = details.proposal.state.to_lowercase();
+    Refusal::changed(format!(
+        "The proposal's status changed to “{state}” while you were reading it, so nothing was sent."
+    ))
+}
+
+/// Returns the contract that a proposal is about, which has a page.
+fn contract_of(details: &ProposalDetails) -> Option<&str> {
+    details.actions.iter().find_map(|action| {
+        let args = action.args.as_ref()?;
+        args.get("contractId").and_then(Value::as_str)
+    })
+}
+
+/// Says who asks for what.
+pub(crate) fn headline(details: &ProposalDetails, visit: &PageContext) -> Safe<String> {
+    let request = phrase(&workflows::request(&details.actions, &visit.names)).0;
+    let is_mine = visit.session.member_id() == Some(details.proposal.proposer_id.as_str());
+    let who = if is_mine {
+        "You".to_owned()
+    } else {
+        name(visit.names.of(&details.proposal.proposer_id))
+    };
+    Safe(match (details.proposal.is_open(), is_mine) {
+        (true, true) => format!("{who} are proposing to {request}."),
+        (true, false) => format!("{who} proposes to {request}."),
+        (false, _) => format!("{who} proposed to {request}."),
+    })
+}
+
+/// Names the field of a personal value.
+fn field(name: &str) -> &str {
+    match name {
+        "preferred_username" | "upn" => "Username",
+        "email" => "Email",
+        "appid" => "Application",
+        "tid" => "Organisation",
+        "identifier" => "Name",
+        other => other,
+    }
+}
+
+/// Describes the value of a digest.
+fn personal(value: &PersonalValue) -> String {
+    match (value.state, &value.value) {
+        (PersonalValueState::Verified, Some(value)) => value.clone(),
+        (PersonalValueState::Forged, _) => {
+            "Unknown. The value that the service returned does not match what was signed.".into()
+        }
+        _ => "Unknown. The value has been deleted or has not been recovered yet.".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::proposals::details::tests::details;
+
+    #[test]
+    fn a_refused_signature_is_said_first() {
+        let details = details(&json!([]), &json!({}), &[]);
+        let page = ProposalsShowPage {
+            frame: Frame::bare(""),
+            details: &details,
+            address: String::new(),
+            title: "Remove Birch".into(),
+            headline: Safe("Ada asks to remove Birch.".into()),
+            lead: Safe(String::new()),
+            parts: Vec::new(),
+            votes: Safe(String::new()),
+            signed: None,
+            answer: None,
+            contract: None,
+            can_withdraw: false,
+            error: Some("The reason is too long."),
+        };
+        let html = page.render().unwrap();
+        assert!(html.contains("<title>Nothing was signed: Remove Birch"), "{html}");
+        assert!(
+            html.contains(r#"<h1><span class="no">Nothing was signed.</span> Ada asks"#),
+            "{html}"
+        );
+    }
+}

@@ -1,0 +1,290 @@
+//! Questions about the joined data of the parties: analyses that they agree on in words, and the answers of clean rooms.
+//!
+//! An analysis is a document that its approvers accept once (`new`, `shown`). A question is an analysis with values (`ask`), and is
+//! followed (`progress`) until a clean room has answered it. The answer is a result, which `results` shows with `answer`.
+
+mod accuracy;
+mod agreement;
+mod analysis;
+mod answer;
+mod ask;
+mod awaited;
+mod budgets;
+mod composing;
+pub(crate) mod described;
+mod gaps;
+mod new;
+mod progress;
+mod shown;
+mod tried;
+
+use askama::{Template, filters::Safe};
+use axum::extract::{Path, Query};
+use client::{ClientError, Events, Range, Service, Switch, Terms};
+use futures_util::future::try_join_all;
+
+use crate::{
+    Act,
+    context::{AT_ONCE, ContractContext, PageContext, PartContext},
+    drafts::TextPages as _,
+    live::{self, Known},
+    page::{Frame, Section, page, render},
+    refusal::Result,
+    routes::Routes,
+    text::{parse, segment},
+};
+pub(crate) use answer::{csv, html};
+pub use ask::ask_page;
+pub(crate) use awaited::sentences;
+use budgets::Budgets;
+use described::{Approved, Open};
+pub(crate) use progress::{Answered, answered};
+use progress::{ShownQuestion, is_late, latest_first};
+pub(crate) use shown::{DocumentPart, document, size_problem};
+
+pub(crate) fn routes() -> Routes {
+    let new = "/ui/contracts/{id}/new-analysis";
+    let analysis = "/ui/contracts/{id}/analyses/{document}";
+    let question = "/ui/contracts/{id}/questions/{question}";
+    Routes::new()
+        .page(new, new::show)
+        .form(&format!("{new}/propose"), Act::Proposals, new::propose)
+        .form(&format!("{new}/draft"), Act::Draft, new::save)
+        .form("/ui/contracts/{id}/trial", Act::Look, shown::try_analysis)
+        .page(analysis, ask::show)
+        .page(&format!("{analysis}/agreement"), agreement::follow)
+        .form(&format!("{analysis}/ask"), Act::Ask, ask::ask)
+        .form(&format!("{analysis}/consent"), Act::Consent, ask::consent)
+        .page("/ui/contracts/{id}/questions", all)
+        .page("/ui/contracts/{id}/latest-questions", follow)
+        .page(question, progress::show)
+        .page(&format!("{question}/live"), progress::follow)
+}
+
+fn new_address(contract: &str) -> String {
+    format!("/ui/contracts/{}/new-analysis", segment(contract))
+}
+
+fn trial_address(contract: &str) -> String {
+    format!("/ui/contracts/{}/trial", segment(contract))
+}
+
+fn ask_address(contract: &str, document: &str) -> String {
+    format!("/ui/contracts/{}/analyses/{}", segment(contract), segment(document))
+}
+
+fn question_address(contract: &str, id: &str) -> String {
+    format!("{}/{}", questions_address(contract), segment(id))
+}
+
+fn questions_address(contract: &str) -> String {
+    format!("/ui/contracts/{}/questions", segment(contract))
+}
+
+/// Returns what a contract has; nothing for one that is not accepted, and at services of earlier versions.
+fn or_nothing<T: Default>(answer: client::Result<T>) -> client::Result<T> {
+    match answer {
+        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(T::default()),
+        answer => answer,
+    }
+}
+
+// The part of the contract's page.
+
+/// Most questions on the page of the contract.
+const MAX_ROWS: usize = 8;
+
+/// Most pages of events in which the latest start of a clean room is looked for.
+const MAX_EVENT_PAGES: usize = 20;
+
+#[derive(Template)]
+#[template(path = "questions/section.html")]
+struct QuestionsSection {
+    /// The latest questions, which follow the service.
+    rows: Safe<String>,
+    analyses: Vec<AnalysisRow>,
+    /// Analyses that are not accepted yet.
+    open: Vec<OpenRow>,
+    /// Address at which parties agree on another analysis.
+    new: String,
+    budgets: Safe<String>,
+    /// Time since which a clean room answers.
+    ready: Option<i64>,
+    /// Whether a question waits for one that does not run any more.
+    is_late: bool,
+}
+
+/// An analysis that can be asked.
+struct AnalysisRow {
+    address: String,
+    sentence: Safe<String>,
+    answers_left: Option<u64>,
+    /// Whether nobody who has accepted it has stopped it.
+    is_allowed: bool,
+}
+
+struct OpenRow {
+    address: String,
+    sentence: Safe<String>,
+    is_proposed: bool,
+}
+
+#[derive(Template)]
+#[template(path = "questions/rows.html")]
+struct QuestionRows {
+    heading: Option<&'static str>,
+    rows: Vec<ShownQuestion>,
+    /// Address of all questions if there are more.
+    all: Option<(String, usize)>,
+}
+
+/// Renders the questions of a contract; nothing for one without tables.
+///
+/// # Errors
+/// Those of the service.
+pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<String>> {
+    let service = visit.service();
+    if !described::has_tables(service, contract).await? {
+        return Ok(Safe(String::new()));
+    }
+    let view = ContractContext::new(visit, contract);
+    let (loaded, approved, open, budgets, ready) = tokio::join!(
+        Loaded::of(view),
+        described::analyses(service, contract),
+        described::open_analyses(service, contract),
+        shown::budgets(visit, contract),
+        ready_since(service, contract)
+    );
+    let budgets = budgets?;
+    let loaded = loaded?;
+    let mut analyses = Vec::new();
+    for some in approved?.chunks(AT_ONCE) {
+        let rows = some
+            .iter()
+            .map(|one| AnalysisRow::new(service, contract, one, &budgets));
+        analyses.extend(try_join_all(rows.collect::<Vec<_>>()).await?);
+    }
+    let section = QuestionsSection {
+        rows: live::part(&view.address("latest-questions"), &loaded.rows(view, MAX_ROWS))?,
+        is_late: loaded.questions.iter().any(is_late),
+        analyses,
+        open: open?.iter().map(OpenRow::new).collect(),
+        new: new_address(contract),
+        budgets: budgets.html()?,
+        ready,
+    };
+    Ok(Safe(render(&section)?))
+}
+
+impl AnalysisRow {
+    async fn new(service: &Service, contract: &str, approved: &Approved, budgets: &Budgets) -> client::Result<Self> {
+        let consent = service.document_consent(contract, &approved.document).await?;
+        Ok(Self {
+            is_allowed: consent.status.status == Switch::Enabled,
+            address: ask_address(contract, &approved.document),
+            sentence: approved.analysis.summary(&serde_json::Map::new()),
+            answers_left: budgets.answers_left(&approved.analysis),
+        })
+    }
+}
+
+impl OpenRow {
+    fn new(open: &Open) -> Self {
+        Self {
+            address: workflows::TextKind::UserDocument.address(&open.document),
+            sentence: open.analysis.summary(&serde_json::Map::new()),
+            is_proposed: open.is_proposed,
+        }
+    }
+}
+
+/// Returns the time at which a clean room has said last that it answers questions; `None` if none has.
+async fn ready_since(service: &Service, contract: &str) -> Option<i64> {
+    let which = Events {
+        id: Some("answers"),
+        scope: None,
+    };
+    let mut pages = service.events(contract, which, Range::default()).ok()?;
+    let mut last = None;
+    for _ in 0..MAX_EVENT_PAGES {
+        // The page is shown while the service indexes its ledger.
+        let Ok(Some(events)) = pages.next().await else {
+            break;
+        };
+        last = events.last().and_then(|event| parse(&event.time)).or(last);
+    }
+    last
+}
+
+/// Answers with the latest questions if they have changed.
+async fn follow(context: PartContext, Path(contract): Path<String>, Query(known): Query<Known>) -> Result {
+    let view = ContractContext::new(&context, &contract);
+    let loaded = Loaded::of(view).await?;
+    live::answer(&view.address("latest-questions"), &known, &loaded.rows(view, MAX_ROWS))
+}
+
+#[derive(Template)]
+#[template(path = "questions/all.html")]
+struct AllQuestionsPage<'a> {
+    frame: Frame,
+    contract: &'a str,
+    /// Address of the contract.
+    back: String,
+    total: usize,
+    rows: Safe<String>,
+}
+
+/// Shows all questions of a contract.
+async fn all(visit: PageContext, Path(contract): Path<String>) -> Result {
+    let view = ContractContext::new(&visit, &contract);
+    let loaded = Loaded::of(view).await?;
+    Ok(page(&AllQuestionsPage {
+        frame: visit.frame(Section::Contracts),
+        contract: &contract,
+        back: workflows::TextKind::Contract.address(&contract),
+        total: loaded.questions.len(),
+        rows: Safe(render(&loaded.rows(view, usize::MAX))?),
+    }))
+}
+
+/// What the lines of questions are made of.
+struct Loaded {
+    /// The latest first.
+    questions: Vec<client::Question>,
+    approved: Vec<Approved>,
+    results: Vec<client::CleanRoomResult>,
+    terms: client::ResultTerms,
+}
+
+impl Loaded {
+    async fn of(view: ContractContext<'_>) -> Result<Self> {
+        let service = view.service();
+        let contract = view.contract;
+        let (questions, approved, results, terms) = tokio::join!(
+            service.questions(contract),
+            described::analyses(service, contract),
+            service.results(contract),
+            service.contract_terms(contract)
+        );
+        let mut questions = or_nothing(questions)?;
+        latest_first(&mut questions);
+        Ok(Self {
+            questions,
+            approved: approved?,
+            results: results?,
+            terms: terms?.terms.as_ref().and_then(Terms::results).unwrap_or_default(),
+        })
+    }
+
+    fn rows(&self, view: ContractContext<'_>, most: usize) -> QuestionRows {
+        let total = self.questions.len();
+        let shown = self.questions.iter().take(most);
+        let row = |question| ShownQuestion::new(view, question, &self.approved, &self.results, &self.terms);
+        QuestionRows {
+            // The page with all of them has its own.
+            heading: (most == MAX_ROWS).then_some("Recent questions"),
+            rows: shown.map(row).collect(),
+            all: (total > most).then(|| (questions_address(view.contract), total)),
+        }
+    }
+}

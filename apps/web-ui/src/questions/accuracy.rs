@@ -1,0 +1,122 @@
+//! The margins of error that approvers are shown. Only the program of the clean room computes them, so they equal those of the answers.
+
+use std::collections::BTreeMap;
+
+use askama::{Template, filters::Safe};
+use serde::Deserialize;
+use serde_json::Value;
+use tabular::Table;
+use workflows::answers::{SumBounds, clamping_warning, margin_of_error};
+
+use super::{analysis::Analysis, described::Described, tried};
+use crate::{TrialError, page::render, refusal::Result, site::Site};
+
+/// The figures that all answers to an analysis share. A figure that depends on the asker's values is `None`.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Figures {
+    people_within: Option<u64>,
+    sum_within: Option<u64>,
+    sum_bounds: Option<SumBounds>,
+    smallest_shown: Option<u64>,
+}
+
+#[derive(Template)]
+#[template(path = "questions/accuracy.html")]
+struct AccuracyFacts {
+    /// The margin of error, or why it is not shown.
+    margin: String,
+    /// The warning about the bounds of a sum; `None` without a sum.
+    clamping: Option<String>,
+    /// The warning about clamped columns and row limits; `None` if none can change an answer.
+    row_cuts: Option<String>,
+    smallest_group: Option<u64>,
+    smallest_shown: Option<u64>,
+}
+
+/// Renders the accuracy of an analysis as entries of a description list.
+pub(super) async fn html(site: &Site, tables: &[Described], analysis: &Analysis) -> Result<Safe<String>> {
+    let response = tried::accuracy(site, tables, analysis).await;
+    Ok(Safe(render(&AccuracyFacts::new(tables, analysis, response.as_ref()))?))
+}
+
+impl AccuracyFacts {
+    fn new(tables: &[Described], analysis: &Analysis, response: Result<&Value, &TrialError>) -> Self {
+        let has = |member: &str| response.is_ok_and(|response| response.get(member).is_some());
+        let is_summed = has("sumWithin") || analysis.source().has_sum();
+        let figures = response.ok().and_then(|response| Figures::deserialize(response).ok());
+        let figures = figures.unwrap_or_default();
+        let margin = match figures.people_within {
+            Some(people) if is_summed && figures.sum_within.is_none() => {
+                let margin = margin_of_error(people, None);
+                format!("{margin} The margin of error for sums depends on the parameter values in each question.")
+            }
+            Some(people) => margin_of_error(people, figures.sum_within),
+            None if has("refused") => {
+                "No margin of error is available, because the clean room would reject this analysis.".into()
+            }
+            None => match response {
+                Ok(_) => {
+                    "The margin of error may depend on the parameter values, so it is shown with each answer.".into()
+                }
+                Err(why) => format!(
+                    "The margin of error could not be calculated in advance. {why} Each answer will show its own \
+                     margin of error."
+                ),
+            },
+        };
+        let tables: BTreeMap<&str, &Table> = tables.iter().map(|one| (one.name.as_str(), &one.table)).collect();
+        Self {
+            margin,
+            row_cuts: analysis.source().row_cuts(|name| tables.get(name).copied()).warning(),
+            clamping: is_summed.then(|| clamping_warning(figures.sum_bounds)),
+            smallest_group: analysis.smallest_group,
+            smallest_shown: figures.smallest_shown,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn rendered(text: &str, response: Result<&Value, &TrialError>) -> String {
+        let data = json!({"analysis": {"language": "people_1", "text": text, "amounts": {"privacy": 500}}});
+        render(&AccuracyFacts::new(&[], &Analysis::of(&data).unwrap(), response)).unwrap()
+    }
+
+    #[test]
+    fn approvers_see_the_figures_of_the_clean_room() {
+        let figures = json!({"peopleWithin": 33, "sumWithin": 470, "sumBounds": {"least": 0, "most": 20}});
+        let html = rendered("people in a\nthen b within 3 days\nsum total b.c 0 to 20", Ok(&figures));
+        for part in [
+            "±33 people and ±470 for sums",
+            "above 20 counts as 20",
+            "covers only the noise",
+        ] {
+            assert!(html.contains(part), "{html}");
+        }
+    }
+
+    #[test]
+    fn no_margin_is_shown_unless_the_clean_room_gives_one() {
+        for (response, why) in [
+            (
+                Err(TrialError::Unavailable("Install Python.".into())),
+                "could not be calculated in advance. Install Python.",
+            ),
+            (
+                Err(TrialError::TimedOut(std::time::Duration::from_secs(10))),
+                "in advance. The calculation timed out after 10 seconds.",
+            ),
+            (Ok(json!({"peopleWithin": null})), "may depend on the parameter values"),
+            (Ok(json!({"refused": {}})), "would reject this analysis"),
+        ] {
+            let html = rendered("people in a\nsum total a.b 0 to 9", response.as_ref());
+            assert!(html.contains(why) && !html.contains('±'), "{html}");
+            assert!(html.contains("Values are capped"), "{html}");
+        }
+    }
+}

@@ -1,0 +1,430 @@
+//! Analyses in words, as their documents have them, and the sentence that a page makes of one.
+//!
+//! Only the program in the clean room understands the text. A page joins its lines, and puts values or fields into its open places:
+//! what it shows is what was signed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use askama::filters::Safe;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use strict_input::amount::Amount;
+use workflows::answers::AnalysisText;
+
+use crate::text::{count, escape, value};
+
+/// The language of analyses in words.
+pub(super) const LANGUAGE: &str = "people_1";
+
+/// Longest choices that stand in a sentence, in characters.
+const MAX_SHOWN_CHARS: usize = 60;
+
+/// Bytes of a text that a list shows. A list can have thousands of rows about the same analysis.
+const MAX_SUMMARY_BYTES: usize = 1000;
+
+/// An analysis in words.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Analysis {
+    pub(super) language: String,
+    /// One statement a line.
+    pub(super) text: String,
+    /// What an asker chooses, in the order of the document.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub(super) parameters: Map<String, Value>,
+    /// Smallest group that is shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) smallest_group: Option<u64>,
+    /// What an answer charges, by budget.
+    #[serde(default)]
+    pub(super) amounts: BTreeMap<String, Amount>,
+    /// Ids of the members who may ask; `None` for all who decide on the contract.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) askers: Option<Vec<String>>,
+    /// Time until which it can be asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) until: Option<String>,
+}
+
+/// The values that a column has, or that an asker can choose.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "lowercase")]
+pub(super) enum ValueRange {
+    /// Days such as `2025-01-31`.
+    Date { least: String, most: String },
+    /// Whole numbers.
+    Integer { least: i64, most: i64 },
+    /// One of some texts.
+    Text { choices: Vec<String> },
+}
+
+impl Analysis {
+    /// Parses the data of a document; `None` if it is no analysis in words, or exceeds the size limits.
+    pub(super) fn of(data: &Value) -> Option<Self> {
+        let members = data.as_object().filter(|members| members.len() == 1)?;
+        let analysis = Self::deserialize(members.get("analysis")?).ok()?;
+        (analysis.language == LANGUAGE && analysis.source().check_size().is_ok()).then_some(analysis)
+    }
+
+    /// Returns the text with its parameters.
+    pub(super) fn source(&self) -> AnalysisText<'_> {
+        AnalysisText::new(&self.text, &self.parameters)
+    }
+
+    /// Returns what an asker chooses, with the allowed values.
+    pub(super) fn choices(&self) -> Vec<(&str, ValueRange)> {
+        let choices = self.parameters.iter();
+        choices
+            .filter_map(|(name, range)| Some((name.as_str(), ValueRange::deserialize(range).ok()?)))
+            .collect()
+    }
+
+    /// Returns the value that stands in each open place as long as nobody has chosen: all that is allowed of a range, and the first
+    /// one of some texts.
+    pub(super) fn usual_values(&self) -> Map<String, Value> {
+        let words = self.text.split_whitespace();
+        let pairs = words.clone().zip(words.skip(1)).filter(|(before, _)| *before == "to");
+        let ends: BTreeSet<&str> = pairs.filter_map(|(_, word)| word.strip_prefix('$')).collect();
+        let usual = |(name, range): (&str, ValueRange)| (name.to_owned(), range.usual(ends.contains(name)));
+        self.choices().into_iter().map(usual).collect()
+    }
+
+    /// Returns the analysis as one sentence, with values in its open places. Places without a value have short choices, or their name.
+    pub(super) fn sentence(&self, values: &Map<String, Value>) -> Safe<String> {
+        self.render(&self.text, |name| self.place(name, values))
+    }
+
+    /// Returns the sentence for a row of a list: only its beginning if it is long.
+    pub(super) fn summary(&self, values: &Map<String, Value>) -> Safe<String> {
+        let mut shown = self.text.as_str();
+        let is_cut = shown.len() > MAX_SUMMARY_BYTES;
+        if is_cut {
+            // A part of a name or number would have another meaning.
+            let start = shown
+                .get(..shown.floor_char_boundary(MAX_SUMMARY_BYTES))
+                .unwrap_or_default();
+            shown = start.rsplit_once(char::is_whitespace).unwrap_or_default().0;
+        }
+        let mut length = 0;
+        let Safe(html) = self.render(shown, |name| {
+            if length > MAX_SUMMARY_BYTES {
+                return "…".to_owned();
+            }
+            let html = self.place(name, values);
+            length += html.len();
+            html
+        });
+        Safe(if is_cut { html + " …" } else { html })
+    }
+
+    /// Returns the sentence with a form field for each parameter, at its first occurrence. `field` renders one from the name and the
+    /// allowed values.
+    pub(super) fn sentence_with_fields(&self, field: impl Fn(&str, &ValueRange) -> String) -> Safe<String> {
+        let mut without_field: BTreeMap<&str, ValueRange> = self.choices().into_iter().collect();
+        self.render(&self.text, |name| match without_field.remove(name) {
+            Some(range) => field(name, &range),
+            None => gap(&name.replace('_', " ")),
+        })
+    }
+
+    /// Returns the sentence without markup, for a title.
+    pub(super) fn words(&self, values: &Map<String, Value>) -> String {
+        let lines: Vec<&str> = self.source().lines().collect();
+        let text = lines.join(", ");
+        self.pieces(&text)
+            .into_iter()
+            .fold(String::from("Count "), |words, piece| match piece {
+                Piece::Text(text) => words + text,
+                Piece::Place(name) => words + &values.get(name).map_or_else(|| "…".to_owned(), plain),
+            })
+    }
+
+    /// Renders the value of a parameter; without a value, its choices if they are short, or else its name.
+    fn place(&self, name: &str, values: &Map<String, Value>) -> String {
+        if let Some(value) = values.get(name) {
+            return format!("<b>{}</b>", escape(&plain(value)));
+        }
+        let mut words = String::new();
+        for (index, choice) in self.source().choices(name).enumerate() {
+            words += if index == 0 { "" } else { " or " };
+            words += choice;
+            if words.chars().count() > MAX_SHOWN_CHARS {
+                words.clear();
+                break;
+            }
+        }
+        gap(&if words.is_empty() {
+            name.replace('_', " ")
+        } else {
+            words
+        })
+    }
+
+    /// Renders the text, or its beginning, as one sentence. `place` renders a parameter from its name.
+    fn render(&self, text: &str, mut place: impl FnMut(&str) -> String) -> Safe<String> {
+        let mut lines = AnalysisText::new(text, &self.parameters).lines().peekable();
+        let mut html = String::from("Count ");
+        while let Some(line) = lines.next() {
+            if line.starts_with("sum ") {
+                html += "and ";
+            }
+            let end = if lines.peek().is_some() { "," } else { "" };
+            html += &with_places(self.pieces(line), end, &mut place);
+            html += if end.is_empty() { "" } else { " " };
+        }
+        Safe(html)
+    }
+
+    /// Divides a line at its open places. A `$` without the name of a parameter is text.
+    fn pieces<'a>(&self, line: &'a str) -> Vec<Piece<'a>> {
+        let mut pieces = Vec::new();
+        let mut start = 0;
+        for (index, _) in line.match_indices('$') {
+            let rest = line.get(index + 1..).unwrap_or_default();
+            let name = rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next();
+            if let Some(name) = name.filter(|name| self.parameters.contains_key(*name)) {
+                pieces.extend([
+                    Piece::Text(line.get(start..index).unwrap_or_default()),
+                    Piece::Place(name),
+                ]);
+                start = index + 1 + name.len();
+            }
+        }
+        pieces.push(Piece::Text(line.get(start..).unwrap_or_default()));
+        pieces.retain(|piece| !matches!(piece, Piece::Text("")));
+        pieces
+    }
+}
+
+/// A part of a line.
+enum Piece<'a> {
+    Text(&'a str),
+    /// The name of an open place, without its `$`.
+    Place(&'a str),
+}
+
+fn gap(words: &str) -> String {
+    format!(r#"<span class="gap">{}</span>"#, escape(words))
+}
+
+/// Returns a line as HTML, with `end` after it: on the same line of the page as the field before it.
+fn with_places(pieces: Vec<Piece<'_>>, end: &str, place: &mut impl FnMut(&str) -> String) -> String {
+    let mut html = String::new();
+    let mut pieces = pieces.into_iter().peekable();
+    while let Some(piece) = pieces.next() {
+        let end = if pieces.peek().is_none() { end } else { "" };
+        html += &match piece {
+            Piece::Text(text) => escape(text) + end,
+            Piece::Place(name) if end.is_empty() => place(name),
+            Piece::Place(name) => format!(r#"<span class="kept">{}{end}</span>"#, place(name)),
+        };
+    }
+    html
+}
+
+/// Returns a value as a text has it.
+pub(super) fn plain(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+impl ValueRange {
+    /// Returns the first allowed value, or the last one for the end of a range.
+    fn usual(&self, is_end: bool) -> Value {
+        match self {
+            Self::Date { least, most } => if is_end { most } else { least }.as_str().into(),
+            Self::Integer { least, most } => (*if is_end { most } else { least }).into(),
+            Self::Text { choices } => choices.first().map_or("", String::as_str).into(),
+        }
+    }
+
+    /// Returns the first and the last value of a range of days or numbers; empty texts for other values.
+    pub(super) fn ends(&self) -> (String, String) {
+        match self {
+            Self::Date { least, most } => (least.clone(), most.clone()),
+            Self::Integer { least, most } => (least.to_string(), most.to_string()),
+            Self::Text { .. } => (String::new(), String::new()),
+        }
+    }
+
+    /// Returns a part of a range of days or numbers; `None` if it ends before it begins.
+    pub(super) fn between(&self, from: &Value, to: &Value) -> Option<Self> {
+        match self {
+            Self::Date { .. } => {
+                let least = from.as_str()?.to_owned();
+                let most = to.as_str()?.to_owned();
+                (least <= most).then_some(Self::Date { least, most })
+            }
+            Self::Integer { .. } => {
+                let least = from.as_i64()?;
+                let most = to.as_i64()?;
+                (least <= most).then_some(Self::Integer { least, most })
+            }
+            Self::Text { .. } => None,
+        }
+    }
+
+    /// Describes the allowed values.
+    pub(super) fn words(&self) -> String {
+        match self {
+            Self::Date { least, most } => format!("{least} to {most}"),
+            Self::Integer { least, most } => format!("{least} to {most}"),
+            Self::Text { choices } => choices.join(" or "),
+        }
+    }
+
+    /// Parses the value of a field.
+    ///
+    /// # Errors
+    /// A sentence that names the range.
+    pub(super) fn parse(&self, typed: &str) -> Result<Value, String> {
+        let typed = typed.trim();
+        let value: Option<Value> = match self {
+            Self::Date { least, most } => {
+                let is_day = typed.parse::<jiff::civil::Date>().is_ok() && typed.len() == least.len();
+                let is_within = (least.as_str()..=most.as_str()).contains(&typed);
+                (is_day && is_within).then(|| typed.into())
+            }
+            Self::Integer { least, most } => {
+                let number: Option<i64> = typed.parse().ok();
+                number
+                    .filter(|number| (least..=most).contains(&number))
+                    .map(Value::from)
+            }
+            Self::Text { choices } => choices.iter().any(|choice| choice == typed).then(|| typed.into()),
+        };
+        let wanted = match self {
+            Self::Date { least, most } => format!("a date between {least} and {most}"),
+            Self::Integer { least, most } => format!("a whole number between {least} and {most}"),
+            Self::Text { choices } => format!("one of {}", choices.join(", ")),
+        };
+        value.ok_or_else(|| {
+            let typed: String = typed.chars().take(60).collect();
+            if typed.is_empty() {
+                format!("choose {wanted}")
+            } else {
+                format!("“{typed}” is not {wanted}")
+            }
+        })
+    }
+
+    /// Returns a field for a value of the range, as HTML. `label` is for those who do not see its place in the sentence.
+    pub(super) fn field(&self, name: &str, label: &str, chosen: &str) -> String {
+        let name = value(name).0;
+        let label = escape(label);
+        let field = |kind: &str, least: &str, most: &str| {
+            let (least, most, chosen) = (value(least).0, value(most).0, value(chosen).0);
+            format!(
+                r#"<input class="gap" id="{name}" name="{name}" type="{kind}" min="{least}" max="{most}" value="{chosen}" required aria-label="{label}">"#
+            )
+        };
+        match self {
+            Self::Date { least, most } => field("date", least, most),
+            Self::Integer { least, most } => field("number", &least.to_string(), &most.to_string()),
+            Self::Text { choices } => {
+                let options = choices.iter().map(|choice| {
+                    let selected = if choice == chosen { " selected" } else { "" };
+                    format!(
+                        r#"<option value="{}"{selected}>{}</option>"#,
+                        value(choice).0,
+                        escape(choice)
+                    )
+                });
+                let options: String = options.collect();
+                format!(r#"<select class="gap" id="{name}" name="{name}" aria-label="{label}">{options}</select>"#)
+            }
+        }
+    }
+}
+
+/// Formats a whole number with its sign and commas.
+pub(super) fn number(number: i64) -> String {
+    let digits = count(usize::try_from(number.unsigned_abs()).unwrap_or(usize::MAX));
+    if number < 0 { format!("−{digits}") } else { digits }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn analysis(text: &str) -> Analysis {
+        let data = json!({"analysis": {
+            "language": LANGUAGE, "text": text, "amounts": {"privacy": 500},
+            "parameters": {"youngest": {"type": "integer", "least": 40, "most": 70},
+                           "group": {"type": "text", "choices": ["patients.ward", "<b>"]}},
+        }});
+        Analysis::of(&data).unwrap()
+    }
+
+    #[test]
+    fn a_sentence_has_the_words_of_the_text_and_its_values() {
+        let analysis = analysis("people in patients and claims\nwith patients.age $youngest to 99\n\nby $group");
+        let values = json!({"youngest": 60, "group": "<b>"});
+        let sentence = analysis.sentence(values.as_object().unwrap()).0;
+        assert_eq!(
+            sentence,
+            "Count people in patients and claims, with patients.age <b>60</b> to 99, by <b>&#60;b&#62;</b>"
+        );
+        let open = analysis.sentence(&Map::new()).0;
+        assert!(open.contains(r#"<span class="gap">youngest</span> to 99"#), "{open}");
+        assert!(open.contains("patients.ward or &#60;b&#62;"), "{open}");
+        assert_eq!(
+            analysis.words(values.as_object().unwrap()),
+            "Count people in patients and claims, with patients.age 60 to 99, by <b>"
+        );
+    }
+
+    #[test]
+    fn an_oversized_analysis_is_a_plain_document() {
+        let mut data = json!({ "analysis": analysis("people in a") });
+        for text in ["$group".repeat(257), "x".repeat(262_145)] {
+            data["analysis"]["text"] = text.into();
+            assert_eq!(Analysis::of(&data), None);
+        }
+    }
+
+    #[test]
+    fn a_repeated_parameter_has_one_field_and_other_dollar_signs_are_text() {
+        let analysis = analysis("people in a\u{2028}with a.b $group or \"$5\" or $group");
+        assert_eq!(
+            analysis.sentence_with_fields(|name, _| format!("[{name}]")).0,
+            r#"Count people in a, with a.b [group] or &#34;$5&#34; or <span class="gap">group</span>"#
+        );
+    }
+
+    #[test]
+    fn a_summary_is_short_whatever_the_text_and_the_values() {
+        let values = json!({"group": "\"".repeat(200)});
+        let values = values.as_object().unwrap();
+        let long = analysis(&format!(
+            "people in a\nwith a.b {}{}",
+            "$group ".repeat(256),
+            "é ".repeat(50_000)
+        ));
+        let summary = long.summary(values).0;
+        assert!(
+            summary.starts_with("Count people in a, with a.b <b>") && summary.ends_with(" …"),
+            "{summary}"
+        );
+        assert!(summary.len() < 2000, "{summary}");
+        let short = analysis("people in a\nby $group");
+        assert_eq!(short.summary(values).0, short.sentence(values).0);
+    }
+
+    #[test]
+    fn values_outside_their_range_are_named() {
+        let years = ValueRange::Integer { least: 40, most: 70 };
+        assert_eq!(years.parse(" 60 "), Ok(60.into()));
+        assert_eq!(
+            years.parse("71").unwrap_err(),
+            "“71” is not a whole number between 40 and 70"
+        );
+        let days = ValueRange::Date {
+            least: "2025-01-01".into(),
+            most: "2025-12-31".into(),
+        };
+        assert_eq!(days.parse("2025-02-28"), Ok("2025-02-28".into()));
+        assert!(days.parse("2025-02-30").is_err() && days.parse("20250228").is_err());
+    }
+}

@@ -1,0 +1,393 @@
+//! Asks an accepted analysis: its sentence, with a field in each open place.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use askama::{Template, filters::Safe};
+use axum::extract::{Path, Query, State};
+use client::{Consent, Question, QuestionState, Switch};
+use crypto::random_bytes;
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use workflows::TextKind;
+
+use super::{
+    analysis::{Analysis, plain},
+    ask_address,
+    described::{self, Approved, Described},
+    gaps::Choices,
+    progress::latest_first,
+    question_address, shown,
+};
+use crate::{
+    context::PageContext,
+    drafts::TextPages as _,
+    form::{Form, check_seen, seen},
+    page::{Frame, Section, lead_to, page, page_with},
+    proposals::people,
+    refusal::Result,
+    site::Site,
+    text::{first_names, list, name},
+};
+
+/// Most characters that the id of a question takes from the name of its analysis.
+const MAX_NAME: usize = 40;
+
+/// Begins the name of a field for a place, so that none is called as another field of the form.
+const PLACE: &str = "place.";
+
+#[derive(Template)]
+#[template(path = "questions/ask.html")]
+struct AskPage<'a> {
+    frame: Frame,
+    contract: &'a str,
+    /// Address of the contract.
+    back: String,
+    /// Address of the document with the analysis.
+    document: String,
+    address: String,
+    /// The analysis with its fields.
+    sentence: Safe<String>,
+    /// The same without fields, for those who cannot ask it.
+    words: Safe<String>,
+    /// Digest of the analysis on the page.
+    seen: String,
+    /// Id of the question, which is asked once however often the form is sent.
+    id: String,
+    has_places: bool,
+    /// Names of the reviewers, as HTML.
+    reviewers: Safe<String>,
+    /// What the answer takes of the budgets, in words.
+    charge: String,
+    /// How many such answers are left after this one; `None` if it takes nothing.
+    left_after: Option<u64>,
+    /// Names of those who may ask, as HTML, if the reader is none of them.
+    askers: Option<Safe<String>>,
+    /// Whether the budget has room for the answer.
+    fits: bool,
+    /// An earlier question with the same values: its address, and whose it was.
+    before: Option<(String, String)>,
+    /// Its id. The same is asked again only after the earlier one was shown.
+    again: String,
+    problem: Option<String>,
+    /// Why nobody can ask it now, as HTML.
+    stopped: Option<Safe<String>>,
+    /// Tables that it counts and that their owners have taken back, as HTML; empty if there are none.
+    taken_back: Safe<String>,
+    /// Whether the reader consents; `None` if it was not asked to.
+    mine: Option<bool>,
+    /// When the page was read. A later withdrawal invalidates the form that gives consent (D56).
+    read_at: client::Precondition,
+}
+
+/// Shows the sentence. The query can have values for its places, as links to an earlier question do.
+pub(super) async fn show(
+    visit: PageContext,
+    Path((contract, document)): Path<(String, String)>,
+    Query(given): Query<BTreeMap<String, String>>,
+) -> Result {
+    let approved = shown::approved(&visit, &contract, &document).await?;
+    let given: Map<String, Value> = given.into_iter().map(|(name, value)| (name, value.into())).collect();
+    let asked = AskPage::new(&visit, &contract, &approved, &given).await?;
+    Ok(page(&asked))
+}
+
+/// Returns the address of the page with a form for a question, and the values that were chosen in it.
+#[must_use]
+pub fn ask_page(form: &str, fields: &[(String, String)]) -> String {
+    let page = form.strip_suffix("/ask").unwrap_or(form);
+    let places = fields
+        .iter()
+        .filter_map(|(name, value)| Some((name.strip_prefix(PLACE)?, value)));
+    let query = serde_urlencoded::to_string(places.collect::<Vec<_>>()).unwrap_or_default();
+    if query.is_empty() {
+        page.to_owned()
+    } else {
+        format!("{page}?{query}")
+    }
+}
+
+impl<'a> AskPage<'a> {
+    async fn new(
+        visit: &PageContext,
+        contract: &'a str,
+        approved: &Approved,
+        given: &Map<String, Value>,
+    ) -> Result<Self> {
+        let Approved {
+            document,
+            approvers,
+            analysis,
+        } = approved;
+        let service = visit.service();
+        let read_at = service.precondition(contract).await?;
+        let (all, consent, tables) = tokio::join!(
+            service.contract_consent(contract),
+            service.document_consent(contract, document),
+            described::tables(service, contract)
+        );
+        let consent = consent?;
+        let me = visit.session.member_id();
+        let has_stopped = |id: &str| consent.disabled_by.iter().any(|one| one == id);
+        let budgets = shown::budgets(visit, contract).await?;
+        let reviewers = shown::reviewers(visit, contract).await?;
+        let reviewers: Vec<String> = reviewers.iter().map(|id| visit.names.of(id).to_owned()).collect();
+        let left = budgets.answers_left(analysis);
+        let is_asker = |ids: &&Vec<String>| me.is_some_and(|me| ids.iter().any(|id| id == me));
+        let askers = analysis.askers.as_ref().filter(|ids| !is_asker(ids));
+        let askers = askers.map(|ids| ids.iter().map(|id| visit.names.of(id).to_owned()).collect::<Vec<_>>());
+        let usual = analysis.usual_values();
+        let sentence = analysis.sentence_with_fields(|name, range| {
+            let chosen = given
+                .get(name)
+                .or_else(|| usual.get(name))
+                .map(plain)
+                .unwrap_or_default();
+            range.field(&format!("{PLACE}{name}"), &name.replace('_', " "), &chosen)
+        });
+        Ok(Self {
+            frame: visit.frame(Section::Contracts),
+            contract,
+            back: TextKind::Contract.address(contract),
+            document: TextKind::UserDocument.address(document),
+            address: ask_address(contract, document),
+            sentence,
+            words: analysis.sentence(&Map::new()),
+            seen: seen(analysis),
+            id: new_id(document)?,
+            has_places: !analysis.parameters.is_empty(),
+            reviewers: first_names(&reviewers, "/ui/members"),
+            charge: budgets.charge(analysis),
+            left_after: left.map(|left| left.saturating_sub(1)),
+            askers: askers.map(|names| first_names(&names, "/ui/members")),
+            fits: left != Some(0),
+            before: None,
+            again: String::new(),
+            problem: None,
+            stopped: stopped(visit, &all?, &consent),
+            taken_back: taken_back(analysis, &tables?),
+            mine: me
+                .filter(|me| approvers.iter().any(|id| id == me))
+                .map(|me| !has_stopped(me)),
+            read_at,
+        })
+    }
+}
+
+/// Says who has stopped all clean rooms of a contract, or else the analysis, as HTML.
+fn stopped(visit: &PageContext, contract: &Consent, analysis: &Consent) -> Option<Safe<String>> {
+    let stoppers = |consent: &Consent| {
+        let people = people(&consent.disabled_by, &visit.names, visit.session.member_id());
+        (!people.is_empty()).then(|| list(&people))
+    };
+    let words = match (stoppers(contract), stoppers(analysis)) {
+        (Some(people), _) => {
+            format!(
+                "No questions can be asked, because {people} withdrew consent to the contract. Consent can be given \
+                 again on the contract page"
+            )
+        }
+        (None, Some(people)) => format!("This analysis cannot be run, because {people} paused it"),
+        (None, None) => return None,
+    };
+    Some(Safe(words))
+}
+
+/// Names the tables of an analysis that clean rooms may not use now, as HTML.
+fn taken_back(analysis: &Analysis, tables: &[Described]) -> Safe<String> {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let words: BTreeSet<&str> = analysis.text.split(|c: char| !is_in_name(c)).collect();
+    let missing = tables
+        .iter()
+        .filter(|table| !table.is_allowed && words.contains(table.name.as_str()));
+    let names: Vec<String> = missing.map(|table| name(&table.name)).collect();
+    Safe(list(&names))
+}
+
+/// Returns the id of a new question: the name of its analysis, and some random digits.
+fn new_id(document: &str) -> client::Result<String> {
+    let is_known = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    let name = document.chars().map(|c| if is_known(c) { c } else { '-' });
+    let name: String = name.take(MAX_NAME).collect();
+    let digits = random_bytes::<4>().map_err(client::ClientError::from)?;
+    Ok(format!("{name}-{}", hex::encode(digits)))
+}
+
+/// Signs a question.
+pub(super) async fn ask(
+    visit: PageContext,
+    Path((contract, document)): Path<(String, String)>,
+    Form(fields): Form<Vec<(String, String)>>,
+) -> Result {
+    let approved = shown::approved(&visit, &contract, &document).await?;
+    let analysis = &approved.analysis;
+    let fields = Choices(fields);
+    check_seen("The analysis", fields.one("seen"), analysis)?;
+    let id = fields.one("id").to_owned();
+    let given = analysis.parameters.keys().map(|name| {
+        let typed = fields.one(&format!("{PLACE}{name}"));
+        (name.clone(), Value::from(typed))
+    });
+    let given: Map<String, Value> = given.collect();
+    let problem = match values(analysis, &fields) {
+        Ok(parameters) => {
+            let before = latest_same(visit.service().questions(&contract).await?, &document, &parameters);
+            let is_meant = before
+                .as_ref()
+                .is_none_or(|before| before.id == id || fields.one("again") == before.id);
+            if let Some(before) = before.filter(|_| !is_meant) {
+                let asked = AskPage {
+                    before: Some((
+                        question_address(&contract, &before.id),
+                        visit.names.of(&before.by).to_owned(),
+                    )),
+                    again: before.id,
+                    ..AskPage::new(&visit, &contract, &approved, &given).await?
+                };
+                return Ok(page(&asked));
+            }
+            // The service refuses an id that another asker, analysis or values have taken, so the id leads to this question.
+            let of = contract.clone();
+            let asked = id.clone();
+            let named = document.clone();
+            let asking = visit
+                .session
+                .signed(|service| async move { service.ask(&of, &asked, &named, &parameters).await });
+            match asking.await {
+                Ok(_) => return Ok(lead_to(&question_address(&contract, &id))),
+                // Whether it has taken effect is not known, or somebody has to do something first.
+                Err(why) if why.status() >= 500 || why.code().is_none() => return Err(why.into()),
+                Err(why) => crate::refusal::words(&why),
+            }
+        }
+        Err(why) => crate::judgement::sentence(&why),
+    };
+    let refused = AskPage {
+        problem: Some(problem),
+        ..AskPage::new(&visit, &contract, &approved, &given).await?
+    };
+    Ok(page_with(StatusCode::CONFLICT, &refused))
+}
+
+/// The consent of the reader to an analysis.
+#[derive(Debug, Deserialize)]
+pub(super) struct ConsentFields {
+    /// `on` or `off`.
+    to: String,
+    read_at: Option<client::Precondition>,
+}
+
+/// Stops an analysis, or allows it again.
+pub(super) async fn consent(
+    State(site): State<Site>,
+    Path((contract, document)): Path<(String, String)>,
+    Form(fields): Form<ConsentFields>,
+) -> Result {
+    let to = if fields.to == "on" {
+        Switch::Enabled
+    } else {
+        Switch::Disabled
+    };
+    let address = ask_address(&contract, &document);
+    let read_at = fields.read_at;
+    let session = site.session().await?;
+    session
+        .signed(|service| async move {
+            let switching = service.set_document_option(&contract, &document, "execution", to);
+            client::with_precondition(read_at, switching).await
+        })
+        .await?;
+    Ok(lead_to(&address))
+}
+
+/// Returns the latest question with the same values that has an answer, or will have one.
+fn latest_same(mut questions: Vec<Question>, document: &str, parameters: &Map<String, Value>) -> Option<Question> {
+    latest_first(&mut questions);
+    let is_same = |question: &Question| question.analysis == document && question.parameters == *parameters;
+    let has_answer = |question: &Question| question.is_open() || question.state == QuestionState::Answered;
+    questions
+        .into_iter()
+        .find(|question| is_same(question) && has_answer(question))
+}
+
+/// Returns the chosen values.
+///
+/// # Errors
+/// A sentence that names the place and its range.
+fn values(analysis: &Analysis, fields: &Choices) -> Result<Map<String, Value>, String> {
+    let choices = analysis.choices().into_iter().map(|(name, range)| {
+        let typed = fields.one(&format!("{PLACE}{name}"));
+        let value = range
+            .parse(typed)
+            .map_err(|why| format!("{}: {why}.", name.replace('_', " ")))?;
+        Ok((name.to_owned(), value))
+    });
+    choices.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn values_are_checked_before_anything_is_signed() {
+        let data = json!({"analysis": {"language": "people_1", "text": "people in a\nwith a.age $age_from to 99", "parameters":
+            {"age_from": {"type": "integer", "least": 40, "most": 70}}}});
+        let analysis = Analysis::of(&data).unwrap();
+        let typed = |value: &str| Choices(vec![(format!("{PLACE}age_from"), value.into())]);
+        assert_eq!(
+            Value::from(values(&analysis, &typed("60")).unwrap()),
+            json!({"age_from": 60})
+        );
+        let why = values(&analysis, &typed("7")).unwrap_err();
+        assert_eq!(why, "age from: “7” is not a whole number between 40 and 70.");
+        assert!(
+            values(&analysis, &Choices::default())
+                .unwrap_err()
+                .starts_with("age from: choose ")
+        );
+    }
+
+    #[test]
+    fn a_page_has_the_values_of_its_form() {
+        let field = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let fields = [
+            field("seen", "ab"),
+            field("place.age_from", "60"),
+            field("place.town", "A & B"),
+        ];
+        let page = "/ui/contracts/c/analyses/a";
+        assert_eq!(
+            ask_page(&format!("{page}/ask"), &fields),
+            format!("{page}?age_from=60&town=A+%26+B")
+        );
+        assert_eq!(ask_page(&format!("{page}/ask"), &[]), page);
+    }
+
+    #[test]
+    fn earlier_questions_are_matched_by_content_and_never_by_id() {
+        let question = |id: &str, analysis: &str, low: u8| {
+            let question = json!({
+                "id": id, "state": "Answered", "by": "birch", "analysis": analysis, "digest": "ab",
+                "parameters": {"low": low}, "time": "2027-06-30T00:00:00Z",
+            });
+            serde_json::from_value::<Question>(question).unwrap()
+        };
+        let questions = vec![
+            question("a-60", "wards", 0),
+            question("b", "costs", 60),
+            question("c", "wards", 60),
+        ];
+        let found = |low: u8| latest_same(questions.clone(), "wards", json!({"low": low}).as_object().unwrap());
+        assert_eq!(found(60).unwrap().id, "c");
+        assert!(found(61).is_none());
+    }
+
+    #[test]
+    fn ids_of_questions_are_valid_for_every_name() {
+        let id = new_id(&format!("über.{}", "x".repeat(60))).unwrap();
+        assert!(id.starts_with("-ber-xxx") && id.len() == MAX_NAME + 9, "{id}");
+    }
+}

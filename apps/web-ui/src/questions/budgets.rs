@@ -1,0 +1,239 @@
+//! Budgets of a contract: who has spent how much, what open questions will take, and how many answers are left.
+
+use std::collections::BTreeMap;
+
+use askama::{Template, filters::Safe};
+use client::{BudgetStatus, Names, Question, QuestionState};
+use strict_input::amount::Amount;
+
+use super::{analysis::Analysis, described::Approved};
+use crate::{page::render, refusal::Result};
+
+/// Width of a ruler in its own units.
+const WIDTH: u64 = 1000;
+
+/// The budgets of a contract.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Budgets(Vec<Budget>);
+
+#[derive(Debug, Clone)]
+struct Budget {
+    name: String,
+    /// Whether a table is protected by this budget, so that its amounts are epsilon.
+    is_privacy: bool,
+    most: Amount,
+    left: Amount,
+    /// What open questions will take.
+    reserved: Amount,
+    /// Amounts that members have spent with questions, by name.
+    spent: BTreeMap<String, Amount>,
+}
+
+#[derive(Template)]
+#[template(path = "questions/budgets.html")]
+struct Rulers {
+    budgets: Vec<Ruler>,
+}
+
+struct Ruler {
+    name: String,
+    is_privacy: bool,
+    most: Amount,
+    left: Amount,
+    cuts: Vec<Cut>,
+}
+
+/// A part of a ruler.
+struct Cut {
+    words: String,
+    amount: Amount,
+    from: u64,
+    width: u64,
+}
+
+impl Budgets {
+    /// Sums up what the questions of a contract have charged.
+    pub(super) fn new(
+        budgets: Vec<BudgetStatus>,
+        privacy_budgets: &[&str],
+        questions: &[Question],
+        approved: &[Approved],
+        names: &Names,
+    ) -> Self {
+        let all = budgets.into_iter().map(|status| Budget::new(status, privacy_budgets));
+        let mut all: Vec<Budget> = all.collect();
+        for question in questions {
+            let document = approved.iter().find(|one| one.document == question.analysis);
+            let amounts = document.map(|one| &one.analysis.amounts);
+            for (name, amount) in amounts.into_iter().flatten() {
+                let Some(budget) = all.iter_mut().find(|budget| budget.name == *name) else {
+                    continue;
+                };
+                if question.begun.is_some() {
+                    let spent = budget.spent.entry(names.of(&question.by).to_owned()).or_default();
+                    *spent = spent.plus(*amount);
+                } else if question.state == QuestionState::Asked {
+                    budget.reserved = budget.reserved.plus(*amount);
+                }
+            }
+        }
+        Self(all)
+    }
+
+    /// Returns how many further answers of an analysis fit; `None` for one that charges nothing.
+    pub(super) fn answers_left(&self, analysis: &Analysis) -> Option<u64> {
+        let fitting = analysis.amounts.iter().map(|(name, amount)| {
+            let budget = self.0.iter().find(|budget| budget.name == *name);
+            let left = budget.map_or(0, |budget| budget.left.minus(budget.reserved).thousandths());
+            left / amount.thousandths_up().max(1)
+        });
+        fitting.min()
+    }
+
+    /// Says what an answer charges, such as `ε = 0.5 of the privacy budget of 8 (“people”)`.
+    pub(super) fn charge(&self, analysis: &Analysis) -> String {
+        let amounts = analysis.amounts.iter().map(|(name, amount)| {
+            let amount = decimal(*amount);
+            match self.0.iter().find(|budget| budget.name == *name) {
+                Some(budget) if budget.is_privacy => {
+                    format!(
+                        "ε = {amount} of the privacy budget of {} (“{name}”)",
+                        decimal(budget.most)
+                    )
+                }
+                Some(budget) => format!("{amount} of the budget of {} (“{name}”)", decimal(budget.most)),
+                None => format!("{amount} of the budget “{name}”"),
+            }
+        });
+        crate::text::list(&amounts.collect::<Vec<_>>())
+    }
+
+    /// Renders a ruler for each budget, cut by who has spent it.
+    pub(super) fn html(&self) -> Result<Safe<String>> {
+        let budgets = self.0.iter().map(Budget::ruler).collect();
+        Ok(Safe(render(&Rulers { budgets })?))
+    }
+}
+
+/// Formats an amount without trailing zeros: `0.5` or `8`.
+pub(super) fn decimal(amount: Amount) -> String {
+    let text = amount.to_string();
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+impl Budget {
+    fn new(status: BudgetStatus, privacy_budgets: &[&str]) -> Self {
+        Self {
+            is_privacy: privacy_budgets.contains(&status.name.as_str()),
+            most: Amount::of_record(status.most, status.exact_most.as_deref()),
+            left: Amount::of_record(status.left, status.exact_left.as_deref()),
+            name: status.name,
+            reserved: Amount::default(),
+            spent: BTreeMap::new(),
+        }
+    }
+
+    fn ruler(&self) -> Ruler {
+        let by_questions = self.spent.values().fold(Amount::default(), |sum, one| sum.plus(*one));
+        let others = self.most.minus(self.left).minus(by_questions);
+        let mut parts: Vec<(String, Amount)> = self.spent.clone().into_iter().collect();
+        parts.push(("workloads".into(), others));
+        parts.push(("pending questions".into(), self.reserved));
+        let whole = self.most.thousandths_up().max(1);
+        let place = |amount: Amount| amount.thousandths().min(whole).saturating_mul(WIDTH) / whole;
+        let mut end = Amount::default();
+        let mut cuts = Vec::new();
+        for (words, amount) in parts {
+            if amount.is_zero() {
+                continue;
+            }
+            let from = place(end);
+            end = end.plus(amount);
+            cuts.push(Cut {
+                words,
+                amount,
+                from,
+                width: place(end).saturating_sub(from),
+            });
+        }
+        Ruler {
+            name: self.name.clone(),
+            is_privacy: self.is_privacy,
+            most: self.most,
+            left: self.left.minus(self.reserved),
+            cuts,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_ruler_is_cut_by_who_has_spent() {
+        let status = json!([{"name": "privacy", "most": 8000, "left": 6500}]);
+        let question = |id: &str, by: &str, begun: bool| {
+            let mut question = json!({
+                "id": id, "state": if begun { "Answered" } else { "Asked" }, "by": by, "analysis": "wards", "digest": "ab",
+                "parameters": {}, "time": "2027-06-30T00:00:00Z",
+            });
+            if begun {
+                question["begun"] = "2027-06-30T00:00:01Z".into();
+            }
+            serde_json::from_value::<Question>(question).unwrap()
+        };
+        let questions = [
+            question("1", "ada", true),
+            question("2", "ada", true),
+            question("3", "birch", false),
+        ];
+        let data = json!({"analysis": {"language": "people_1", "text": "people in a", "amounts": {"privacy": 500}}});
+        let analysis = Analysis::of(&data).unwrap();
+        let approved = [Approved {
+            document: "wards".into(),
+            approvers: Vec::new(),
+            analysis: analysis.clone(),
+        }];
+        let names = crate::names::of(&[]);
+        let budgets = Budgets::new(
+            serde_json::from_value(status).unwrap(),
+            &["privacy"],
+            &questions,
+            &approved,
+            &names,
+        );
+        assert_eq!(budgets.answers_left(&analysis), Some(12));
+        let ruler = budgets.0[0].ruler();
+        let cuts: Vec<String> = ruler
+            .cuts
+            .iter()
+            .map(|cut| format!("{} {} {}+{}", cut.words, cut.amount, cut.from, cut.width))
+            .collect();
+        assert_eq!(
+            cuts,
+            [
+                "ada 1.000 0+125",
+                "workloads 0.500 125+62",
+                "pending questions 0.500 187+63"
+            ]
+        );
+        assert_eq!(ruler.left.to_string(), "6.000");
+    }
+
+    #[test]
+    fn a_charge_has_its_unit_and_the_total() {
+        let status =
+            json!([{"name": "people", "most": 8000, "left": 10}, {"name": "euros", "most": 100_000, "left": 10}]);
+        let names = crate::names::of(&[]);
+        let budgets = Budgets::new(serde_json::from_value(status).unwrap(), &["people"], &[], &[], &names);
+        let amounts = json!({"people": 500, "euros": 5000});
+        let data = json!({"analysis": {"language": "people_1", "text": "people in a", "amounts": amounts}});
+        assert_eq!(
+            budgets.charge(&Analysis::of(&data).unwrap()),
+            "5 of the budget of 100 (“euros”) and ε = 0.5 of the privacy budget of 8 (“people”)"
+        );
+    }
+}

@@ -1,0 +1,326 @@
+//! What has become of a question: its page until there is an answer, and its line on the page of the contract.
+
+use askama::{Template, filters::Safe};
+use axum::{
+    extract::{Path, Query},
+    response::IntoResponse as _,
+};
+use client::{CleanRoomResult, Question, QuestionState, ResultState, ResultTerms, Service};
+use http::{HeaderName, HeaderValue, StatusCode};
+use workflows::{TextKind, answers::why_not_begun};
+
+use super::{
+    analysis::{Analysis, plain},
+    ask_address,
+    described::Approved,
+    question_address,
+};
+use crate::{
+    context::{ContractContext, PageContext, PartContext},
+    drafts::TextPages as _,
+    live::{self, Known},
+    page::{Frame, Section, lead_to, page},
+    refusal::{Refusal, Result},
+    text::{list, name, parse, segment},
+};
+
+/// Time after which a clean room that runs has taken a question, in seconds.
+const USUAL_WAIT: i64 = 60;
+
+/// A question with its sentence.
+pub(super) struct ShownQuestion {
+    pub(super) sentence: Safe<String>,
+    /// Address of its page, or that of its answer.
+    pub(super) address: String,
+    /// What has become of it, as HTML.
+    pub(super) state: Safe<String>,
+    pub(super) time: Option<i64>,
+}
+
+/// Returns the analysis as a sentence with the values of a question.
+fn sentence(question: &Question, analysis: Option<&Analysis>) -> Safe<String> {
+    match analysis {
+        Some(analysis) => analysis.sentence(&question.parameters),
+        None => Safe(name(&analysis_with_values(question))),
+    }
+}
+
+/// Returns the id of a question's analysis with all its parameter values, such as `wards with low = 60`.
+fn analysis_with_values(question: &Question) -> String {
+    let values = question.parameters.iter();
+    let values: Vec<String> = values.map(|(name, value)| format!("{name} = {value}")).collect();
+    if values.is_empty() {
+        return question.analysis.clone();
+    }
+    format!("{} with {}", question.analysis, list(&values))
+}
+
+impl ShownQuestion {
+    pub(super) fn new(
+        view: ContractContext<'_>,
+        question: &Question,
+        approved: &[Approved],
+        results: &[CleanRoomResult],
+        terms: &ResultTerms,
+    ) -> Self {
+        let analysis = approved.iter().find(|one| one.document == question.analysis);
+        let result = results.iter().find(|result| result.id == question.id);
+        let state = match (question.state, result) {
+            (QuestionState::Answered, Some(result)) => decided(view, result, terms),
+            (QuestionState::Answered, None) => "Answered".into(),
+            (QuestionState::Asked, _) if is_late(question) => "<b>Waiting for a clean room</b>".into(),
+            (QuestionState::Asked, _) => "Submitted".into(),
+            (QuestionState::Begun, _) => "In progress".into(),
+            (QuestionState::Failed, _) => r#"<b class="no">Failed to start</b>, no budget used"#.into(),
+            _ => r#"<b class="no">Timed out</b>"#.into(),
+        };
+        Self {
+            sentence: analysis.map_or_else(
+                || sentence(question, None),
+                |one| one.analysis.summary(&question.parameters),
+            ),
+            address: question_address(view.contract, &question.id),
+            state: Safe(state),
+            time: parse(&question.time),
+        }
+    }
+}
+
+/// Says how far the review of an answer is, as HTML.
+fn decided(view: ContractContext<'_>, result: &CleanRoomResult, terms: &ResultTerms) -> String {
+    match result.state {
+        ResultState::Approved => "Answered".into(),
+        ResultState::Rejected => r#"<b class="no">Rejected</b>"#.into(),
+        _ => {
+            let undecided = terms.reviewers.iter().filter(|id| !result.approvals.contains(id));
+            let (mine, others): (Vec<&String>, Vec<&String>) =
+                undecided.partition(|id| view.session.member_id() == Some(id.as_str()));
+            if !mine.is_empty() {
+                return "<b>Awaiting your review</b>".into();
+            }
+            let others: Vec<String> = others.iter().map(|id| name(view.names.of(id))).collect();
+            format!("Awaiting review by {}", list(&others))
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "questions/question.html")]
+struct QuestionPage<'a> {
+    frame: Frame,
+    contract: &'a str,
+    /// Address of the contract.
+    back: String,
+    title: String,
+    sentence: Safe<String>,
+    asker: &'a str,
+    time: Option<i64>,
+    progress: Safe<String>,
+}
+
+#[derive(Template)]
+#[template(path = "questions/progress.html")]
+struct Progress {
+    state: QuestionState,
+    /// Whether a clean room that runs would have taken it.
+    is_late: bool,
+    /// Whether a withdrawn consent keeps the clean room from answering.
+    is_blocked: bool,
+    begun: Option<i64>,
+    failure: Option<String>,
+    /// Address at which the same is asked again.
+    again: String,
+}
+
+impl Progress {
+    async fn read(context: &PartContext, contract: &str, question: &Question) -> Result<Self> {
+        let is_begun = question.state == QuestionState::Begun;
+        Ok(Self {
+            state: question.state,
+            is_late: is_late(question),
+            is_blocked: is_begun && is_consent_withdrawn(context.service(), contract, question).await?,
+            begun: question.begun.as_deref().and_then(parse),
+            failure: question.failure.as_deref().map(why_not_begun),
+            again: again_address(contract, question),
+        })
+    }
+}
+
+/// Returns the address at which the same question is asked again.
+fn again_address(contract: &str, question: &Question) -> String {
+    let values = question.parameters.iter();
+    let values: Vec<String> = values
+        .map(|(name, value)| format!("{}={}", segment(name), segment(&plain(value))))
+        .collect();
+    format!("{}?{}", ask_address(contract, &question.analysis), values.join("&"))
+}
+
+/// Returns whether consent to the contract, the analysis or a table of a question is withdrawn.
+async fn is_consent_withdrawn(service: &Service, contract: &str, question: &Question) -> client::Result<bool> {
+    let (to_contract, to_analysis, approved, tables) = tokio::try_join!(
+        service.contract_consent(contract),
+        service.document_consent(contract, &question.analysis),
+        super::described::analyses(service, contract),
+        super::described::tables(service, contract)
+    )?;
+    let analysis = approved.iter().find(|one| one.document == question.analysis);
+    let names = analysis.map(|one| one.analysis.source().tables_of_question(&question.parameters));
+    let names = names.unwrap_or_default();
+    let is_taken_back = tables
+        .iter()
+        .any(|table| !table.is_allowed && names.contains(table.name.as_str()));
+    Ok(is_taken_back || !to_contract.disabled_by.is_empty() || !to_analysis.disabled_by.is_empty())
+}
+
+/// Returns whether a question waits for so long that no clean room can be running.
+pub(super) fn is_late(question: &Question) -> bool {
+    let since = parse(&question.time).unwrap_or_default();
+    question.state == QuestionState::Asked && client::now().saturating_sub(since) > USUAL_WAIT
+}
+
+/// Shows a question. One that is answered has the page of its result.
+pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String, String)>) -> Result {
+    let question = find(&visit, &contract, &id).await?;
+    if question.state == QuestionState::Answered {
+        return Ok(lead_to(&result_address(&contract, &id)));
+    }
+    let approved = super::described::analyses(visit.service(), &contract).await?;
+    let analysis = approved.iter().find(|one| one.document == question.analysis);
+    let words = analysis.map(|one| one.analysis.words(&question.parameters));
+    Ok(page(&QuestionPage {
+        frame: visit.frame(Section::Contracts),
+        contract: &contract,
+        back: TextKind::Contract.address(&contract),
+        title: words.unwrap_or_else(|| question.analysis.clone()),
+        sentence: sentence(&question, analysis.map(|one| &one.analysis)),
+        asker: visit.names.of(&question.by),
+        time: parse(&question.time),
+        progress: live::part(
+            &live_address(&contract, &id),
+            &Progress::read(&visit, &contract, &question).await?,
+        )?,
+    }))
+}
+
+/// Answers with the progress if there is some. The page of a question that is answered becomes that of its answer.
+pub(super) async fn follow(
+    context: PartContext,
+    Path((contract, id)): Path<(String, String)>,
+    Query(known): Query<Known>,
+) -> Result {
+    let question = find(&context, &contract, &id).await?;
+    if question.state == QuestionState::Answered {
+        let address = HeaderValue::from_str(&result_address(&contract, &id));
+        let address = address.unwrap_or_else(|_| HeaderValue::from_static("/ui"));
+        return Ok((StatusCode::OK, [(HeaderName::from_static("hx-redirect"), address)]).into_response());
+    }
+    live::answer(
+        &live_address(&contract, &id),
+        &known,
+        &Progress::read(&context, &contract, &question).await?,
+    )
+}
+
+fn live_address(contract: &str, id: &str) -> String {
+    format!("{}/live", question_address(contract, id))
+}
+
+fn result_address(contract: &str, id: &str) -> String {
+    format!("/ui/contracts/{}/results/{}", segment(contract), segment(id))
+}
+
+async fn find(context: &PartContext, contract: &str, id: &str) -> Result<Question> {
+    let questions = context.service().questions(contract).await?;
+    let found = questions.into_iter().find(|question| question.id == id);
+    found.ok_or_else(|| {
+        let why = "The link may be incomplete, or the question may belong to a different contract.";
+        Refusal::new(StatusCode::NOT_FOUND, "Question not found.", why)
+    })
+}
+
+/// A question that a result answers, for the page of that.
+pub(crate) struct Answered {
+    /// The analysis as a sentence, with the values of the question.
+    pub(crate) sentence: Safe<String>,
+    /// The same without markup.
+    pub(crate) title: String,
+    /// The id of the analysis, with the parameter values.
+    pub(crate) asked: String,
+    /// Name of the asker.
+    pub(crate) asker: String,
+    pub(crate) time: Option<i64>,
+    /// Address at which the same is asked again.
+    pub(crate) again: String,
+}
+
+/// Returns the question that a result answers; `None` for another result.
+///
+/// # Errors
+/// Those of the service.
+pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) -> Result<Option<Answered>> {
+    let service = context.service();
+    let (questions, approved) = tokio::join!(
+        service.questions(contract),
+        super::described::analyses(service, contract)
+    );
+    let Some(question) = questions?.into_iter().find(|question| question.id == id) else {
+        return Ok(None);
+    };
+    let approved = approved?;
+    let analysis = approved.iter().find(|one| one.document == question.analysis);
+    let words = analysis.map(|one| one.analysis.words(&question.parameters));
+    Ok(Some(Answered {
+        sentence: sentence(&question, analysis.map(|one| &one.analysis)),
+        title: words.unwrap_or_else(|| question.analysis.clone()),
+        asked: analysis_with_values(&question),
+        asker: context.names.of(&question.by).to_owned(),
+        time: parse(&question.time),
+        again: again_address(contract, &question),
+    }))
+}
+
+/// Orders questions: the latest first.
+pub(super) fn latest_first(questions: &mut [Question]) {
+    questions.sort_by(|one, other| (&other.time, &one.id).cmp(&(&one.time, &other.id)));
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_blocked_question_is_not_shown_as_being_computed() {
+        for is_blocked in [true, false] {
+            let progress = Progress {
+                state: QuestionState::Begun,
+                is_late: false,
+                is_blocked,
+                begun: None,
+                failure: None,
+                again: String::new(),
+            };
+            let html = progress.render().unwrap();
+            assert_eq!(
+                (html.contains("is blocked"), html.contains("is calculating")),
+                (is_blocked, !is_blocked)
+            );
+        }
+    }
+
+    #[test]
+    fn a_question_shows_its_values_even_without_a_sentence() {
+        let question = json!({
+            "id": "wards-low-60", "state": "Answered", "by": "birch", "analysis": "wards", "digest": "ab",
+            "parameters": {"group": "<b>", "low": 0}, "time": "2027-06-30T00:00:00Z",
+        });
+        let question: Question = serde_json::from_value(question).unwrap();
+        assert_eq!(
+            analysis_with_values(&question),
+            r#"wards with group = "<b>" and low = 0"#
+        );
+        let html = sentence(&question, None).0;
+        assert!(html.contains("low = 0") && !html.contains("<b>"), "{html}");
+    }
+}

@@ -1,0 +1,287 @@
+//! The page of one result, and the reviewer's signed decision.
+
+use askama::{Template, filters::Safe};
+use axum::{
+    extract::{Path, Query},
+    response::IntoResponse as _,
+};
+use client::{ChangeKind, CleanRoomResult, ResultState, Terms};
+use http::StatusCode;
+use serde::Deserialize;
+use workflows::results::ResultVerdict;
+
+use super::{ShownResult, open::MAX_FILE_BYTES};
+use crate::{
+    context::{ContractContext, PageContext, PartContext},
+    form::Form,
+    live::{self, Known},
+    page::{Frame, Section, lead_to, page, page_with, render},
+    questions::{self, Answered, answered},
+    refusal::Result,
+    text::segment,
+};
+
+/// A decision that was not signed: the form is shown again with its text.
+struct Attempt {
+    decision: ResultVerdict,
+    reason: String,
+    why: String,
+}
+
+/// The description of a result, its file, and the answers.
+#[derive(Template)]
+#[template(path = "results/answers.html")]
+pub(super) struct Answers<'a> {
+    shown: &'a ShownResult,
+    /// Address of the result.
+    address: String,
+    form_token: &'a str,
+    /// What the other reviewers say; it follows the service.
+    decided: Safe<String>,
+    /// The answer to a question, if the reader has opened it.
+    answer: Option<Safe<String>>,
+    attempt: Option<Attempt>,
+}
+
+#[derive(Template)]
+#[template(path = "results/decided.html")]
+struct DecidedResult<'a> {
+    shown: &'a ShownResult,
+    /// Address of the result, if the member can do other things with it than the page says.
+    changed: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "results/one.html")]
+struct OneResultPage<'a> {
+    frame: Frame,
+    contract: &'a str,
+    shown: &'a ShownResult,
+    /// The question that it answers.
+    question: Option<Answered>,
+    /// Address of the answer for spreadsheets, if the reader has opened it.
+    csv: Option<String>,
+    answers: Safe<String>,
+    /// Whether a decision was not signed.
+    is_refused: bool,
+}
+
+impl<'a> Answers<'a> {
+    pub(super) fn new(view: ContractContext<'a>, shown: &'a ShownResult) -> Result<Self> {
+        let address = address(view.contract, &shown.result.id);
+        let decided = live::part(
+            &live_address(&address, &shown.choices()),
+            &DecidedResult { shown, changed: None },
+        )?;
+        let answer = view.context.site.opened_answers().get(&shown.result);
+        Ok(Self {
+            answer: answer.map(|answer| questions::html(&answer)).transpose()?,
+            shown,
+            address,
+            form_token: view.context.site.form_token(),
+            decided,
+            attempt: None,
+        })
+    }
+
+    pub(super) fn html(self) -> Result<Safe<String>> {
+        Ok(Safe(render(&self)?))
+    }
+
+    fn is_open(&self, approve: bool) -> bool {
+        self.attempt
+            .as_ref()
+            .is_some_and(|attempt| (attempt.decision == ResultVerdict::Approve) == approve)
+    }
+
+    /// Returns the reason that was written before the form was refused.
+    fn reason(&self, approve: bool) -> &str {
+        self.attempt
+            .as_ref()
+            .filter(|_| self.is_open(approve))
+            .map_or("", |attempt| &attempt.reason)
+    }
+}
+
+pub(super) fn address(contract: &str, id: &str) -> String {
+    format!("/ui/contracts/{}/results/{}", segment(contract), segment(id))
+}
+
+fn live_address(address: &str, choices: &str) -> String {
+    format!("{address}/live?choices={}", segment(choices))
+}
+
+/// Fetches a result with its description, if the member may read that.
+pub(super) async fn one(view: ContractContext<'_>, id: &str) -> Result<ShownResult> {
+    let service = view.service();
+    let contract = view.contract;
+    let (result, terms, changes) = tokio::join!(
+        service.result(contract, id),
+        service.contract_terms(contract),
+        service.changes(ChangeKind::Results(contract.to_owned()))
+    );
+    let terms = terms?.terms.as_ref().and_then(Terms::results).unwrap_or_default();
+    let change = changes?.into_iter().find(|change| change.id == id);
+    let time = change.as_ref().and_then(|change| change.time);
+    Ok(ShownResult {
+        transaction: change.map(|change| change.transaction_id),
+        ..ShownResult::new(view, result?, &terms, time)
+    })
+}
+
+/// Shows a result.
+pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String, String)>) -> Result {
+    let view = ContractContext::new(&visit, &contract);
+    let shown = one(view, &id).await?;
+    let answers = Answers::new(view, &shown)?;
+    Ok(page(&OneResultPage::new(&visit, view, &shown, answers).await?))
+}
+
+impl<'a> OneResultPage<'a> {
+    async fn new(
+        visit: &PageContext,
+        view: ContractContext<'a>,
+        shown: &'a ShownResult,
+        answers: Answers<'_>,
+    ) -> Result<Self> {
+        let question = if shown.result.has_content {
+            answered(visit, view.contract, &shown.result.id).await?
+        } else {
+            None
+        };
+        Ok(Self {
+            frame: visit.frame(Section::Contracts),
+            contract: view.contract,
+            question,
+            csv: answers.answer.as_ref().map(|_| format!("{}/csv", answers.address)),
+            is_refused: answers.attempt.is_some(),
+            answers: answers.html()?,
+            shown,
+        })
+    }
+}
+
+/// What the page lets the member do.
+#[derive(Debug, Deserialize)]
+pub(super) struct Choices {
+    #[serde(default)]
+    choices: String,
+}
+
+/// Answers with the decisions of the reviewers if there are new ones.
+pub(super) async fn follow(
+    context: PartContext,
+    Path((contract, id)): Path<(String, String)>,
+    Query(Choices { choices }): Query<Choices>,
+    Query(known): Query<Known>,
+) -> Result {
+    let view = ContractContext::new(&context, &contract);
+    let shown = one(view, &id).await?;
+    let address = address(&contract, &id);
+    let changed = (shown.choices() != choices).then(|| address.clone());
+    if changed.is_some() && shown.result.has_content && !shown.may_reject {
+        // The reader has typed nothing that could be lost.
+        return Ok((StatusCode::OK, [("hx-refresh", "true")]).into_response());
+    }
+    live::answer(
+        &live_address(&address, &choices),
+        &known,
+        &DecidedResult { shown: &shown, changed },
+    )
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct DecisionFields {
+    /// Commitment of the announcement that the page showed.
+    seen: String,
+    #[serde(default)]
+    reason: String,
+}
+
+/// Signs an approval.
+pub(super) async fn approve(visit: PageContext, path: Path<(String, String)>, form: Form<DecisionFields>) -> Result {
+    decide(visit, path, form, ResultVerdict::Approve).await
+}
+
+/// Signs a rejection.
+pub(super) async fn reject(visit: PageContext, path: Path<(String, String)>, form: Form<DecisionFields>) -> Result {
+    decide(visit, path, form, ResultVerdict::Reject).await
+}
+
+async fn decide(
+    visit: PageContext,
+    Path((contract, id)): Path<(String, String)>,
+    Form(fields): Form<DecisionFields>,
+    decision: ResultVerdict,
+) -> Result {
+    let view = ContractContext::new(&visit, &contract);
+    let shown = one(view, &id).await?;
+    if decision.is_signed(&shown.result, view.session.member_id()) {
+        // The form was sent twice.
+        return Ok(lead_to(&address(&contract, &id)));
+    }
+    let reason = fields.reason.trim().to_owned();
+    let why = match obstacle(view, &shown, &fields.seen, &reason, decision)? {
+        Some(why) => why,
+        None => match sign(view, shown.result.clone(), decision, &reason).await {
+            Ok(()) => return Ok(lead_to(&address(&contract, &id))),
+            Err(why) => why.message(),
+        },
+    };
+    let attempt = Some(Attempt {
+        decision,
+        reason: fields.reason,
+        why,
+    });
+    let answers = Answers {
+        attempt,
+        ..Answers::new(view, &shown)?
+    };
+    let refused = OneResultPage::new(&visit, view, &shown, answers).await?;
+    Ok(page_with(StatusCode::CONFLICT, &refused))
+}
+
+/// Returns the reason why nothing can be signed: the result has changed, or was not reviewed.
+fn obstacle(
+    view: ContractContext<'_>,
+    shown: &ShownResult,
+    seen: &str,
+    reason: &str,
+    decision: ResultVerdict,
+) -> Result<Option<String>> {
+    let result = &shown.result;
+    let name = shown.noun();
+    if result.commitment != seen {
+        return Ok(Some(format!(
+            "The clean room submitted a new version of {name} while you were reviewing it. The new version is shown \
+             here."
+        )));
+    }
+    if decision == ResultVerdict::Reject {
+        return Ok(reason
+            .is_empty()
+            .then(|| "Enter a reason so that the other parties know what is wrong.".into()));
+    }
+    let has_reviewed = view.service().has_reviewed(view.contract, result)?;
+    let how = if result.has_content {
+        "Open and review it before you approve it."
+    } else {
+        "Choose the encrypted file below and review it before you approve it."
+    };
+    Ok((!has_reviewed).then(|| format!("You have not opened {name} yet. {how}")))
+}
+
+async fn sign(
+    view: ContractContext<'_>,
+    result: CleanRoomResult,
+    decision: ResultVerdict,
+    reason: &str,
+) -> Result<(), agent::Failure> {
+    let contract = view.contract.to_owned();
+    let reason = Some(reason.to_owned()).filter(|reason| !reason.is_empty());
+    let signing = view.session.signed(|service| async move {
+        let reason = reason.as_deref();
+        decision.sign(&service, &contract, &result, reason).await
+    });
+    signing.await.map(drop)
+}

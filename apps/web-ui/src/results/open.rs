@@ -1,0 +1,270 @@
+//! Decrypts the file of a result on this machine, and hands it to the browser only if it is the announced one.
+
+use std::io::{self, Read};
+
+use agent::Session;
+use axum::{
+    body::Bytes,
+    extract::{Multipart, Path, State, multipart::Field},
+};
+use client::{CleanRoomResult, ResultState};
+use crypto::{
+    Zeroizing,
+    streaming_aead::{self, Plaintext},
+};
+use http::StatusCode;
+use tokio::sync::{Semaphore, mpsc};
+use workflows::results::note_read;
+
+use super::size;
+use crate::{
+    form::check_token,
+    page::download,
+    refusal::{Refusal, Result},
+    site::Site,
+    text::attachment,
+};
+
+/// Largest file that is opened in memory, in bytes.
+pub(super) const MAX_FILE_BYTES: u64 = 256 << 20;
+/// The encrypted file is longer by a tag for each segment, and the form by its other fields.
+pub(super) const MAX_UPLOAD_BYTES: usize = (257 << 20) + (64 << 10);
+/// Files that are opened at the same time.
+static OPENING: Semaphore = Semaphore::const_new(2);
+/// Parts of a file that wait for their decryption.
+const QUEUE: usize = 4;
+
+/// Answers with the decrypted file.
+pub(super) async fn open(
+    State(site): State<Site>,
+    Path((contract, id)): Path<(String, String)>,
+    mut form: Multipart,
+) -> Result {
+    let token = form
+        .next_field()
+        .await
+        .map_err(|why| broken(&why))?
+        .filter(|field| field.name() == Some("form_token"));
+    let token = match token {
+        Some(token) => Some(token.text().await.map_err(|why| broken(&why))?),
+        None => None,
+    };
+    check_token(&site, token.as_deref())?;
+    let file = form.next_field().await.map_err(|why| broken(&why))?;
+    let file =
+        file.filter(|field| field.name() == Some("file") && field.file_name().is_some_and(|name| !name.is_empty()));
+    let file =
+        file.ok_or_else(|| Refusal::invalid("The result could not be opened.", "Choose the encrypted file first."))?;
+    let busy = || {
+        let why = "Too many files are being opened right now. Try again in a moment.";
+        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The result could not be opened.", why)
+    };
+    let _slot = OPENING.try_acquire().map_err(|_| busy())?;
+    let session = site.session().await?;
+    let (result, key) = prepare(&session, &contract, &id).await?;
+    let (read, content) = decrypt(file, key, &result).await?;
+    if !note_read(session.service(), &contract, &result, &read)? {
+        return Err(other_file(&result));
+    }
+    let name = result.name.as_deref().unwrap_or(&id);
+    Ok(download("application/octet-stream", attachment(name), content))
+}
+
+/// Fetches the key, and the description that the content must match.
+pub(super) async fn prepare(
+    session: &Session,
+    contract: &str,
+    id: &str,
+) -> Result<(CleanRoomResult, Zeroizing<[u8; 32]>)> {
+    let service = session.service();
+    let result = service.result(contract, id).await?;
+    if result.state == ResultState::Rejected {
+        return Err(Refusal::invalid(
+            "The result could not be opened.",
+            "A reviewer rejected this result, and its key has been deleted.",
+        ));
+    }
+    let of = contract.to_owned();
+    let opened = result.clone();
+    let key = session
+        .signed(|service| async move { service.result_key(&of, &opened).await })
+        .await?;
+    // A reviewer who is also a recipient may read the description only now.
+    let result = if result.description.is_some() {
+        result
+    } else {
+        service.result(contract, id).await?
+    };
+    let Some(description) = &result.description else {
+        let why = "The file cannot be verified, because the service did not provide the result's description.";
+        return Err(Refusal::invalid("The result could not be opened.", why));
+    };
+    if description.size > MAX_FILE_BYTES {
+        let has = size(description.size);
+        let most = size(MAX_FILE_BYTES);
+        let why = format!(
+            "The file is {has}, but the web UI can only open files of up to {most}. Use the command line for \
+                 larger files."
+        );
+        return Err(Refusal::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "The result could not be opened.",
+            why,
+        ));
+    }
+    Ok((result, key))
+}
+
+/// Decrypts the file while it arrives.
+async fn decrypt(
+    mut file: Field<'_>,
+    key: Zeroizing<[u8; 32]>,
+    result: &CleanRoomResult,
+) -> Result<(Plaintext, Bytes)> {
+    let (sender, receiver) = mpsc::channel(QUEUE);
+    let length = result.description.as_ref().map_or(0, |description| description.size);
+    let decrypting = tokio::task::spawn_blocking(move || {
+        let mut content = Limited {
+            bytes: Vec::new(),
+            most: length,
+        };
+        let read = streaming_aead::decrypt(
+            &key,
+            Incoming {
+                receiver,
+                part: Bytes::new(),
+            },
+            &mut content,
+        )?;
+        Ok::<_, io::Error>((read, content.bytes))
+    });
+    // All of the file is read, even if its beginning is wrong already: browsers show no answer before that.
+    while let Some(part) = file.chunk().await.map_err(|why| broken(&why))? {
+        let _ = sender.send(part).await;
+    }
+    drop(sender);
+    let decrypted = decrypting.await.map_err(|why| stopped(&why))?;
+    let (read, content) = decrypted.map_err(|_| other_file(result))?;
+    Ok((read, content.into()))
+}
+
+pub(super) fn other_file(result: &CleanRoomResult) -> Refusal {
+    let name = result.name.as_deref().unwrap_or(&result.id);
+    let why = format!(
+        "The file is damaged, incomplete or belongs to a different result. Request a new copy of the encrypted file \
+         for {name}."
+    );
+    Refusal::invalid(
+        "This file does not match the result that the clean room submitted.",
+        why,
+    )
+}
+
+fn broken(why: &axum::extract::multipart::MultipartError) -> Refusal {
+    if why.status() == StatusCode::PAYLOAD_TOO_LARGE {
+        let why = format!("The web UI can only open files of up to {}.", size(MAX_FILE_BYTES));
+        return Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "The result could not be opened.", why);
+    }
+    Refusal::invalid(
+        "The result could not be opened.",
+        format!("The upload was incomplete: {}.", why.body_text()),
+    )
+}
+
+fn stopped(why: &tokio::task::JoinError) -> Refusal {
+    Refusal::new(
+        StatusCode::INTERNAL_SERVER_ERROR,
+        "The result could not be opened.",
+        why.to_string(),
+    )
+}
+
+/// The parts of the file, as a reader.
+struct Incoming {
+    receiver: mpsc::Receiver<Bytes>,
+    part: Bytes,
+}
+
+impl Read for Incoming {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.part.is_empty() {
+            match self.receiver.blocking_recv() {
+                Some(part) => self.part = part,
+                None => return Ok(0),
+            }
+        }
+        let length = self.part.len().min(buffer.len());
+        let part = self.part.split_to(length);
+        if let Some(start) = buffer.get_mut(..length) {
+            start.copy_from_slice(&part);
+        }
+        Ok(length)
+    }
+}
+
+/// Content of at most the announced length.
+pub(super) struct Limited {
+    pub(super) bytes: Vec<u8>,
+    pub(super) most: u64,
+}
+
+impl io::Write for Limited {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if (self.bytes.len() + bytes.len()) as u64 > self.most {
+            return Err(io::Error::other("the content is longer than its declared size"));
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_download_is_no_path_and_no_header() {
+        assert_eq!(
+            attachment("a b.csv"),
+            "attachment; filename=\"a b.csv\"; filename*=UTF-8''a%20b%2Ecsv"
+        );
+        let hostile = attachment("../x\"\r\nset-cookie: a;é\u{202e}");
+        assert!(
+            hostile.starts_with("attachment; filename=\".._x___set-cookie_ a___\"; "),
+            "{hostile}"
+        );
+        assert!(hostile.is_ascii() && !hostile.contains(['\r', '\n', '/']), "{hostile}");
+    }
+
+    #[test]
+    fn a_file_is_read_in_parts() {
+        let (sender, receiver) = mpsc::channel(QUEUE);
+        for part in [&b"ab"[..], b"", b"cde"] {
+            sender.try_send(Bytes::copy_from_slice(part)).unwrap();
+        }
+        drop(sender);
+        let mut text = String::new();
+        Incoming {
+            receiver,
+            part: Bytes::new(),
+        }
+        .read_to_string(&mut text)
+        .unwrap();
+        assert_eq!(text, "abcde");
+    }
+
+    #[test]
+    fn content_is_not_longer_than_announced() {
+        let mut content = Limited {
+            bytes: Vec::new(),
+            most: 3,
+        };
+        io::Write::write_all(&mut content, b"abc").unwrap();
+        assert!(io::Write::write_all(&mut content, b"d").is_err());
+        assert_eq!(content.bytes, b"abc");
+    }
+}

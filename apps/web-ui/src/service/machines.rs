@@ -1,0 +1,315 @@
+//! The nodes of the service with their evidence, and the issuers of tokens.
+
+use std::collections::BTreeMap;
+
+use client::{API_VERSION, Issuer, IssuerSettings, NodeRecord, Quote, Service, TokenIssuers, assessment::expiry};
+use crypto::Certificate;
+use protocol::JsonFields as _;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::if_allowed;
+
+/// A node.
+#[derive(Debug)]
+pub(super) struct Machine {
+    pub(super) id: String,
+    /// Its address; the beginning of its id if it has none.
+    pub(super) name: String,
+    pub(super) state: MachineState,
+    /// Whether the page has its answers from this node.
+    pub(super) is_here: bool,
+    /// Name of the processor that proves the program; `None` if nothing does.
+    pub(super) processor: Option<&'static str>,
+    /// Digest of the system that was started, hex.
+    pub(super) measurement: Option<String>,
+    /// End of the certificate, in seconds since 1970.
+    pub(super) ends: Option<i64>,
+    /// A warning if the certificate ends soon.
+    pub(super) ending: Option<String>,
+}
+
+/// Programs with which further nodes may join: digests that the members have agreed on.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Admitted {
+    /// Digests of container policies, hex.
+    pub(super) host_data: BTreeMap<String, Value>,
+    /// Digests of systems, hex.
+    pub(super) measurements: Vec<String>,
+}
+
+/// Answer of `GET /gov/service/join-policy`.
+#[derive(Default, Deserialize)]
+struct JoinPolicy {
+    #[serde(default)]
+    snp: Admitted,
+}
+
+impl Admitted {
+    /// Requests the programs.
+    pub(super) async fn of(service: &Service) -> client::Result<Self> {
+        let answer = service
+            .connection()
+            .get(&format!("/gov/service/join-policy?{API_VERSION}"))
+            .await;
+        let policy = answer.and_then(|answer| answer.json::<JoinPolicy>("the join policy"));
+        Ok(if_allowed(policy)?.unwrap_or_default().snp)
+    }
+
+    /// Returns whether no proven program may join.
+    pub(super) fn is_empty(&self) -> bool {
+        self.host_data.is_empty() && self.measurements.is_empty()
+    }
+}
+
+/// State of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MachineState {
+    /// Waits for the members' decision.
+    Pending,
+    /// Has the keys of the service.
+    Trusted,
+    /// Was removed.
+    Retired,
+}
+
+/// Answer of `GET /node/quotes`.
+#[derive(Default, Deserialize)]
+struct Quotes {
+    #[serde(default)]
+    quotes: Vec<Quote>,
+}
+
+impl Machine {
+    /// Requests all nodes.
+    pub(super) async fn all(service: &Service) -> client::Result<Vec<Self>> {
+        let (nodes, quotes) = tokio::join!(service.nodes(), quotes(service));
+        let quotes = if_allowed(quotes)?.unwrap_or_default().quotes;
+        let here = service
+            .connection()
+            .peer()
+            .and_then(|peer| Some(peer.public_key().ok()?.id()));
+        let mut machines: Vec<Self> = nodes?
+            .into_iter()
+            .map(|node| {
+                let quote = quotes.iter().find(|quote| quote.node_id == node.id);
+                let measurement = quote
+                    .filter(|quote| !quote.is_virtual())
+                    .and_then(|quote| quote.measurement.clone());
+                Self {
+                    is_here: here.as_ref() == Some(&node.id),
+                    measurement,
+                    ..Self::from(node)
+                }
+            })
+            .collect();
+        machines.sort_by_key(|machine| (machine.state == MachineState::Retired, !machine.is_here));
+        Ok(machines)
+    }
+}
+
+async fn quotes(service: &Service) -> client::Result<Quotes> {
+    let path = "/node/quotes";
+    service.connection().get(path).await?.json(path)
+}
+
+impl From<NodeRecord> for Machine {
+    fn from(node: NodeRecord) -> Self {
+        let mut interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
+        let address = interfaces.find_map(|(_, interface)| interface.text("publishedAddress"));
+        let certificate = node
+            .certificate
+            .as_deref()
+            .and_then(|pem| Certificate::from_pem(pem).ok());
+        Self {
+            name: address.unwrap_or_else(|| crate::text::short(&node.id)).to_owned(),
+            state: match node.status.as_str() {
+                "Pending" => MachineState::Pending,
+                "Trusted" => MachineState::Trusted,
+                _ => MachineState::Retired,
+            },
+            is_here: false,
+            processor: match node.quote_info.text("format") {
+                Some("AMD_SEV_SNP_v1") => Some("AMD SEV-SNP"),
+                Some("OE_SGX_v1") => Some("Intel SGX"),
+                _ => None,
+            },
+            measurement: None,
+            ends: certificate.as_ref().map(Certificate::not_after),
+            ending: certificate.and_then(|certificate| expiry(&certificate, client::now())),
+            id: node.id,
+        }
+    }
+}
+
+// Issuers whose tokens identify users, and the service as an issuer of tokens for clean rooms.
+
+/// Both kinds of issuers.
+#[derive(Debug)]
+pub(super) struct Issuers {
+    /// Issuers whose tokens users sign in with.
+    pub(super) trusted: Vec<Trusted>,
+    /// The service as an issuer; `None` if it issues no tokens.
+    pub(super) own: Option<Own>,
+}
+
+/// An issuer of user tokens.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Trusted {
+    pub(super) name: String,
+    /// Ids of its keys.
+    pub(super) keys: Vec<String>,
+    /// Whether the service fetches its keys.
+    pub(super) is_fetched: bool,
+    /// Accepted audiences; empty if all are.
+    pub(super) audiences: Vec<String>,
+}
+
+impl Trusted {
+    /// Returns whether the service should have keys of the issuer, and has none.
+    pub(super) fn is_silent(&self) -> bool {
+        self.is_fetched && self.keys.is_empty()
+    }
+}
+
+/// The service as an issuer of tokens for clean rooms.
+#[derive(Debug)]
+pub(super) struct Own {
+    /// Address where verifiers find the keys.
+    pub(super) url: Option<String>,
+    pub(super) algorithm: Option<String>,
+    /// Longest validity of a token.
+    pub(super) lifetime: Option<String>,
+    /// Time from which the next key signs.
+    pub(super) next_key: Option<i64>,
+}
+
+impl Issuers {
+    /// Requests all issuers.
+    pub(super) async fn of(service: &Service) -> client::Result<Self> {
+        let (known, audiences, own, settings) = tokio::join!(
+            service.token_issuers(),
+            service.token_audiences(),
+            service.issuer(),
+            service.issuer_settings()
+        );
+        let own = if_allowed(own)?.filter(|own| own.enabled);
+        let settings = if_allowed(settings)?.unwrap_or_default();
+        Ok(Self {
+            trusted: trusted(&known?, &audiences?),
+            own: own.map(|own| Own::new(own, settings)),
+        })
+    }
+}
+
+fn trusted(known: &TokenIssuers, audiences: &BTreeMap<String, Vec<String>>) -> Vec<Trusted> {
+    let keys = |issuer: &String| {
+        let has_key = |keys: &Vec<client::TokenKey>| keys.iter().any(|key| key.issuer.as_ref() == Some(issuer));
+        known
+            .keys
+            .iter()
+            .filter(|(_, keys)| has_key(keys))
+            .map(|(id, _)| id.clone())
+            .collect()
+    };
+    let issuers = known.issuers.iter().map(|(issuer, how)| Trusted {
+        name: issuer.clone(),
+        keys: keys(issuer),
+        is_fetched: how.auto_refresh,
+        audiences: audiences.get(issuer).cloned().unwrap_or_default(),
+    });
+    issuers.collect()
+}
+
+impl Own {
+    fn new(issuer: Issuer, settings: IssuerSettings) -> Self {
+        Self {
+            url: issuer.tenant_data.map(|tenant| tenant.issuer_url).or(issuer.issuer_url),
+            algorithm: settings.token_algorithm,
+            lifetime: settings.token_lifetime_seconds.map(duration),
+            next_key: settings.next_key.and_then(|key| key.signs_from),
+        }
+    }
+}
+
+/// Formats a number of seconds in its largest whole unit.
+fn duration(seconds: u64) -> String {
+    const UNITS: [(u64, &str); 3] = [(86_400, "day"), (3600, "hour"), (60, "minute")];
+    let unit = UNITS
+        .into_iter()
+        .find(|(length, _)| seconds >= *length && seconds.is_multiple_of(*length));
+    let (length, name) = unit.unwrap_or((1, "second"));
+    let count = seconds / length;
+    format!("{count} {name}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn admitted_programs_are_those_of_the_join_policy() {
+        let policy = json!({"sgx": {}, "snp": {"hostData": {"ab": "program"}, "measurements": [], "tcbVersions": {}}});
+        let policy: JoinPolicy = serde_json::from_value(policy).unwrap();
+        assert_eq!(
+            (
+                policy.snp.host_data.keys().next().unwrap().as_str(),
+                policy.snp.is_empty()
+            ),
+            ("ab", false)
+        );
+        assert!(
+            serde_json::from_value::<JoinPolicy>(json!({"virtual": {}}))
+                .unwrap()
+                .snp
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn a_node_is_named_by_its_address() {
+        let node = |interfaces: Value, format: &str| {
+            let node = json!({
+                "nodeId": "ab".repeat(32), "status": "Pending", "quoteInfo": {"format": format}, "rpcInterfaces": interfaces,
+            });
+            Machine::from(serde_json::from_value::<NodeRecord>(node).unwrap())
+        };
+        let plain = node(
+            json!({"a": {"publishedAddress": "cgs.example:443"}}),
+            "Insecure_Virtual",
+        );
+        assert_eq!(
+            (plain.name.as_str(), plain.state, plain.processor),
+            ("cgs.example:443", MachineState::Pending, None)
+        );
+        let proven = node(json!({}), "AMD_SEV_SNP_v1");
+        assert_eq!(
+            (proven.name.as_str(), proven.processor),
+            ("abababababab", Some("AMD SEV-SNP"))
+        );
+    }
+
+    #[test]
+    fn issuers_have_their_own_keys_and_audiences() {
+        let known = json!({
+            "issuers": {"https://a": {"autoRefresh": true}, "https://b": {"autoRefresh": true}},
+            "keys": {"1": [{"issuer": "https://a"}], "2": [{"issuer": "https://x"}]},
+        });
+        let audiences = [("https://a".to_owned(), vec!["api://cgs".to_owned()])].into();
+        let found = trusted(&serde_json::from_value(known).unwrap(), &audiences);
+        assert_eq!(
+            (found[0].keys.as_slice(), found[0].audiences.len()),
+            (["1".to_owned()].as_slice(), 1)
+        );
+        assert!(found[1].is_silent() && found[1].audiences.is_empty() && !found[0].is_silent());
+    }
+
+    #[test]
+    fn durations_are_in_whole_units() {
+        let shown = [60, 90, 3600, 172_800].map(duration);
+        assert_eq!(shown, ["1 minute", "90 seconds", "1 hour", "2 days"]);
+    }
+}

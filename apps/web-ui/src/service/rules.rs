@@ -1,0 +1,169 @@
+//! The constitution, and how it differs from the shipped one.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use askama::filters::Safe;
+use serde_json::Value;
+
+use crate::text::escape;
+
+/// Most lines of the difference on the page.
+const MAX_LINES: usize = 400;
+/// Lines beside a change that stay on the page.
+const NEIGHBOURS: usize = 3;
+/// Time for finding the shortest difference; after it, the difference is longer than necessary.
+const TIMEOUT: Duration = Duration::from_millis(40);
+
+/// The constitution in comparison.
+pub(super) struct Rules {
+    /// SHA-256, hex.
+    pub(super) digest: String,
+    /// The difference; `None` for the shipped constitution.
+    pub(super) difference: Option<Difference>,
+}
+
+/// Difference between two constitutions.
+pub(crate) struct Difference {
+    /// Actions that can only be proposed with the second one.
+    pub(crate) further: Vec<String>,
+    /// Actions that can only be proposed with the first one.
+    pub(crate) missing: Vec<String>,
+    pub(crate) added_lines: usize,
+    pub(crate) removed_lines: usize,
+    /// The changed lines with their neighbours.
+    pub(crate) lines: Safe<String>,
+    /// Number of lines that are left out.
+    pub(crate) more: usize,
+}
+
+impl Rules {
+    pub(super) fn new(constitution: &str) -> Self {
+        let shipped = sandbox::DEFAULT_CONSTITUTION;
+        Self {
+            digest: hex::encode(crypto::sha256(constitution.as_bytes())),
+            difference: (constitution != shipped).then(|| Difference::new(shipped, constitution)),
+        }
+    }
+}
+
+impl Difference {
+    pub(crate) fn new(shipped: &str, constitution: &str) -> Self {
+        let (before, after) = changed_part(shipped, constitution);
+        let before = Value::from(before);
+        let after = Value::from(after);
+        let difference = text_diff::changes_within(TIMEOUT, Some(&before), Some(&after));
+        let count = |mark: char| difference.lines().filter(|line| line.starts_with(mark)).count();
+        let known = actions(shipped);
+        let now = actions(constitution);
+        let only = |some: &BTreeSet<&str>, others: &BTreeSet<&str>| {
+            some.difference(others).map(|name| (*name).to_owned()).collect()
+        };
+        Self {
+            further: only(&now, &known),
+            missing: only(&known, &now),
+            added_lines: count('+'),
+            removed_lines: count('-'),
+            lines: Safe(difference.lines().take(MAX_LINES).map(line).collect()),
+            more: difference.lines().count().saturating_sub(MAX_LINES),
+        }
+    }
+}
+
+/// Removes the lines that two texts begin and end with, but for some neighbours of the change. A short change of a long text is
+/// then found at once, also by a machine that is busy.
+fn changed_part<'a>(before: &'a str, after: &'a str) -> (String, String) {
+    let before: Vec<&str> = before.lines().collect();
+    let after: Vec<&str> = after.lines().collect();
+    let same = |pair: &(&&'a str, &&'a str)| pair.0 == pair.1;
+    let start = before.iter().zip(&after).take_while(same).count();
+    let most = before.len().min(after.len()) - start;
+    let end = before
+        .iter()
+        .rev()
+        .zip(after.iter().rev())
+        .take(most)
+        .take_while(same)
+        .count();
+    let start = start.saturating_sub(NEIGHBOURS);
+    let end = end.saturating_sub(NEIGHBOURS);
+    let part = |lines: &[&str]| lines.get(start..lines.len() - end).unwrap_or_default().join("\n") + "\n";
+    (part(&before), part(&after))
+}
+
+/// Renders a line of a unified difference.
+fn line(line: &str) -> String {
+    let (mark, text) = line.split_at_checked(1).unwrap_or(("", line));
+    match mark {
+        "+" => format!("<ins>{}</ins>\n", escape(text)),
+        "-" => format!("<del>{}</del>\n", escape(text)),
+        "@" => "…\n".into(),
+        // The changed words of the long line above.
+        "\\" => String::new(),
+        _ => format!("{}\n", escape(text)),
+    }
+}
+
+/// Returns the names of the actions in a constitution: the first elements of the pairs that its table of actions is made of.
+fn actions(constitution: &str) -> BTreeSet<&str> {
+    let is_name = |name: &&str| {
+        name.contains('_')
+            && name
+                .bytes()
+                .all(|c| c == b'_' || c.is_ascii_lowercase() || c.is_ascii_digit())
+    };
+    let first = constitution.split('[').skip(1).filter_map(|pair| {
+        let (name, rest) = pair.trim_start().strip_prefix('"')?.split_once('"')?;
+        rest.trim_start().starts_with(',').then_some(name)
+    });
+    first.filter(is_name).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_shipped_constitution_has_no_difference() {
+        assert!(Rules::new(sandbox::DEFAULT_CONSTITUTION).difference.is_none());
+        let actions = actions(sandbox::DEFAULT_CONSTITUTION);
+        assert!(
+            actions.len() > 60 && actions.contains("set_member") && actions.contains("enable_ca"),
+            "{actions:?}"
+        );
+    }
+
+    #[test]
+    fn changed_lines_and_actions_are_named() {
+        let changed = sandbox::DEFAULT_CONSTITUTION.replace("[\"remove_member\",", "[\n  \"expel_member\",");
+        let difference = Rules::new(&changed).difference.unwrap();
+        assert_eq!(
+            (difference.further, difference.missing),
+            (vec!["expel_member".into()], vec!["remove_member".into()])
+        );
+        assert!(difference.removed_lines > 0 && difference.more == 0);
+        assert_eq!(difference.added_lines, 2 * difference.removed_lines);
+        assert!(
+            difference.lines.0.contains("<ins>  &#34;expel_member&#34;"),
+            "{}",
+            difference.lines.0
+        );
+    }
+
+    #[test]
+    fn the_changed_part_has_its_neighbours() {
+        let text = |middle: &str| format!("1\n2\n3\n4\n{middle}5\n6\n7\n8\n");
+        assert_eq!(
+            changed_part(&text("a\n"), &text("b\nc\n")),
+            ("2\n3\n4\na\n5\n6\n7\n".into(), "2\n3\n4\nb\nc\n5\n6\n7\n".into())
+        );
+        assert_eq!(changed_part("a\n", "a\na\n"), ("a\n".into(), "a\na\n".into()));
+    }
+
+    #[test]
+    fn another_constitution_is_bounded_and_stays_text() {
+        let other: String = (0..9000).map(|number| format!("<script>{number}\n")).collect();
+        let difference = Rules::new(&other).difference.unwrap();
+        assert!(difference.more > 0 && !difference.lines.0.contains("<script>"));
+        assert!(difference.lines.0.len() < 80_000, "{}", difference.lines.0.len());
+    }
+}

@@ -1,0 +1,87 @@
+//! Verifiers that the members trust besides the makers of processors. Each policy of a contract can name some, so they are remembered
+//! between pages.
+
+use std::sync::Arc;
+
+use client::{
+    ChangeKind, Service,
+    assessment::{Finding, TrustedVerifiers},
+};
+use supervisor::Mutex;
+
+use crate::text;
+
+/// What was read last.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Verifiers(Arc<Mutex<Option<Kept>>>);
+
+#[derive(Debug, Clone)]
+struct Kept {
+    url: String,
+    /// Transaction of the latest decision of the members before the policies were read; `None` if it is unknown.
+    decision: Option<String>,
+    /// Time at which the first of the accepted policies begins, without a decision at that time, in seconds since 1970.
+    until: Option<i64>,
+    finding: Option<Finding>,
+}
+
+impl Verifiers {
+    /// Names the verifiers. The policies are read again after each decision of the members, and when one begins.
+    ///
+    /// # Errors
+    /// Those of the service.
+    pub(super) async fn of(&self, service: &Service) -> client::Result<Option<Finding>> {
+        let url = service.connection().url();
+        let last = service.last_change(ChangeKind::Decisions).await;
+        let decision = last.ok().flatten().map(|change| change.transaction_id);
+        let kept = self.0.lock().clone();
+        if let Some(kept) = kept.filter(|kept| kept.url == url && kept.is_current(decision.as_deref(), client::now())) {
+            return Ok(kept.finding);
+        }
+        let TrustedVerifiers { finding, changes, .. } = TrustedVerifiers::of(service).await?;
+        *self.0.lock() = Some(Kept {
+            url: url.to_owned(),
+            decision,
+            until: changes.iter().map(|from| text::parse(from).unwrap_or_default()).min(),
+            finding: finding.clone(),
+        });
+        Ok(finding)
+    }
+}
+
+impl Kept {
+    /// Returns whether no policy can have changed since.
+    fn is_current(&self, decision: Option<&str>, now: i64) -> bool {
+        let is_over = self.until.is_some_and(|until| until <= now);
+        decision.is_some() && self.decision.as_deref() == decision && !is_over
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn policies_are_read_again_after_each_decision_and_when_one_begins() {
+        let kept = |decision: Option<&str>, until| Kept {
+            url: String::new(),
+            decision: decision.map(str::to_owned),
+            until,
+            finding: None,
+        };
+        for (until, decision, now, is_current) in [
+            (None, Some("2.41"), 1000, true),
+            (Some(1600), Some("2.41"), 1599, true),
+            (Some(1600), Some("2.41"), 1600, false),
+            (None, Some("2.43"), 1000, false),
+            (None, None, 1000, false),
+        ] {
+            assert_eq!(
+                kept(Some("2.41"), until).is_current(decision, now),
+                is_current,
+                "{until:?} {decision:?} {now}"
+            );
+        }
+        assert!(!kept(None, None).is_current(None, 1000));
+    }
+}

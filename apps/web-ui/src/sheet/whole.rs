@@ -1,0 +1,454 @@
+//! A text on a page of its own: folded to what has changed, with links from change to change, its headings, and what is said about its
+//! clauses. Everything works without scripts.
+
+use std::collections::BTreeMap;
+
+use askama::filters::Safe;
+use serde_json::Value;
+use text_diff::{Role, clauses as split, first_line, roles};
+
+use super::{
+    TimeLimit,
+    clauses::{ClauseItem, list, marked_item, near, rows},
+    identities, json, with_signatures,
+};
+use crate::{signatures::Signature, text::escape};
+
+/// Most headings that are listed. Of more, only the main ones are.
+const MAX_HEADINGS: usize = 80;
+
+/// Longest heading in a list, in characters.
+const MAX_HEADING_CHARS: usize = 80;
+
+/// What a reader knows of a text.
+pub(crate) enum Since<'a> {
+    /// All of it, or nothing: no change is marked.
+    Nothing,
+    /// An earlier version. The sentence "3 of 299 clauses have changed" goes on with these words.
+    Version(&'a Value, String),
+    /// Digests of its clauses. The sentence says what has changed.
+    Clauses(&'a dyn Fn(&str) -> bool, String),
+}
+
+/// What stands at the clauses of a text beside their words.
+#[derive(Debug, Default)]
+pub(crate) struct Beside {
+    /// Address of the page where a comment on a clause can be written; `None` if the reader writes none.
+    pub(crate) comments_at: Option<String>,
+    /// HTML below clauses, by their places.
+    pub(crate) below: BTreeMap<usize, String>,
+}
+
+/// A text on its page.
+pub(crate) struct Whole {
+    pub(crate) html: Safe<String>,
+    /// Links to its headings, as a list; `None` if it has less than two.
+    pub(crate) headings: Option<Safe<String>>,
+}
+
+impl Whole {
+    /// Renders a text with its signatures. The changes since the reader has read it come first, and the rest is one press away.
+    pub(crate) fn new(data: &Value, since: &Since<'_>, beside: &Beside, signatures: &[Signature]) -> Self {
+        let limit = TimeLimit::new();
+        let Value::String(text) = data else {
+            return Self {
+                html: document(data, since, signatures, limit),
+                headings: None,
+            };
+        };
+        let clauses = split(text);
+        let (shown, words): (Vec<ShownClause>, _) = match since {
+            Since::Version(before, words) => {
+                let (before, _) = text_diff::editable(before);
+                let before = split(&before);
+                let rows = rows(&before, &clauses, limit);
+                let shown = rows.iter().filter_map(|row| {
+                    Some(ShownClause {
+                        is_changed: !row.is_same(),
+                        at: row.at,
+                        item: row.item(limit)?,
+                    })
+                });
+                (shown.collect(), words.as_str())
+            }
+            _ => {
+                let is_new = |at: usize, identities: &[String]| match since {
+                    Since::Clauses(is_new, _) => identities.get(at).is_some_and(|identity| is_new(identity)),
+                    _ => false,
+                };
+                let identities = identities(data);
+                let items = clauses.iter().zip(roles(&clauses)).enumerate();
+                let shown = items.map(|(at, (clause, role))| {
+                    let is_changed = is_new(at, &identities);
+                    ShownClause {
+                        is_changed,
+                        at: Some(at),
+                        item: marked_item(clause, role, is_changed),
+                    }
+                });
+                (shown.collect(), "")
+            }
+        };
+        let changes = shown.iter().filter(|shown| shown.is_changed).count();
+        let note = match since {
+            Since::Clauses(_, note) => note.clone(),
+            _ if changes == 0 => String::new(),
+            _ => format!("{} {words}", changed(changes, shown.len(), "clauses")),
+        };
+        let folded = Folded::new(text, shown, beside, &note);
+        Self {
+            html: Safe(folded.note + &with_signatures(Safe(folded.sheet), signatures).0),
+            headings: headings(text, ""),
+        }
+    }
+}
+
+/// Says how much of a text has changed: `1 of 299 clauses has changed`.
+pub(crate) fn changed(changes: usize, total: usize, units: &str) -> String {
+    let have = if changes == 1 { "has" } else { "have" };
+    format!("{changes} of {total} {units} {have} changed")
+}
+
+/// Renders a document that is JSON.
+fn document(data: &Value, since: &Since<'_>, signatures: &[Signature], limit: TimeLimit) -> Safe<String> {
+    let whole = || with_signatures(Safe(json::sheet(data)), signatures).0;
+    let note = |note: &str| format!(r#"<p class="changes">{}.</p>"#, escape(note));
+    match since {
+        Since::Version(before, words) => {
+            let difference = json::difference(Some(before), Some(data), limit);
+            if difference.changes == 0 {
+                return Safe(whole());
+            }
+            let changed = changed(difference.changes, difference.total, "lines");
+            Safe(format!(
+                "{}{}<details><summary>Show the full text</summary>{}</details>",
+                note(&format!("{changed} {words}")),
+                difference.changed.0,
+                whole()
+            ))
+        }
+        Since::Clauses(_, words) if !words.is_empty() => Safe(note(words) + &whole()),
+        _ => Safe(whole()),
+    }
+}
+
+/// Shows two texts with their names side by side: one column where they agree, two where they differ.
+pub(super) fn sides(left: (&str, &str), right: (&str, &str), limit: TimeLimit) -> String {
+    let one = split(left.1);
+    let other = split(right.1);
+    let shown = rows(&one, &other, limit).into_iter().filter_map(|row| {
+        Some(ShownClause {
+            is_changed: !row.is_same(),
+            at: row.at,
+            item: row.sides((left.0, right.0), limit)?,
+        })
+    });
+    let shown: Vec<ShownClause> = shown.collect();
+    let changes = shown.iter().filter(|shown| shown.is_changed).count();
+    let differ = if changes == 1 { "differs" } else { "differ" };
+    let note = match changes {
+        0 => String::new(),
+        changes => format!("{changes} of {} clauses {differ}", shown.len()),
+    };
+    let folded = Folded::new(right.1, shown, &Beside::default(), &note);
+    folded.note + &folded.sheet
+}
+
+/// A clause on its page.
+struct ShownClause {
+    item: ClauseItem,
+    /// Place in the text; `None` for a clause that is not in it any more.
+    at: Option<usize>,
+    is_changed: bool,
+}
+
+/// A text of which only the changed clauses are open at first, with their neighbours and headings.
+struct Folded {
+    /// What has changed, with a link to the first change and the switch for the other clauses. It stands before the sheet.
+    note: String,
+    sheet: String,
+}
+
+impl Folded {
+    /// Folds a text. `note` is the sentence about its changes; empty if there are none.
+    fn new(text: &str, shown: Vec<ShownClause>, beside: &Beside, note: &str) -> Self {
+        let is_open = open(&shown, beside);
+        let ids = ids(&shown);
+        let changed: Vec<String> = ids
+            .iter()
+            .zip(&shown)
+            .filter(|(_, one)| one.is_changed)
+            .map(|(id, _)| id.clone())
+            .collect();
+        let mut next = changed.iter().cycle().skip(1);
+        let mut items = Vec::with_capacity(shown.len());
+        let mut hidden = 0;
+        for ((one, id), is_open) in shown.into_iter().zip(ids).zip(&is_open) {
+            if *is_open && hidden > 0 {
+                items.push(ClauseItem::gap(hidden));
+                hidden = 0;
+            }
+            let mut item = one.item;
+            if !is_open {
+                hidden += 1;
+                item.class.push("far");
+            }
+            if one.is_changed
+                && changed.len() > 1
+                && let Some(next) = next.next()
+            {
+                let is_last = changed.last() == Some(&id);
+                let words = if is_last { "First change" } else { "Next change" };
+                item.beside = format!(r##"<a class="next" href="#{next}">{words}</a>"##);
+            }
+            item.beside += &said(one.at, &item.number, beside);
+            item.id = Some(id);
+            items.push(item);
+        }
+        if hidden > 0 {
+            items.push(ClauseItem::gap(hidden));
+        }
+        Self {
+            note: introduction(note, &changed, is_open.contains(&false)),
+            sheet: list(text, items.into_iter()),
+        }
+    }
+}
+
+/// Returns the sentence about the changes with a link to the first one, and the switch for the clauses that stay.
+fn introduction(note: &str, changed: &[String], is_folded: bool) -> String {
+    if note.is_empty() {
+        return String::new();
+    }
+    let link = match changed {
+        [] => String::new(),
+        [only] => format!(r##" <a href="#{only}">Go to the change</a>"##),
+        [first, ..] => format!(r##" <a href="#{first}">Go to the first change</a>"##),
+    };
+    let fold = if is_folded {
+        r#"<details class="fold"><summary><span>Show the full text</span><span>Show only the changes</span></summary></details>"#
+    } else {
+        ""
+    };
+    format!(r#"<p class="changes">{}.{link}</p>{fold}"#, escape(note))
+}
+
+/// Returns for each clause whether it is open at first: the changed ones, their neighbours, the headings above them, and those that
+/// somebody has commented on. Without a change, all are.
+fn open(shown: &[ShownClause], beside: &Beside) -> Vec<bool> {
+    let is_changed: Vec<bool> = shown.iter().map(|one| one.is_changed).collect();
+    if !is_changed.contains(&true) {
+        return vec![true; shown.len()];
+    }
+    let mut is_open = near(&is_changed);
+    let mut heading = None;
+    for (place, one) in shown.iter().enumerate() {
+        if matches!(one.item.role, Role::Title | Role::Heading { .. }) {
+            heading = Some(place);
+        }
+        let has_comments = one.at.is_some_and(|at| beside.below.contains_key(&at));
+        if let Some(open) = is_open.get_mut(place) {
+            *open |= has_comments;
+        }
+        if let Some(open) = heading
+            .filter(|_| one.is_changed)
+            .and_then(|heading| is_open.get_mut(heading))
+        {
+            *open = true;
+        }
+    }
+    is_open
+}
+
+/// Returns the ids of clauses, which links lead to. Those of clauses that are gone are counted.
+fn ids(shown: &[ShownClause]) -> Vec<String> {
+    let mut gone = 0;
+    let id = |one: &ShownClause| match one.at {
+        Some(at) => clause_id(at),
+        None => {
+            gone += 1;
+            format!("gone-{gone}")
+        }
+    };
+    shown.iter().map(id).collect()
+}
+
+/// Returns the id of the clause at a place of a text.
+pub(crate) fn clause_id(at: usize) -> String {
+    format!("clause-{at}")
+}
+
+/// Returns the link to a comment on a clause, and what was said about it.
+fn said(at: Option<usize>, number: &str, beside: &Beside) -> String {
+    let Some(at) = at else { return String::new() };
+    let link = |address: &String| {
+        let number = if number.is_empty() {
+            "this clause".to_owned()
+        } else {
+            format!("clause {}", escape(number))
+        };
+        let id = clause_id(at);
+        format!(
+            r##"<a class="say" href="{address}?on={at}#{id}"><span>Comment</span><span class="unseen"> on {number}</span></a>"##
+        )
+    };
+    let link = beside.comments_at.as_ref().map(link).unwrap_or_default();
+    link + beside.below.get(&at).map(String::as_str).unwrap_or_default()
+}
+
+/// Returns links to the headings of a text, as a list; `None` if it has less than two. `page` is the address of the page with the text;
+/// empty for the present one.
+pub(crate) fn headings(text: &str, page: &str) -> Option<Safe<String>> {
+    let clauses = split(text);
+    let roles = roles(&clauses);
+    let found = clauses.iter().zip(&roles).enumerate();
+    let mut found: Vec<(usize, usize, String)> = found
+        .filter_map(|(at, (clause, role))| match role {
+            Role::Heading { level } => {
+                let number = clause
+                    .own_number()
+                    .map(|number| format!("{number} "))
+                    .unwrap_or_default();
+                Some((at, *level, number + first_line(clause.text)))
+            }
+            _ => None,
+        })
+        .collect();
+    if found.len() > MAX_HEADINGS {
+        found.retain(|(_, level, _)| *level < 2);
+        found.truncate(MAX_HEADINGS);
+    }
+    let item = |(at, level, words): &(usize, usize, String)| {
+        let class = if *level > 1 { r#" class="sub""# } else { "" };
+        let words: String = words.chars().take(MAX_HEADING_CHARS).collect();
+        let id = clause_id(*at);
+        format!(r##"<li{class}><a href="{page}#{id}">{}</a></li>"##, escape(&words))
+    };
+    let items: String = found.iter().map(item).collect();
+    let list = format!(
+        r#"<ol class="headings"{}>{items}</ol>"#,
+        super::language::attributes(text)
+    );
+    (found.len() > 1).then_some(Safe(list))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Creates a text of 200 clauses, in which one or more have `word`.
+    fn text(changed: &[usize], word: &str) -> Value {
+        let clause = |number: usize| {
+            let word = if changed.contains(&number) { word } else { "has" };
+            format!("{number}. Clause {number} {word} some words.\n\n")
+        };
+        (1..=200).map(clause).collect::<String>().into()
+    }
+
+    fn since_version(before: &Value, after: &Value, beside: &Beside) -> String {
+        let since = Since::Version(before, "since you read version 2.3".into());
+        Whole::new(after, &since, beside, &[]).html.0
+    }
+
+    #[test]
+    fn a_change_in_a_long_text_is_counted_and_found() {
+        let html = since_version(&text(&[], ""), &text(&[150], "lacks"), &Beside::default());
+        let note = r##"<p class="changes">1 of 200 clauses has changed since you read version 2.3. <a href="#clause-149">Go to the change</a></p>"##;
+        assert!(html.starts_with(note), "{}", html.get(..300).unwrap_or_default());
+        assert!(html.contains(
+            r#"<li data-n="150" id="clause-149"><p>Clause 150 <del>has</del> <ins>lacks</ins> some words.</p></li>"#
+        ));
+        // The others are one press away, in their order.
+        assert_eq!(
+            (
+                html.matches("<li data-n").count(),
+                html.matches(r#"class="far""#).count()
+            ),
+            (202, 197)
+        );
+        assert!(html.contains(
+            r#"<li data-n="" class="gap"><p>148 unchanged clauses</p></li><li data-n="149" id="clause-148">"#
+        ));
+    }
+
+    #[test]
+    fn each_change_leads_to_the_next_one() {
+        let html = since_version(&text(&[], ""), &text(&[7, 90, 150], "lacks"), &Beside::default());
+        let links: Vec<&str> = html
+            .split(r#"class="next" href=""#)
+            .skip(1)
+            .filter_map(|rest| rest.split('<').next())
+            .collect();
+        assert_eq!(
+            links,
+            [
+                r##"#clause-89">Next change"##,
+                r##"#clause-149">Next change"##,
+                r##"#clause-6">First change"##
+            ]
+        );
+    }
+
+    #[test]
+    fn a_text_that_stays_is_shown_whole() {
+        let same = text(&[], "");
+        let html = since_version(&same, &same, &Beside::default());
+        assert!(html.starts_with("<ol") && !html.contains("far") && !html.contains("gap"));
+    }
+
+    #[test]
+    fn a_clause_has_what_was_said_about_it() {
+        let beside = Beside {
+            comments_at: Some("/ui/contracts/trial".into()),
+            below: BTreeMap::from([(20, "<b>Why?</b>".to_owned())]),
+        };
+        let html = since_version(&text(&[], ""), &text(&[150], "lacks"), &beside);
+        // It is open although the clause stays.
+        let clause = html.split(r#"<li data-n="21" id="clause-20">"#).nth(1).unwrap();
+        let link = r##"<a class="say" href="/ui/contracts/trial?on=20#clause-20"><span>Comment</span><span class="unseen"> on clause 21</span></a><b>Why?</b></li>"##;
+        assert!(clause.split("</p>").nth(1).unwrap().starts_with(link), "{clause:.300}");
+    }
+
+    #[test]
+    fn two_versions_are_folded_too() {
+        let [one, other] = [text(&[], ""), text(&[3, 150], "lacks")];
+        let html = sides(
+            ("2.1", one.as_str().unwrap()),
+            ("2.2", other.as_str().unwrap()),
+            TimeLimit::new(),
+        );
+        assert!(
+            html.contains("2 of 200 clauses differ. ") && html.contains(r#"class="same far""#),
+            "{html:.400}"
+        );
+        let html = sides(("Theirs", "Same\n\nMore"), ("Yours <b>", "Same"), TimeLimit::new());
+        assert!(
+            html.contains("Not in this version") && html.contains("Yours &#60;b&#62;"),
+            "{html}"
+        );
+        assert!(
+            html.contains(r#"<li data-n="1" class="same" id="clause-0"><p>Same</p></li>"#),
+            "{html}"
+        );
+    }
+
+    #[test]
+    fn headings_lead_to_their_clauses() {
+        let text = "Lease\n\n1. Data <b>\n\nThey stay.\n\n1.1 Fields\n\nAll.\n\n2. Law\n\nSwiss law.";
+        let found = headings(text, "").unwrap().0;
+        assert!(
+            found.contains(
+                r##"<li><a href="#clause-1">1 Data &#60;b&#62;</a></li><li class="sub"><a href="#clause-3">1.1 Fields"##
+            ),
+            "{found}"
+        );
+        assert!(headings("Lease\n\n1. Data\n\nThey stay.", "").is_none());
+        assert!(
+            Whole::new(&json!({"a": 1}), &Since::Nothing, &Beside::default(), &[])
+                .headings
+                .is_none()
+        );
+    }
+}

@@ -1,0 +1,291 @@
+//! The invitation to a service: the judgement of the service, and the membership.
+
+use std::sync::Arc;
+
+use agent::{Agent, Failure, MemberKey};
+use askama::{Template, filters::Safe};
+use axum::{Extension, extract::State};
+use client::{
+    Invitation, Service,
+    assessment::{Assessment, Expectations, Verdict, assess},
+};
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::Value;
+use supervisor::Mutex;
+
+use super::{frame, is_active, key, session};
+use crate::{
+    form::{Files, Form, Nothing, check_seen, seen},
+    judgement::{self, Alone, Check, Judgement},
+    page::{Frame, lead_to, page},
+    refusal::{Refusal, Result},
+    sheet::{self, TimeLimit},
+    site::Site,
+};
+
+/// The service, as it was judged.
+#[derive(Template)]
+#[template(path = "start/judged.html")]
+struct JudgedPage<'a> {
+    frame: Frame,
+    signer: Option<&'a MemberKey>,
+    key: &'a MemberKey,
+    file: &'a str,
+    at: i64,
+    judgement: Judgement,
+    checks: Vec<Check>,
+    alone: Vec<Alone>,
+    /// Number of members who decide together.
+    deciders: usize,
+    /// Difference of the rules from the shipped ones.
+    rules: Option<Safe<String>>,
+    /// What the member has to confirm; `None` if the service must not be joined.
+    condition: Option<&'static str>,
+    is_member: bool,
+    transaction: &'a str,
+    seen: String,
+}
+
+/// An invitation that could not be judged.
+#[derive(Template)]
+#[template(path = "start/problem.html")]
+struct ProblemPage<'a> {
+    frame: Frame,
+    signer: Option<&'a MemberKey>,
+    file: &'a str,
+    refusal: &'a Refusal,
+}
+
+pub(super) async fn judge(State(site): State<Site>, Extension(cases): Extension<Cases>, form: Files) -> Result {
+    key(&site)?;
+    cases.set(match form.file("invitation") {
+        Some(file) => Case::of_invitation(site.agent(), &file.name, &file.content).await,
+        None => Case::without_file(),
+    });
+    Ok(lead_to("/ui/start/invitation"))
+}
+
+pub(super) async fn judge_service(
+    State(site): State<Site>,
+    Extension(cases): Extension<Cases>,
+    _: Form<Nothing>,
+) -> Result {
+    key(&site)?;
+    let session = session(&site).await?;
+    cases.set(Case::of_service(session.service()).await);
+    Ok(lead_to("/ui/start/invitation"))
+}
+
+pub(super) async fn judged(State(site): State<Site>, Extension(cases): Extension<Cases>) -> Result {
+    let key = key(&site)?;
+    let Some(case) = cases.get() else {
+        return Ok(lead_to("/ui/start"));
+    };
+    let frame = frame(&site, Some(&key));
+    let signer = Some(&key);
+    let file = case.file.as_str();
+    let assessment = match &case.outcome {
+        Ok(assessment) => assessment,
+        Err(refusal) => {
+            return Ok(page(&ProblemPage {
+                frame,
+                signer,
+                file,
+                refusal,
+            }));
+        }
+    };
+    let is_invited = case.invitation.is_some();
+    let shipped = Value::from(sandbox::DEFAULT_CONSTITUTION);
+    let rules = (assessment.constitution != sandbox::DEFAULT_CONSTITUTION).then(|| {
+        let proposed = Value::from(assessment.constitution.as_str());
+        sheet::difference(Some(&shipped), Some(&proposed), TimeLimit::new()).changed
+    });
+    Ok(page(&JudgedPage {
+        frame,
+        signer,
+        key: &key,
+        file,
+        at: case.at,
+        judgement: if is_invited {
+            judgement::of_invitation(assessment)
+        } else {
+            judgement::of_service(assessment)
+        },
+        checks: judgement::checks(assessment),
+        alone: judgement::alone(&assessment.powers),
+        deciders: judgement::deciders(&assessment.members),
+        rules,
+        condition: condition(assessment),
+        is_member: is_active(&assessment.members, &key),
+        transaction: &assessment.judged.transaction_id,
+        seen: seen(&assessment.judged),
+    }))
+}
+
+/// Returns what a member has to confirm before it joins; empty if everything is proven, `None` for a service that is not as
+/// promised.
+fn condition(assessment: &Assessment) -> Option<&'static str> {
+    match assessment.verdict() {
+        Verdict::Verified => Some(""),
+        Verdict::NotVerifiable if assessment.judged.platform == judgement::VIRTUAL => {
+            Some("We will use this service for testing only and will not provide real data.")
+        }
+        Verdict::NotVerifiable => {
+            Some("We want to join even though we have not been told which software the service should be running.")
+        }
+        Verdict::NotAsExpected => None,
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct JoiningForm {
+    seen: String,
+    #[serde(default)]
+    agreed: String,
+}
+
+pub(super) async fn accept(
+    State(site): State<Site>,
+    Extension(cases): Extension<Cases>,
+    Form(answer): Form<JoiningForm>,
+) -> Result {
+    // After the second press, or a restart: the page there shows whether the first one has counted.
+    let Some(case) = cases.get() else {
+        return Ok(lead_to("/ui"));
+    };
+    let assessment = case.outcome.as_ref().map_err(Clone::clone)?;
+    check_seen("The service", &answer.seen, &assessment.judged)?;
+    match condition(assessment) {
+        None => return Err(Refusal::changed("The service does not match your invitation.")),
+        Some(condition) if !condition.is_empty() && answer.agreed.is_empty() => {
+            return Err(Refusal::invalid(
+                "Nothing was signed.",
+                format!("Go back and select the checkbox “{condition}”"),
+            ));
+        }
+        Some(_) => {}
+    }
+    if let Some(invitation) = &case.invitation {
+        site.agent().join(invitation).await?;
+    }
+    let judged = assessment.judged.clone();
+    let signed = site
+        .session()
+        .await?
+        .signed(|service| async move { service.activate(&judged).await })
+        .await?;
+    cases.clear();
+    match signed {
+        Ok(_digest) => Ok(lead_to("/ui")),
+        Err(changes) => Err(Refusal::changed(format!(
+            "The service has changed since you checked it: {}. Upload the invitation again and review the changes.",
+            changes.join("; ")
+        ))),
+    }
+}
+
+/// The service that was judged last, until the member answers.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Cases(Arc<Mutex<Option<Arc<Case>>>>);
+
+impl Cases {
+    fn get(&self) -> Option<Arc<Case>> {
+        self.0.lock().clone()
+    }
+
+    fn set(&self, case: Case) {
+        *self.0.lock() = Some(Arc::new(case));
+    }
+
+    fn clear(&self) {
+        *self.0.lock() = None;
+    }
+}
+
+/// An invitation with the judgement of its service.
+#[derive(Debug)]
+struct Case {
+    /// Name of the file; empty without an invitation.
+    file: String,
+    invitation: Option<Invitation>,
+    /// Time of the judgement, in seconds since 1970.
+    at: i64,
+    outcome: Result<Assessment>,
+}
+
+impl Case {
+    fn new(file: &str, invitation: Option<Invitation>, outcome: Result<Assessment>) -> Self {
+        Self {
+            file: file.to_owned(),
+            invitation,
+            at: client::now(),
+            outcome,
+        }
+    }
+
+    /// Judges the service of an invitation.
+    async fn of_invitation(agent: &Agent, file: &str, content: &[u8]) -> Self {
+        let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
+        let invitation: Invitation = match serde_json::from_slice(content) {
+            Ok(invitation) => invitation,
+            Err(_) => return Self::new(file, None, Err(no_invitation())),
+        };
+        if agent.member_key().is_some_and(|key| key.id != invitation.member_id) {
+            return Self::new(file, None, Err(for_another_member()));
+        }
+        let outcome = match agent.visit(&invitation).await {
+            Ok(service) => look(&service, Some(&invitation)).await,
+            Err(why) => Err(why),
+        };
+        Self::new(file, Some(invitation), outcome.map_err(|why| of_stranger(&why)))
+    }
+
+    /// Judges the service of the agent.
+    async fn of_service(service: &Service) -> Self {
+        Self::new("", None, look(service, None).await.map_err(Refusal::from))
+    }
+
+    /// Is the case of a form without a file.
+    fn without_file() -> Self {
+        let detail = "Choose the invitation file that the founder of the service sent you.";
+        Self::new("", None, Err(Refusal::invalid("No file was selected.", detail)))
+    }
+}
+
+fn for_another_member() -> Refusal {
+    let detail = "The invitation was issued for a different key. Either it was sent to you by mistake, or the founder \
+         used the wrong certificate. Send the founder the certificate from the start page and ask for a new \
+         invitation.";
+    Refusal::invalid("This invitation is for another member.", detail)
+}
+
+fn no_invitation() -> Refusal {
+    let detail = "The file is damaged or in the wrong format. Ask the member who invited you to send the invitation \
+         file again.";
+    Refusal::invalid("This file is not a valid invitation.", detail)
+}
+
+async fn look(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment, Failure> {
+    let expectations = Expectations {
+        constitution: sandbox::DEFAULT_CONSTITUTION,
+        invitation,
+        build: None,
+    };
+    Ok(assess(service, expectations).await?)
+}
+
+/// Words an error for a service that the member has not joined.
+fn of_stranger(why: &Failure) -> Refusal {
+    if why.code().as_deref() == Some("ServiceNotProven") {
+        let detail = "A different service is responding at this address, or someone is intercepting the connection. \
+             Contact the member who invited you through a separate channel.";
+        return Refusal::new(
+            StatusCode::BAD_GATEWAY,
+            "Do not join. This is not the service you were invited to.",
+            detail,
+        );
+    }
+    Refusal::of(why, "This invitation cannot be used here.")
+}

@@ -1,0 +1,362 @@
+//! Tables of a contract: what their owners have described in words, and the page of each. Clean rooms answer questions about them.
+
+mod consent;
+mod describe;
+mod fields;
+mod problem;
+mod sign;
+mod store;
+mod waiting;
+mod words;
+
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    path::PathBuf,
+    sync::Arc,
+};
+
+use askama::{Template, filters::Safe};
+use axum::{
+    Extension,
+    body::{Body, Bytes},
+    extract::{Multipart, Path},
+    response::Response,
+};
+use client::{Precondition, Terms, TermsStatus, with_precondition};
+use futures_util::{future::join, stream};
+use http::StatusCode;
+use tabular::Warning;
+use tokio::sync::mpsc;
+
+use crate::{
+    Act,
+    context::PageContext,
+    drafts::TextPages as _,
+    form::{Form, Nothing},
+    page::{Frame, Section, download, lead_to, page, render},
+    questions::described::{self, Described},
+    refusal::{Refusal, Result, words as words_of},
+    routes::Routes,
+    text::{attachment, segment},
+};
+use problem::Problem;
+use sign::{TableName, VersionKey};
+use store::Store;
+use waiting::{MAX_UPLOAD_BYTES, WaitingFiles, of_disk};
+
+/// Size of the parts in which a file is sent, in bytes, and how many of them wait for the browser.
+const PART: usize = 256 << 10;
+const QUEUE: usize = 4;
+
+pub(crate) fn routes() -> Routes {
+    Routes::new()
+        .upload("/ui/contracts/{id}/tables", Act::Keys, MAX_UPLOAD_BYTES, describe::take)
+        .page("/ui/contracts/{id}/new-tables", describe::begun)
+        .page("/ui/contracts/{id}/new-table/{file}", describe::show)
+        .form("/ui/contracts/{id}/new-table/{file}/look", Act::Look, describe::look)
+        .form(
+            "/ui/contracts/{id}/new-table/{file}/describe",
+            Act::Proposals,
+            describe::sign_for,
+        )
+        .page("/ui/contracts/{id}/tables/{name}", show)
+        .page("/ui/contracts/{id}/tables/{name}/file", encrypted_file)
+        .upload(
+            "/ui/contracts/{id}/tables/{name}/newer",
+            Act::Keys,
+            MAX_UPLOAD_BYTES,
+            replace,
+        )
+        .form("/ui/contracts/{id}/tables/{name}/consent", Act::Consent, consent::give)
+        .form("/ui/contracts/{id}/tables/{name}/take-back", Act::Keys, take_back)
+        .sharing(WaitingFiles::default())
+}
+
+/// Returns the address of the tables of a contract.
+fn address(contract: &str) -> String {
+    format!("/ui/contracts/{}/tables", segment(contract))
+}
+
+/// Returns the address at which a file is described.
+fn new_address(contract: &str, file: &str) -> String {
+    format!("/ui/contracts/{}/new-table/{}", segment(contract), segment(file))
+}
+
+fn table_address(contract: &str, name: &str) -> String {
+    format!("{}/{}", address(contract), segment(name))
+}
+
+// The part of the contract's page.
+
+/// The tables of a contract that can have answers.
+#[derive(Template)]
+#[template(path = "tables/section.html")]
+struct TablesSection {
+    frame: Frame,
+    address: String,
+    /// Address of the files that the reader has not signed for.
+    begun: String,
+    /// What the terms lack, if questions need it.
+    missing: Option<&'static str>,
+    tables: Vec<TableRow>,
+    /// Whether the reader has brought one of them.
+    has_own: bool,
+    is_member: bool,
+}
+
+/// A table, as others see it.
+struct TableRow {
+    name: String,
+    address: String,
+    /// Name of the owner.
+    owner: String,
+    is_mine: bool,
+    words: Safe<String>,
+    time: Option<i64>,
+    /// Whether clean rooms may use it now.
+    is_allowed: bool,
+}
+
+impl TableRow {
+    fn new(contract: &str, one: &Described, visit: &PageContext) -> Self {
+        Self {
+            address: table_address(contract, &one.name),
+            name: one.name.clone(),
+            owner: visit.names.of(&one.owner).to_owned(),
+            is_mine: visit.session.member_id() == Some(&one.owner),
+            words: words::in_words(&one.table),
+            time: one.time,
+            is_allowed: one.is_allowed,
+        }
+    }
+}
+
+/// Returns what the terms of a contract lack for answers; `None` for terms that are not about answers at all.
+pub(crate) fn lack(terms: &Terms) -> Option<Option<&'static str>> {
+    match (terms.budgets.is_empty(), terms.results().is_some()) {
+        (true, false) => None,
+        (true, true) => Some(Some(
+            "This contract does not support questions, because its terms do not include a privacy budget.",
+        )),
+        (false, false) => Some(Some(
+            "This contract does not support questions, because its terms do not say who reviews and receives results.",
+        )),
+        (false, true) => Some(None),
+    }
+}
+
+/// Renders the tables of a contract; nothing if its terms are not about answers.
+///
+/// # Errors
+/// Those of the service.
+pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<Safe<String>> {
+    let terms = status.and_then(|status| status.terms.as_ref());
+    let Some(missing) = terms.and_then(lack) else {
+        return Ok(Safe(String::new()));
+    };
+    let tables = match missing {
+        Some(_) => Vec::new(),
+        None => described::tables(visit.service(), contract).await?,
+    };
+    let section = TablesSection {
+        frame: visit.frame(Section::Contracts),
+        address: address(contract),
+        begun: format!("/ui/contracts/{}/new-tables", segment(contract)),
+        missing,
+        has_own: tables.iter().any(|one| visit.session.member_id() == Some(&one.owner)),
+        tables: tables.iter().map(|one| TableRow::new(contract, one, visit)).collect(),
+        is_member: crate::propose::require_membership(visit).is_ok(),
+    };
+    Ok(Safe(render(&section)?))
+}
+
+// The page of a table.
+
+#[derive(Template)]
+#[template(path = "tables/page.html")]
+struct TablePage<'a> {
+    frame: Frame,
+    contract: &'a str,
+    /// Address of the contract.
+    back: String,
+    row: TableRow,
+    /// Whose rows it has.
+    people: String,
+    /// Names of the columns, and their values in words.
+    columns: Vec<(String, Safe<String>)>,
+    made_up: Vec<Vec<String>>,
+    /// Address of the document that was signed.
+    document: String,
+    file: Option<PresentFile>,
+    /// Whether a new file reaches the clean rooms without the owner's help.
+    is_delivered: bool,
+    problem: Option<Problem>,
+    /// Warnings about the file that has just replaced the previous one.
+    warnings: &'a [Warning],
+    read_at: Precondition,
+}
+
+/// The encrypted file of a table, on the machine of its owner.
+struct PresentFile {
+    /// Time of its encryption, in seconds since 1970.
+    time: i64,
+    path: PathBuf,
+    /// Whether clean rooms read it there. Otherwise the owner takes it to where they do.
+    is_read: bool,
+}
+
+/// A table that was asked for, with a transaction from before it was read.
+struct Found(Described, Precondition);
+
+impl Found {
+    async fn read(visit: &PageContext, contract: &str, name: &str) -> Result<Self> {
+        let read_at = visit.service().precondition(contract).await?;
+        let all = described::tables(visit.service(), contract).await?;
+        let found = all.into_iter().find(|one| one.name == name).ok_or_else(|| {
+            let why = "No table with this name has been published under this contract.";
+            Refusal::new(StatusCode::NOT_FOUND, "Table not found.", why)
+        })?;
+        Ok(Self(found, read_at))
+    }
+
+    /// Refuses all but the owner.
+    fn check_owner(&self, visit: &PageContext) -> Result<()> {
+        if visit.session.member_id() == Some(&self.0.owner) {
+            return Ok(());
+        }
+        let why = "Only the organisation that owns the table can do this.";
+        Err(Refusal::new(StatusCode::FORBIDDEN, "No changes were made.", why))
+    }
+
+    fn store(&self, visit: &PageContext, contract: &str) -> Result<Store> {
+        Ok(Store::new(visit.site.agent(), contract, &self.0.owner, &self.0.name)?)
+    }
+
+    /// Returns the encrypted file on this machine, if the reader has brought the table.
+    fn file(&self, visit: &PageContext, contract: &str) -> Option<PresentFile> {
+        let is_mine = visit.session.member_id() == Some(&self.0.owner);
+        let store = is_mine.then(|| self.store(visit, contract).ok()).flatten()?;
+        let (time, path) = store.latest()?;
+        Some(PresentFile {
+            time,
+            path,
+            is_read: store.is_read,
+        })
+    }
+
+    fn page(&self, visit: &PageContext, contract: &str, problem: Option<Problem>, warnings: &[Warning]) -> Response {
+        page(&TablePage {
+            frame: visit.frame(Section::Contracts),
+            contract,
+            back: workflows::TextKind::Contract.address(contract),
+            row: TableRow::new(contract, &self.0, visit),
+            people: words::people(&self.0.table),
+            columns: words::columns(&self.0.table),
+            made_up: words::made_up(&self.0.table),
+            document: workflows::TextKind::UserDocument.address(&self.0.document),
+            file: self.file(visit, contract),
+            is_delivered: visit.site.agent().data_store().is_some(),
+            problem,
+            warnings,
+            read_at: self.1,
+        })
+    }
+}
+
+async fn show(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
+    let found = Found::read(&visit, &contract, &name).await?;
+    Ok(found.page(&visit, &contract, None, &[]))
+}
+
+/// Answers with the encrypted file, for an owner whose clean room reads another place.
+async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
+    let found = Found::read(&visit, &contract, &name).await?;
+    let present = found.file(&visit, &contract).ok_or_else(|| {
+        let why = "The encrypted file for this table is not stored on this machine.";
+        Refusal::new(StatusCode::NOT_FOUND, "File not found.", why)
+    })?;
+    let mut file = File::open(&present.path).map_err(|why| of_disk(&why))?;
+    let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(QUEUE);
+    tokio::task::spawn_blocking(move || {
+        loop {
+            let mut part = Vec::with_capacity(PART);
+            let read = file.by_ref().take(PART as u64).read_to_end(&mut part);
+            // Without a reader, nobody waits for the rest.
+            if matches!(read, Ok(0)) || sender.blocking_send(read.map(|_| part.into())).is_err() {
+                return;
+            }
+        }
+    });
+    let parts = stream::unfold(receiver, async |mut parts| Some((parts.recv().await?, parts)));
+    let name = attachment(&format!("{name}.age"));
+    Ok(download("application/octet-stream", name, Body::from_stream(parts)))
+}
+
+/// Takes a newer file with the same description. It also brings back a table that was taken back.
+async fn replace(
+    visit: PageContext,
+    Extension(files): Extension<WaitingFiles>,
+    Path((contract, name)): Path<(String, String)>,
+    form: Multipart,
+) -> Result {
+    let (file, found) = join(
+        files.take(&visit.site, &contract, form),
+        Found::read(&visit, &contract, &name),
+    )
+    .await;
+    let again = table_address(&contract, &name);
+    let file = file.map_err(|why| why.leading_to(again, "Choose another file"))?;
+    files.remove(&file.id);
+    let found = found?;
+    found.check_owner(&visit)?;
+    let _one = files.changing.lock().await;
+    let store = found.store(&visit, &contract)?;
+    let version = match describe::encrypted(&store, found.0.table.clone(), &file, file.leaves_out).await? {
+        Ok(version) => version,
+        Err(problem) => return Ok(found.page(&visit, &contract, Some(problem), &[])),
+    };
+    let key = Arc::new(VersionKey::new(version.grant.clone()));
+    let sent = Arc::clone(&key);
+    let of = TableName {
+        contract: contract.clone(),
+        name: name.clone(),
+    };
+    let read_at = file.read_at;
+    let signing = visit
+        .session
+        .signed(|service| async move { with_precondition(read_at, sign::replace(&of, &sent, &service)).await });
+    if let Err(why) = signing.await {
+        if !key.may_be_stored() {
+            Store::forget(&version);
+        }
+        let problem = Problem::new(words_of(&why));
+        return Ok(found.page(&visit, &contract, Some(problem), &[]));
+    }
+    store.keep_only(Some(&version.file));
+    if version.warnings.is_empty() {
+        return Ok(lead_to(&table_address(&contract, &name)));
+    }
+    let found = Found::read(&visit, &contract, &name).await?;
+    Ok(found.page(&visit, &contract, None, &version.warnings))
+}
+
+/// Takes a table back, with its key and its file.
+async fn take_back(
+    visit: PageContext,
+    Extension(files): Extension<WaitingFiles>,
+    Path((contract, name)): Path<(String, String)>,
+    _: Form<Nothing>,
+) -> Result {
+    let found = Found::read(&visit, &contract, &name).await?;
+    found.check_owner(&visit)?;
+    let _one = files.changing.lock().await;
+    let of = contract.clone();
+    let table = name.clone();
+    visit
+        .session
+        .signed(|service| async move { workflows::tables::take_back(&of, &table, &service).await })
+        .await?;
+    found.store(&visit, &contract)?.keep_only(None);
+    Ok(lead_to(&table_address(&contract, &name)))
+}

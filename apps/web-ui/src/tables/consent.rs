@@ -1,0 +1,29 @@
+//! Gives consent again to a table that was taken back. On a desk, this is separate from storing the table's key, because consent
+//! needs the role `sign` and can need two people.
+
+use axum::extract::Path;
+use client::{Precondition, with_precondition};
+use serde::Deserialize;
+
+use super::{Found, table_address};
+use crate::{context::PageContext, form::Form, page::lead_to, refusal::Result};
+
+#[derive(Debug, Deserialize)]
+pub(super) struct ConsentFields {
+    /// The state that the page showed. A later withdrawal invalidates the form.
+    read_at: Option<Precondition>,
+}
+
+pub(super) async fn give(
+    visit: PageContext,
+    Path((contract, name)): Path<(String, String)>,
+    Form(fields): Form<ConsentFields>,
+) -> Result {
+    Found::read(&visit, &contract, &name).await?.check_owner(&visit)?;
+    let address = table_address(&contract, &name);
+    let signing = visit.session.signed(|service| async move {
+        with_precondition(fields.read_at, workflows::tables::allow(&contract, &name, &service)).await
+    });
+    signing.await?;
+    Ok(lead_to(&address))
+}

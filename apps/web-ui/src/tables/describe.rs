@@ -1,0 +1,378 @@
+//! The page on which an owner describes a table and signs that. A form signs what its sheet showed, or shows it again.
+
+use std::{io, sync::Arc};
+
+use askama::{Template, filters::Safe};
+use axum::{
+    Extension,
+    extract::{Multipart, Path, State},
+    response::Html,
+};
+use client::Budget;
+use http::StatusCode;
+use tabular::{FileError, Guess, Table, Warning, convert_leaving_out, guess};
+use tokio::task::spawn_blocking;
+use workflows::tables::{NewTable, Progress};
+
+use super::{
+    fields::{Kind, TableFields},
+    new_address,
+    problem::Problem,
+    sign,
+    sign::{TableName, VersionKey},
+    store::{Store, Version},
+    table_address,
+    waiting::{LEAVE_OUT, WaitingFile, WaitingFiles, of_disk},
+    words,
+};
+use crate::{
+    context::PageContext,
+    drafts::TextPages as _,
+    form::{Form, seen},
+    page::{Frame, Section, lead_to, page},
+    refusal::{Refusal, Result, words as words_of},
+    site::Site,
+    text::{count, escape, list, name},
+};
+
+/// The form, with what it would sign.
+#[derive(Template)]
+#[template(path = "tables/describe.html")]
+struct DescribePage<'a> {
+    frame: Frame,
+    contract: &'a str,
+    /// Address of the contract.
+    address: String,
+    /// Address of this page.
+    here: String,
+    file: &'a str,
+    rows: String,
+    fields: &'a TableFields,
+    budgets: &'a [Budget],
+    /// What the fields say; else what is wrong with them.
+    described: Result<Sheet, String>,
+    problem: Option<Problem>,
+}
+
+/// What is signed.
+struct Sheet {
+    people: String,
+    /// Names of the columns, with their values in words.
+    columns: Vec<(String, Safe<String>)>,
+    made_up: Vec<Vec<String>>,
+    /// The document as it will be signed.
+    document: String,
+    seen: String,
+    /// What the owner should know before signing, in sentences.
+    doubts: Vec<String>,
+}
+
+impl Sheet {
+    fn new(table: &Table, doubts: Vec<String>) -> Self {
+        let document = table.to_document();
+        Self {
+            people: words::people(table),
+            columns: words::columns(table),
+            made_up: words::made_up(table),
+            seen: seen(&document),
+            doubts,
+            document: serde_json::to_string_pretty(&document).unwrap_or_default(),
+        }
+    }
+}
+
+/// Takes a file, and leads to the page that describes it.
+pub(super) async fn take(
+    State(site): State<Site>,
+    Extension(files): Extension<WaitingFiles>,
+    Path(contract): Path<String>,
+    form: Multipart,
+) -> Result {
+    let again = |why: Refusal| {
+        let tables = format!("{}#tables", workflows::TextKind::Contract.address(&contract));
+        why.leading_to(tables, "Choose another file")
+    };
+    let file = files.take(&site, &contract, form).await.map_err(again)?;
+    // What is no table is refused here, and not on the next page.
+    if let Err(why) = guessed(&file, None).await {
+        files.remove(&file.id);
+        return Err(again(why));
+    }
+    Ok(lead_to(&new_address(&contract, &file.id)))
+}
+
+/// Returns what a file seems to have. It is read again only if the owner has chosen another person column.
+async fn guessed(file: &Arc<WaitingFile>, person: Option<usize>) -> Result<Arc<Guess>> {
+    let known = file.guess.lock().clone();
+    let column = known
+        .as_ref()
+        .zip(person)
+        .and_then(|(known, number)| known.columns.get(number));
+    let chosen = column.map(|column| column.name.clone());
+    if let Some(known) = known.filter(|known| chosen.is_none() || known.person == person) {
+        return Ok(known);
+    }
+    let reading = Arc::clone(file);
+    let found =
+        spawn_blocking(move || guess(reading.open().map_err(FileError::Read)?, u64::MAX, chosen.as_deref())).await;
+    let found = found.map_err(|why| of_disk(&io::Error::other(why)))?;
+    let found = found.map_err(|why| {
+        let why = match why {
+            FileError::NotText(_) => format!(
+                "{} is not a CSV file. Open it in Excel or LibreOffice, use File > Save As to save it in CSV format, \
+                 and upload the new file.",
+                file.name
+            ),
+            why => format!("{}: {why}.", file.name),
+        };
+        Refusal::invalid("This file cannot be read as a table.", why)
+    })?;
+    if found.rows == 0 {
+        let why = format!(
+            "{} contains no data rows. The first line must list the column names, followed by one line for each row.",
+            file.name
+        );
+        return Err(Refusal::invalid("This file cannot be read as a table.", why));
+    }
+    let found = Arc::new(found);
+    *file.guess.lock() = Some(Arc::clone(&found));
+    Ok(found)
+}
+
+/// Returns the warnings that encrypting a file with a description would produce, or why it would fail. The last result is kept.
+async fn trial_conversion(file: &Arc<WaitingFile>, table: &Table) -> Result<Result<Vec<Warning>, String>> {
+    let key = (table.file_schema(), table.row_limit());
+    let known = file.warnings.lock().clone();
+    if let Some((_, warnings)) = known.filter(|(known, _)| *known == key) {
+        return Ok(Ok(warnings));
+    }
+    let (source, table) = (Arc::clone(file), table.clone());
+    let converted =
+        spawn_blocking(move || convert_leaving_out(&table, source.open().map_err(FileError::Read)?, io::sink())).await;
+    match converted.map_err(|why| of_disk(&io::Error::other(why)))? {
+        Ok(converted) => {
+            *file.warnings.lock() = Some((key, converted.warnings.clone()));
+            Ok(Ok(converted.warnings))
+        }
+        Err(why) => Ok(Err(Problem::of_file(why, &file.name)?.text)),
+    }
+}
+
+/// Answers the page of the contract with the files that the reader has not signed for: somebody may have closed their page.
+pub(super) async fn begun(Extension(files): Extension<WaitingFiles>, Path(contract): Path<String>) -> Html<String> {
+    let link = |file: &Arc<WaitingFile>| {
+        let address = escape(&new_address(&contract, &file.id));
+        format!(r#"<a href="{address}">{}</a>"#, name(&file.name))
+    };
+    let links: Vec<String> = files.of_reader(&contract).iter().map(link).collect();
+    Html(if links.is_empty() {
+        String::new()
+    } else {
+        format!(
+            "<p>You have uploaded {} but have not signed the description yet.</p>",
+            list(&links)
+        )
+    })
+}
+
+/// What the form is about.
+struct Described<'a> {
+    visit: &'a PageContext,
+    contract: &'a str,
+    file: Arc<WaitingFile>,
+    guess: Arc<Guess>,
+    budgets: Vec<Budget>,
+    fields: TableFields,
+}
+
+impl<'a> Described<'a> {
+    async fn read(
+        visit: &'a PageContext,
+        files: &WaitingFiles,
+        contract: &'a str,
+        file: &str,
+        form: &[(String, String)],
+    ) -> Result<Self> {
+        crate::propose::require_membership(visit)?;
+        let file = files.get(contract, file)?;
+        let guess = guessed(&file, TableFields::chosen_person(form)).await?;
+        let budgets = own_budgets(visit, contract).await?;
+        let mut fields = TableFields::new(&guess, &file.name, &budgets);
+        fields.fill(form);
+        Ok(Self {
+            visit,
+            contract,
+            file,
+            guess,
+            budgets,
+            fields,
+        })
+    }
+
+    fn table(&self) -> Result<Table, String> {
+        self.fields.table(&owner_name(self.visit))
+    }
+
+    async fn page(&self, problem: Option<Problem>) -> Result {
+        let described = match self.table() {
+            Ok(table) => {
+                let warnings = trial_conversion(&self.file, &table).await?;
+                warnings.map(|warnings| Sheet::new(&table, self.fields.doubts(&warnings)))
+            }
+            Err(why) => Err(why),
+        };
+        Ok(page(&DescribePage {
+            frame: self.visit.frame(Section::Contracts),
+            contract: self.contract,
+            here: new_address(self.contract, &self.file.id),
+            address: workflows::TextKind::Contract.address(self.contract),
+            file: &self.file.name,
+            rows: count(usize::try_from(self.guess.rows).unwrap_or(usize::MAX)),
+            fields: &self.fields,
+            budgets: &self.budgets,
+            described,
+            problem,
+        }))
+    }
+}
+
+/// Returns the name by which clean rooms find the reader's data: the one that others know, if nobody else has it.
+fn owner_name(visit: &PageContext) -> String {
+    let id = visit.session.member_id().unwrap_or_default();
+    let name = visit.my_record().and_then(client::Member::name).unwrap_or_default();
+    let bearers = visit
+        .members
+        .iter()
+        .filter(|member| member.name() == Some(name))
+        .count();
+    let is_clear = bearers == 1 && !name.is_empty() && !name.contains('/') && name.trim() == name;
+    if is_clear { name.to_owned() } else { id.to_owned() }
+}
+
+/// Returns the budgets that protect the reader's data.
+async fn own_budgets(visit: &PageContext, contract: &str) -> Result<Vec<Budget>> {
+    let terms = visit
+        .service()
+        .contract_terms(contract)
+        .await?
+        .terms
+        .unwrap_or_default();
+    let me = visit.session.member_id().unwrap_or_default();
+    let is_own = |budget: &Budget| {
+        let owners = budget.owners.as_ref();
+        owners.is_none_or(|owners| owners.iter().any(|owner| owner == me))
+    };
+    let budgets: Vec<Budget> = terms.budgets.into_iter().filter(is_own).collect();
+    if budgets.is_empty() {
+        let why = "The terms of this contract do not include a privacy budget for your data. You can add one in the \
+             next version of the contract.";
+        return Err(Refusal::new(
+            StatusCode::CONFLICT,
+            "Your data cannot be used for questions under this contract.",
+            why,
+        ));
+    }
+    Ok(budgets)
+}
+
+/// Shows the form.
+pub(super) async fn show(
+    visit: PageContext,
+    Extension(files): Extension<WaitingFiles>,
+    Path((contract, file)): Path<(String, String)>,
+) -> Result {
+    let described = Described::read(&visit, &files, &contract, &file, &[]).await?;
+    described.page(None).await
+}
+
+/// Shows the form again, with what its fields say now.
+pub(super) async fn look(
+    visit: PageContext,
+    Extension(files): Extension<WaitingFiles>,
+    Path((contract, file)): Path<(String, String)>,
+    Form(form): Form<Vec<(String, String)>>,
+) -> Result {
+    let described = Described::read(&visit, &files, &contract, &file, &form).await?;
+    described.page(None).await
+}
+
+/// Checks the rows, encrypts them, and signs the description.
+pub(super) async fn sign_for(
+    visit: PageContext,
+    Extension(files): Extension<WaitingFiles>,
+    Path((contract, file)): Path<(String, String)>,
+    Form(form): Form<Vec<(String, String)>>,
+) -> Result {
+    let mut described = Described::read(&visit, &files, &contract, &file, &form).await?;
+    let again = |text: String| described.page(Some(Problem::new(text)));
+    let table = match described.table() {
+        Ok(table) => table,
+        Err(why) => return again(why).await,
+    };
+    let shown = form.iter().find(|(field, _)| field == "seen");
+    if shown.is_none_or(|(_, shown)| *shown != seen(&table.to_document())) {
+        return again(
+            "The description has changed since the last preview. Review the updated version below before you sign."
+                .into(),
+        )
+        .await;
+    }
+    let _one = files.changing.lock().await;
+    let name = described.fields.name.clone();
+    let owner = visit.session.member_id().unwrap_or_default();
+    let new = NewTable::new(&contract, &name, owner, &table);
+    let progress = match new.progress(visit.service()).await? {
+        Progress::Taken(why) => return again(format!("{why} Choose a different name for the table.")).await,
+        progress => progress,
+    };
+    let store = Store::new(visit.site.agent(), &contract, owner, &name)?;
+    let leaves_out = form.iter().any(|(field, _)| field == LEAVE_OUT);
+    let version = match encrypted(&store, table, &described.file, leaves_out).await? {
+        Ok(version) => version,
+        Err(problem) => {
+            described.fields.doubt(&problem.misfits);
+            return described.page(Some(problem)).await;
+        }
+    };
+    let key = Arc::new(VersionKey::new(version.grant.clone()));
+    let sent = Arc::clone(&key);
+    let of = TableName {
+        contract: contract.clone(),
+        name: name.clone(),
+    };
+    let signing = visit
+        .session
+        .signed(|service| async move { sign::sign(&new, progress, &of, &sent, &service).await });
+    if let Err(why) = signing.await {
+        if !key.may_be_stored() {
+            Store::forget(&version);
+        }
+        return again(words_of(&why)).await;
+    }
+    store.keep_only(Some(&version.file));
+    files.remove(&described.file.id);
+    Ok(lead_to(&if store.is_read {
+        format!("{}#tables", workflows::TextKind::Contract.address(&contract))
+    } else {
+        table_address(&contract, &name)
+    }))
+}
+
+/// Checks the rows of a file, and encrypts them, on a thread of its own.
+///
+/// # Errors
+/// Those of the disk.
+pub(super) async fn encrypted(
+    store: &Store,
+    table: Table,
+    file: &Arc<WaitingFile>,
+    leaves_out: bool,
+) -> Result<Result<Version, Problem>> {
+    let store = store.clone();
+    let source = Arc::clone(file);
+    let added = spawn_blocking(move || store.add(&table, &source, leaves_out)).await;
+    match added.map_err(|why| of_disk(&io::Error::other(why)))? {
+        Ok(version) => Ok(Ok(version)),
+        Err(why) => Problem::of_file(why, &file.name).map(Err),
+    }
+}

@@ -1,0 +1,630 @@
+//! The form that describes a table: filled from its file, changed by its reader, and read as a description.
+
+use std::borrow::Borrow;
+
+use client::Budget;
+use indexmap::IndexMap;
+use tabular::{
+    Column, DEFAULT_MOST_ROWS, DateForm, FoundColumn, Guess, MAX_MOST_ROWS, Misfit, NumberForm, Person, PersonKind,
+    Reason, Rows, Table, Warning, is_name, other_among,
+};
+
+use crate::text::file_name;
+
+/// Longest proposed name of a table, in characters.
+const MAX_NAME_CHARS: usize = 64;
+
+/// Forms of days and numbers, by example.
+const DAY_FIRST: &str = "31/12/2025";
+const MONTH_FIRST: &str = "12/31/2025";
+const DECIMAL_COMMA: &str = "1.234,5";
+const DECIMAL_POINT: &str = "1,234.5";
+
+/// What the fields have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct TableFields {
+    /// Name of the table in analyses.
+    pub(super) name: String,
+    pub(super) budget: String,
+    /// `one`, `several`, or the number of the column that orders the rows of a person.
+    pub(super) rows: String,
+    /// Most rows of one person that clean rooms use.
+    pub(super) most_rows: String,
+    /// Number of the column that tells people apart. The proposed values were counted by it.
+    pub(super) person: Option<usize>,
+    /// The warning that the person column is only a guess.
+    pub(super) person_warning: Option<Warning>,
+    pub(super) columns: Vec<ColumnFields>,
+}
+
+/// What the fields of a column have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ColumnFields {
+    /// Name in the file.
+    pub(super) header: String,
+    /// Name in analyses.
+    pub(super) name: String,
+    pub(super) kind: Kind,
+    /// First and last day.
+    pub(super) first: String,
+    pub(super) last: String,
+    /// Range of numbers.
+    pub(super) least: String,
+    pub(super) most: String,
+    /// A choice on each line.
+    pub(super) choices: String,
+    /// How values are written that can be read in two ways, by example; empty for the form that the file shows.
+    pub(super) written: String,
+    /// Whether that was in doubt, so that the form asks for it.
+    pub(super) is_in_doubt: bool,
+    found: FoundColumn,
+}
+
+/// Kind of the values of a column.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    LeftOut,
+    Text,
+    Integer,
+    Date,
+}
+
+impl Kind {
+    /// All kinds, as a form names them, with their words.
+    pub(super) const ALL: [(Self, &'static str, &'static str); 4] = [
+        (Self::Text, "text", "one of these values"),
+        (Self::Integer, "integer", "a number"),
+        (Self::Date, "date", "a date"),
+        (Self::LeftOut, "out", "leave out"),
+    ];
+}
+
+impl TableFields {
+    /// Fills the fields from a file.
+    pub(super) fn new(guess: &Guess, file: &str, budgets: &[Budget]) -> Self {
+        let columns: Vec<ColumnFields> = guess.columns.iter().map(ColumnFields::new).collect();
+        let person = guess.person.and_then(|number| guess.columns.get(number));
+        let repeats = person.is_some_and(|person| person.repeats);
+        let is_day = |number: &usize| {
+            Some(*number) != guess.person && columns.get(*number).is_some_and(|column| column.kind == Kind::Date)
+        };
+        let order = (0..columns.len()).find(is_day);
+        let rows = match order {
+            _ if !repeats => "one".to_owned(),
+            Some(day) => day.to_string(),
+            None => "several".to_owned(),
+        };
+        Self {
+            name: table_name(file),
+            budget: budgets.first().map(|budget| budget.name.clone()).unwrap_or_default(),
+            rows,
+            most_rows: DEFAULT_MOST_ROWS.to_string(),
+            person: guess.person,
+            person_warning: guess.person_warning(),
+            columns,
+        }
+    }
+
+    /// Returns the person column that a form has chosen. The file must be guessed with that column.
+    pub(super) fn chosen_person(form: &[(String, String)]) -> Option<usize> {
+        let (_, number) = form.iter().find(|(field, _)| field == "person")?;
+        number.trim().parse().ok()
+    }
+
+    /// Returns the value of the field `counted-by`, which records the person column with which the form was rendered.
+    pub(super) fn counted_by(&self) -> String {
+        self.person.map(|number| number.to_string()).unwrap_or_default()
+    }
+
+    /// Takes what the reader has typed or chosen.
+    pub(super) fn fill(&mut self, form: &[(String, String)]) {
+        let text = |name: &str| {
+            let found = form.iter().find(|(field, _)| field == name);
+            found.map(|(_, text)| text.trim().to_owned())
+        };
+        let take = |target: &mut String, name: &str| {
+            if let Some(text) = text(name) {
+                *target = text;
+            }
+        };
+        take(&mut self.name, "name");
+        take(&mut self.budget, "budget");
+        take(&mut self.most_rows, "most-rows");
+        // Words and ranges that were counted by another column, such as the id of a visit, could be those of one person.
+        if text("counted-by").is_some_and(|counted_by| counted_by != self.counted_by()) {
+            return;
+        }
+        take(&mut self.rows, "rows");
+        for (number, column) in self.columns.iter_mut().enumerate() {
+            let of = |field: &str| format!("{field}-{number}");
+            take(&mut column.name, &of("name"));
+            take(&mut column.first, &of("first"));
+            take(&mut column.last, &of("last"));
+            take(&mut column.least, &of("least"));
+            take(&mut column.most, &of("most"));
+            take(&mut column.choices, &of("choices"));
+            take(&mut column.written, &of("written"));
+            column.is_in_doubt = !column.written.is_empty();
+            let kind = text(&of("kind"));
+            let known = Kind::ALL
+                .into_iter()
+                .find(|(_, name, _)| kind.as_deref() == Some(*name));
+            if let Some((kind, ..)) = known {
+                column.kind = kind;
+            }
+        }
+    }
+
+    /// Has the form ask how the values of columns are written that can be read in two ways.
+    pub(super) fn doubt(&mut self, misfits: &[Misfit]) {
+        for misfit in misfits {
+            let is_in_doubt = matches!(
+                misfit.reason,
+                Reason::DayTwoWays | Reason::NumberTwoWays | Reason::Decimals(_)
+            );
+            let column = self.columns.iter_mut().find(|column| column.header == misfit.column);
+            if let Some(column) = column.filter(|_| is_in_doubt) {
+                column.is_in_doubt = true;
+            }
+        }
+    }
+
+    /// Returns the columns by which the rows of a person can be ordered, with their numbers.
+    pub(super) fn days(&self) -> impl Iterator<Item = (usize, &ColumnFields)> {
+        let columns = self.columns.iter().enumerate();
+        columns.filter(|(number, column)| column.kind == Kind::Date && self.person != Some(*number))
+    }
+
+    /// Returns whether a column tells people apart.
+    pub(super) fn is_person(&self, number: impl Borrow<usize>) -> bool {
+        self.person == Some(*number.borrow())
+    }
+
+    /// Returns what the reader should think about before signing, in sentences. `converted` are the warnings of a trial conversion.
+    pub(super) fn doubts(&self, converted: &[Warning]) -> Vec<String> {
+        let mut doubts: Vec<String> = self.person_warning.iter().map(ToString::to_string).collect();
+        let person = self.person.and_then(|number| self.columns.get(number));
+        if let Some(person) = person.filter(|person| person.found.repeats && self.rows == "one") {
+            doubts.push(format!(
+                "Some values of {} appear in more than one row, but clean rooms would count only one row per person. \
+                 To count them all, set “Each person has” to several rows.",
+                person.header
+            ));
+        }
+        if let Some(person) = person.filter(|person| person.has_names()) {
+            doubts.push(format!(
+                "{} appears to contain names. People are matched across tables only if their names are spelled \
+                 identically, so an email address or ID number is more reliable.",
+                person.header
+            ));
+        }
+        let described = self.columns.iter().enumerate();
+        let described = described.filter(|(number, column)| column.kind != Kind::LeftOut && !self.is_person(number));
+        let warnings = described.flat_map(|(_, column)| &column.found.doubts).chain(converted);
+        doubts.extend(warnings.map(ToString::to_string));
+        doubts
+    }
+
+    /// Returns the description. `owner` is the name by which clean rooms find the data.
+    ///
+    /// # Errors
+    /// A sentence about the first field that is wrong.
+    pub(super) fn table(&self, owner: &str) -> Result<Table, String> {
+        if !is_name(&self.name) {
+            return Err(format!(
+                "{:?} is not a valid table name. Start with a letter, and use only the letters a to z, digits and \
+                 underscores.",
+                self.name
+            ));
+        }
+        let person = self.person.and_then(|number| self.columns.get(number));
+        let person = person.ok_or(
+            "Select the column that identifies each person, such as an email address or patient number. Do not use a \
+             visit or order ID, because one person would then be counted as several people.",
+        )?;
+        let mut columns = IndexMap::new();
+        for (number, column) in self.columns.iter().enumerate() {
+            if self.is_person(number) || column.kind == Kind::LeftOut {
+                continue;
+            }
+            if columns.insert(column.checked_name()?, column.column()?).is_some() {
+                return Err(format!("Two columns are named {:?}. Rename one of them.", column.name));
+            }
+        }
+        let order = self
+            .rows
+            .parse()
+            .ok()
+            .and_then(|number: usize| self.columns.get(number));
+        let rows = match order {
+            Some(day) if columns.contains_key(&day.name) => Rows::Several(Some(day.name.clone())),
+            Some(day) => {
+                return Err(format!(
+                    "Each person's rows are ordered by {:?}, so that column cannot be left out.",
+                    day.name
+                ));
+            }
+            None if self.rows == "one" => Rows::One,
+            None => Rows::Several(None),
+        };
+        let name = person.checked_name()?;
+        let table = Table {
+            data: format!("{owner}/{}", self.name),
+            budget: self.budget.clone(),
+            person: Person {
+                from: person.from(),
+                column: name,
+                kind: person.person(),
+            },
+            rows,
+            most_rows: Some(self.row_limit()?).filter(|most| *most != DEFAULT_MOST_ROWS),
+            columns,
+        };
+        table.check().map_err(|why| format!("{why}."))?;
+        Ok(table)
+    }
+
+    fn row_limit(&self) -> Result<u32, String> {
+        let most = self
+            .most_rows
+            .parse()
+            .ok()
+            .filter(|most| (1..=MAX_MOST_ROWS).contains(most));
+        most.ok_or_else(|| {
+            format!(
+                "{:?} is not a valid row limit. Enter a number between 1 and {MAX_MOST_ROWS}.",
+                self.most_rows
+            )
+        })
+    }
+}
+
+impl ColumnFields {
+    fn new(found: &FoundColumn) -> Self {
+        let mut fields = Self {
+            header: found.header.clone(),
+            name: found.name.clone(),
+            kind: Kind::LeftOut,
+            first: String::new(),
+            last: String::new(),
+            least: String::new(),
+            most: String::new(),
+            choices: String::new(),
+            written: String::new(),
+            is_in_doubt: false,
+            found: found.clone(),
+        };
+        match &found.values {
+            Ok(Column::Date { least, most, .. }) => {
+                fields.kind = Kind::Date;
+                fields.first.clone_from(least);
+                fields.last.clone_from(most);
+            }
+            Ok(Column::Integer { least, most, .. }) => {
+                fields.kind = Kind::Integer;
+                fields.least = least.to_string();
+                fields.most = most.to_string();
+            }
+            Ok(Column::Text { choices, .. }) => {
+                fields.kind = Kind::Text;
+                fields.choices = choices.join("\n");
+            }
+            Err(_) => {}
+        }
+        fields
+    }
+
+    /// Returns the forms in which the values can be written, if the form asks for one.
+    pub(super) fn forms(&self) -> &'static [&'static str] {
+        match self.kind {
+            Kind::Date if self.is_in_doubt => &[DAY_FIRST, MONTH_FIRST],
+            Kind::Integer if self.is_in_doubt => &[DECIMAL_COMMA, DECIMAL_POINT],
+            _ => &[],
+        }
+    }
+
+    /// Returns why the page proposes to leave the column out; empty if it does not.
+    pub(super) fn note(&self) -> String {
+        self.found
+            .values
+            .as_ref()
+            .err()
+            .map(ToString::to_string)
+            .unwrap_or_default()
+    }
+
+    /// Returns whether the column is called otherwise in analyses, by more than its case.
+    pub(super) fn is_renamed(&self) -> bool {
+        !self.found.name.eq_ignore_ascii_case(&self.header)
+    }
+
+    /// Returns whether it seems to have names of people, which are written in several ways.
+    fn has_names(&self) -> bool {
+        self.person() == PersonKind::Id && self.header.to_lowercase().contains("name")
+    }
+
+    /// Returns how people are told apart by it.
+    fn person(&self) -> PersonKind {
+        self.found.person
+    }
+
+    /// Returns the name in the file, if the column is called otherwise in analyses.
+    fn from(&self) -> Option<String> {
+        (self.header != self.name).then(|| self.header.clone())
+    }
+
+    fn checked_name(&self) -> Result<String, String> {
+        if is_name(&self.name) {
+            return Ok(self.name.clone());
+        }
+        Err(format!(
+            "{}: {:?} is not a valid column name. Start with a letter, and use only the letters a to z, digits and \
+             underscores.",
+            self.header, self.name
+        ))
+    }
+
+    fn column(&self) -> Result<Column, String> {
+        let from = self.from();
+        let header = &self.header;
+        match self.kind {
+            Kind::Date => {
+                if self.first.is_empty() || self.last.is_empty() || self.first > self.last {
+                    return Err(format!(
+                        "{header}: enter a start date and an end date, with the earlier date first."
+                    ));
+                }
+                let written = match &self.found.values {
+                    _ if self.written == DAY_FIRST => Some(DateForm::DayFirst),
+                    _ if self.written == MONTH_FIRST => Some(DateForm::MonthFirst),
+                    Ok(Column::Date { written, .. }) => *written,
+                    _ => None,
+                };
+                Ok(Column::Date {
+                    least: self.first.clone(),
+                    most: self.last.clone(),
+                    clamp: true,
+                    from,
+                    written,
+                })
+            }
+            Kind::Integer => {
+                let least = self.number(&self.least)?;
+                let most = self.number(&self.most)?;
+                if least > most {
+                    return Err(format!("{header}: the minimum must not be greater than the maximum."));
+                }
+                let written = match &self.found.values {
+                    _ if self.written == DECIMAL_COMMA => Some(NumberForm::DecimalComma),
+                    _ if self.written == DECIMAL_POINT => Some(NumberForm::DecimalPoint),
+                    Ok(Column::Integer { written, .. }) => *written,
+                    _ => None,
+                };
+                Ok(Column::Integer {
+                    least,
+                    most,
+                    clamp: true,
+                    from,
+                    written,
+                })
+            }
+            _ => {
+                let lines = self.choices.lines().map(str::trim);
+                let choices: Vec<String> = lines.filter(|line| !line.is_empty()).map(str::to_owned).collect();
+                if choices.is_empty() {
+                    return Err(format!(
+                        "{header}: enter the allowed values, one per line, or leave the column out."
+                    ));
+                }
+                let other = other_among(&choices);
+                Ok(Column::Text { choices, other, from })
+            }
+        }
+    }
+
+    fn number(&self, text: &str) -> Result<i64, String> {
+        let wrong = |_| {
+            format!(
+                "{}: {text:?} is not a whole number. Enter a value such as 110.",
+                self.header
+            )
+        };
+        text.parse().map_err(wrong)
+    }
+}
+
+/// Proposes the name of a table for that of its file.
+fn table_name(file: &str) -> String {
+    let stem = file.rsplit_once('.').map_or(file, |(stem, _)| stem);
+    let mut name = file_name(stem).replace('-', "_");
+    if !name.starts_with(|first: char| first.is_ascii_alphabetic()) {
+        name.insert_str(0, "table_");
+    }
+    name.truncate(MAX_NAME_CHARS);
+    name
+}
+
+#[cfg(test)]
+mod tests {
+    use tabular::guess;
+
+    use super::*;
+
+    /// Sixty people, of whom one is in a rare ward.
+    fn file() -> String {
+        let row = |number: usize| {
+            let ward = if number == 7 {
+                "Selten"
+            } else {
+                ["Herz", "Lunge"][number % 2]
+            };
+            format!(
+                "p{number}@ada.example;{ward};{};{:02}.02.2025;\r\n",
+                20 + number,
+                number % 28 + 1
+            )
+        };
+        format!(
+            "E-Mail;Station;Alter;Aufnahme am;Bemerkung\r\n{}",
+            (0..60).map(row).collect::<String>()
+        )
+    }
+
+    fn fields_by(person: Option<&str>) -> TableFields {
+        let found = guess(file().as_bytes(), u64::MAX, person).unwrap();
+        let budget: Budget = serde_json::from_value(serde_json::json!({"name": "privacy", "most": 8000})).unwrap();
+        TableFields::new(&found, "Patienten 2025.csv", &[budget])
+    }
+
+    fn fields() -> TableFields {
+        fields_by(None)
+    }
+
+    fn form(fields: &[(&str, &str)]) -> Vec<(String, String)> {
+        let owned = |(name, text): &(&str, &str)| ((*name).to_owned(), (*text).to_owned());
+        fields.iter().map(owned).collect()
+    }
+
+    #[test]
+    fn a_file_describes_itself_and_its_rows_fit() {
+        let table = fields().table("ada").unwrap();
+        assert_eq!(table.data, "ada/patienten_2025");
+        assert_eq!((table.person.kind, &table.rows), (PersonKind::Email, &Rows::One));
+        assert_eq!(table.columns.len(), 3, "{table:?}");
+        let converted = tabular::convert(&table, file().as_bytes(), Vec::new()).unwrap();
+        assert_eq!(converted.rows, 60);
+    }
+
+    #[test]
+    fn form_proposes_the_description_and_warnings_of_the_command_line() {
+        let found = guess(file().as_bytes(), u64::MAX, None).unwrap();
+        let table = fields().table("ada").unwrap();
+        assert_eq!(Some(&table), found.table("ada/patienten_2025", "privacy").as_ref());
+        let converted = tabular::convert(&table, file().as_bytes(), Vec::new()).unwrap();
+        let warnings: Vec<String> = found.warnings().iter().map(ToString::to_string).collect();
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert_eq!(fields().doubts(&converted.warnings), warnings);
+    }
+
+    #[test]
+    fn words_counted_by_another_person_column_are_discarded() {
+        for (counted_by, words) in [("0", "Selten"), ("2", "Herz\nLunge\nother"), ("", "Herz\nLunge\nother")] {
+            let mut fields = fields();
+            fields.fill(&form(&[
+                ("counted-by", counted_by),
+                ("choices-1", "Selten"),
+                ("name", "stays"),
+            ]));
+            assert_eq!(
+                (fields.columns[1].choices.as_str(), fields.name.as_str()),
+                (words, "stays")
+            );
+        }
+    }
+
+    #[test]
+    fn the_form_is_read_as_it_was_typed() {
+        let mut fields = fields();
+        fields.fill(&form(&[
+            ("name", "patients"),
+            ("rows", "3"),
+            ("kind-1", "out"),
+            ("least-2", "0"),
+            ("most-2", "120"),
+            ("name-3", "day"),
+            ("last-3", "2026-12-31"),
+        ]));
+        let table = fields.table("ada").unwrap();
+        let names: Vec<&str> = table.columns.keys().map(String::as_str).collect();
+        assert_eq!(names.len(), 2, "{names:?}");
+        assert_eq!(table.rows, Rows::Several(Some("day".into())));
+        let Some(Column::Date { most, from, .. }) = table.columns.get("day") else {
+            panic!("{table:?}")
+        };
+        assert_eq!((most.as_str(), from.as_deref()), ("2026-12-31", Some("Aufnahme am")));
+        assert!(matches!(
+            table.columns.first(),
+            Some((
+                _,
+                Column::Integer {
+                    least: 0,
+                    most: 120,
+                    ..
+                }
+            ))
+        ));
+    }
+
+    #[test]
+    fn mistakes_name_the_column_and_what_to_do() {
+        for (typed, says) in [
+            (("name", "1. Quartal"), "Start with a letter"),
+            (("most-2", "viele"), "Alter: \"viele\" is not a whole number"),
+            (("least-2", "999"), "Alter: the minimum must not be greater"),
+            (("first-3", ""), "Aufnahme am: enter a start date and an end date"),
+            (("choices-1", " \n"), "Station: enter the allowed values"),
+            (("name-3", "Aufnahme am"), "is not a valid column name"),
+            (("most-rows", "10001"), "is not a valid row limit"),
+        ] {
+            let mut fields = fields();
+            fields.fill(&form(&[typed]));
+            let why = fields.table("ada").unwrap_err();
+            assert!(why.contains(says), "{typed:?}: {why}");
+        }
+        let mut twice = fields();
+        let name = twice.columns[2].name.clone();
+        twice.fill(&form(&[("name-3", &name)]));
+        assert!(twice.table("ada").unwrap_err().contains("Two columns are named"));
+    }
+
+    #[test]
+    fn days_that_can_be_read_in_two_ways_are_asked_for() {
+        let rows: String = (1001..1050).map(|id| format!("{id},03/04/2025\n")).collect();
+        let file = format!("id,day\n{rows}");
+        let mut fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "a.csv", &[]);
+        fields.budget = "privacy".into();
+        let refused = tabular::convert(&fields.table("ada").unwrap(), file.as_bytes(), Vec::new());
+        let Err(tabular::FileError::Misfits(misfits)) = refused else {
+            panic!("{refused:?}")
+        };
+        assert!(fields.columns[1].forms().is_empty());
+        fields.doubt(&misfits.first);
+        assert_eq!(fields.columns[1].forms(), [DAY_FIRST, MONTH_FIRST]);
+        fields.fill(&form(&[("written-1", MONTH_FIRST)]));
+        let mut text = Vec::new();
+        tabular::convert(&fields.table("ada").unwrap(), file.as_bytes(), &mut text).unwrap();
+        assert!(String::from_utf8(text).unwrap().contains("1001\t2025-03-04"));
+    }
+
+    #[test]
+    fn guessed_person_column_is_the_first_doubt() {
+        let rows: String = (1001..1050).map(|id| format!("{id},heart\n")).collect();
+        let found = guess(format!("id,ward\n{rows}").as_bytes(), u64::MAX, None).unwrap();
+        let doubts = TableFields::new(&found, "a.csv", &[]).doubts(&[]);
+        assert!(
+            doubts[0].contains("\"id\" is only a guess, and its value is different in every row"),
+            "{doubts:?}"
+        );
+    }
+
+    #[test]
+    fn doubts_are_said_before_the_signature() {
+        assert_eq!(fields().doubts(&[]), [""; 0]);
+        // Many people are in each ward.
+        let mut fields = fields_by(Some("Station"));
+        fields.fill(&form(&[("rows", "one")]));
+        let doubts = fields.doubts(&[]);
+        assert!(
+            doubts.iter().any(|doubt| doubt.starts_with("Some values of")),
+            "{doubts:?}"
+        );
+        let file = "Name;Ort\nAnna Groß;Bonn\nJörg Klein;Köln\nIda Berg;Köln\nUlf Tal;Bonn\n";
+        let fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "a.csv", &[]);
+        assert!(
+            fields
+                .doubts(&[])
+                .iter()
+                .any(|doubt| doubt.starts_with("Name appears to contain names"))
+        );
+    }
+}

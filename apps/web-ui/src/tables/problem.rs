@@ -1,0 +1,125 @@
+//! Why nothing was signed, in words for somebody who sees the form of a table and not its JSON.
+
+use std::io;
+
+use tabular::{FileError, Misfit, Misfits, Reason, Warning};
+
+use super::waiting::of_disk;
+use crate::{
+    refusal::Refusal,
+    text::{count, list},
+};
+
+/// Why nothing was signed.
+#[derive(Debug)]
+pub(super) struct Problem {
+    pub(super) text: String,
+    /// The first values that do not fit.
+    pub(super) misfits: Vec<Misfit>,
+    /// The changes to columns in which too many values are outside the description.
+    pub(super) excessive: Vec<Warning>,
+}
+
+/// Values of a column that do not fit for the same reason.
+pub(super) struct OddValues<'a> {
+    pub(super) column: &'a str,
+    pub(super) lines: String,
+    pub(super) reason: String,
+}
+
+impl Problem {
+    pub(super) fn new(text: impl Into<String>) -> Self {
+        Self {
+            text: text.into(),
+            misfits: Vec::new(),
+            excessive: Vec::new(),
+        }
+    }
+
+    /// Returns the label of the checkbox with which the owner can accept the file anyway, if that is possible.
+    pub(super) fn confirmation(&self) -> Option<&'static str> {
+        match (self.misfits.is_empty(), self.excessive.is_empty()) {
+            (true, true) => None,
+            (false, true) => {
+                Some("Leave out the values that do not match the description. They will not be counted in any answer.")
+            }
+            (true, false) => Some("Use the file anyway, with the changes listed above."),
+            (false, false) => Some(
+                "Leave out the values that do not match the description, and accept the other changes listed above.",
+            ),
+        }
+    }
+
+    /// Explains why a file was not encrypted.
+    ///
+    /// # Errors
+    /// Those of the disk, which the reader of the form cannot mend there.
+    pub(super) fn of_file(why: FileError, file: &str) -> Result<Self, Refusal> {
+        match why {
+            FileError::Misfits(Misfits {
+                total: 0, excessive, ..
+            }) => Ok(Self {
+                excessive,
+                ..Self::new(format!(
+                    "More values in {file} fall outside the description than outliers or rare values would explain."
+                ))
+            }),
+            FileError::Misfits(Misfits {
+                first,
+                total,
+                excessive,
+                ..
+            }) => {
+                let total = count(usize::try_from(total).unwrap_or(usize::MAX));
+                let values = if total == "1" { "value" } else { "values" };
+                Ok(Self {
+                    text: format!("The description does not match {total} {values} in {file}."),
+                    misfits: first,
+                    excessive,
+                })
+            }
+            FileError::MissingColumn { missing, .. } => Ok(Self::new(format!(
+                "The column {missing:?} is missing from {file}. The file must contain every column in the \
+                 description."
+            ))),
+            FileError::Write(why) => Err(of_disk(&why)),
+            FileError::Read(why) if why.kind() != io::ErrorKind::InvalidData => Err(of_disk(&why)),
+            why => Ok(Self::new(format!("{file}: {why}."))),
+        }
+    }
+
+    /// Returns the first values that do not fit, by column and reason.
+    pub(super) fn odd_values(&self) -> Vec<OddValues<'_>> {
+        let mut found: Vec<(&str, &Reason, Vec<String>)> = Vec::new();
+        for Misfit {
+            column, reason, line, ..
+        } in &self.misfits
+        {
+            let same = found
+                .iter_mut()
+                .find(|(other, why, _)| *other == column && *why == reason);
+            match same {
+                Some((_, _, lines)) => lines.push(line.to_string()),
+                None => found.push((column.as_str(), reason, vec![line.to_string()])),
+            }
+        }
+        let shown = found.into_iter().map(|(column, reason, lines)| OddValues {
+            column,
+            lines: format!("{} {}", if lines.len() == 1 { "line" } else { "lines" }, list(&lines)),
+            reason: in_words(reason),
+        });
+        shown.collect()
+    }
+}
+
+/// Words a reason. Those that are left to the crate name no member of the JSON document.
+fn in_words(reason: &Reason) -> String {
+    match reason {
+        Reason::NoChoice => "not one of the allowed values".into(),
+        Reason::DayOutside | Reason::NumberOutside => "outside the allowed range".into(),
+        Reason::DayTwoWays => "the date is ambiguous. Select the date format".into(),
+        Reason::NumberTwoWays => "the number is ambiguous. Select the number format".into(),
+        Reason::Decimals(_) => "the number has decimal places. Select the number format to have it rounded".into(),
+        reason => reason.to_string(),
+    }
+}

@@ -1,0 +1,210 @@
+//! A description in words, and rows that could be in the table: what other parties learn from it.
+
+use askama::filters::Safe;
+use jiff::{ToSpan as _, civil::Date};
+use tabular::{Column, PersonKind, Rows, Table};
+
+use crate::text::{count, escape, list};
+
+/// Most choices that are named. The document has all.
+const MAX_NAMED: usize = 6;
+
+/// Made-up rows on a page.
+const EXAMPLES: usize = 5;
+
+/// Places of made-up values within the range of their column, in percent.
+const PLACES: [usize; EXAMPLES] = [37, 81, 12, 64, 50];
+
+/// Describes a table, as HTML: `people by email; ward: heart or lungs; age: 0 to 110`.
+pub(super) fn in_words(table: &Table) -> Safe<String> {
+    let rows = match &table.rows {
+        Rows::One => "",
+        Rows::Several(_) => ", several rows each",
+    };
+    let people = format!("people identified by {}{rows}", kind(table.person.kind));
+    let columns = table
+        .columns
+        .iter()
+        .map(|(name, column)| format!("{}: {}", escape(name), values(column)));
+    Safe(std::iter::once(people).chain(columns).collect::<Vec<_>>().join("; "))
+}
+
+/// Describes whose rows a table has: `people by email, one row each`.
+pub(super) fn people(table: &Table) -> String {
+    let rows = match &table.rows {
+        Rows::One => "one row each".to_owned(),
+        Rows::Several(None) => "several rows each".to_owned(),
+        Rows::Several(Some(day)) => format!("several rows each, ordered by {day}"),
+    };
+    format!("people identified by {}, with {rows}", kind(table.person.kind))
+}
+
+fn kind(kind: PersonKind) -> &'static str {
+    match kind {
+        PersonKind::Id => "ID",
+        PersonKind::Email => "email",
+        PersonKind::EmailSha256 => "hashed email address (SHA-256)",
+    }
+}
+
+/// Describes the values of a column, as HTML.
+fn values(column: &Column) -> String {
+    match column {
+        Column::Date {
+            least,
+            most,
+            clamp: true,
+            ..
+        } => format!(
+            "{} to {} (other dates are treated as missing)",
+            escape(least),
+            escape(most)
+        ),
+        Column::Integer {
+            least,
+            most,
+            clamp: true,
+            ..
+        } => format!("{least} to {most} (other values are capped)"),
+        Column::Date { least, most, .. } => format!("{} to {}", escape(least), escape(most)),
+        Column::Integer { least, most, .. } => format!("{least} to {most}"),
+        Column::Text { choices, .. } => {
+            let mut named: Vec<String> = choices
+                .iter()
+                .take(MAX_NAMED)
+                .map(|one| format!("<bdi>{}</bdi>", escape(one)))
+                .collect();
+            let more = choices.len() - named.len();
+            if more > 0 {
+                named.push(format!("{} more", count(more)));
+                return list(&named);
+            }
+            let last = named.pop().unwrap_or_default();
+            if named.is_empty() {
+                last
+            } else {
+                format!("{} or {last}", named.join(", "))
+            }
+        }
+    }
+}
+
+/// Returns the names of the columns with their values in words.
+pub(super) fn columns(table: &Table) -> Vec<(String, Safe<String>)> {
+    let person = (table.person.column.clone(), Safe("identifies the person".to_owned()));
+    let others = table
+        .columns
+        .iter()
+        .map(|(name, column)| (name.clone(), Safe(values(column))));
+    std::iter::once(person).chain(others).collect()
+}
+
+/// Returns rows that the description allows, the same for everybody. Nothing in them is from a file.
+pub(super) fn made_up(table: &Table) -> Vec<Vec<String>> {
+    let row = |number: usize| {
+        // Where people have several rows, the first two are of one person.
+        let person = match table.rows {
+            Rows::One => number,
+            Rows::Several(_) => number.saturating_sub(1),
+        };
+        let columns = table.columns.values().enumerate();
+        let values = columns.map(|(column, values)| value(values, place(number + column)));
+        std::iter::once(somebody(table.person.kind, person))
+            .chain(values)
+            .collect()
+    };
+    (0..EXAMPLES).map(row).collect()
+}
+
+fn place(number: usize) -> usize {
+    PLACES.get(number % EXAMPLES).copied().unwrap_or_default()
+}
+
+fn somebody(kind: PersonKind, number: usize) -> String {
+    let name = ["ann", "ben", "cleo", "dan", "eve"]
+        .get(number)
+        .copied()
+        .unwrap_or("ann");
+    let address = format!("{name}@mail.example");
+    match kind {
+        PersonKind::Id => format!("{}", 1001 + number),
+        PersonKind::Email => address,
+        PersonKind::EmailSha256 => {
+            let digest = hex::encode(crypto::sha256(address.as_bytes()));
+            format!("{}…", digest.get(..8).unwrap_or_default())
+        }
+    }
+}
+
+/// Returns the value at a place, in percent of the range.
+fn value(column: &Column, place: usize) -> String {
+    match column {
+        Column::Integer { least, most, .. } => {
+            let part = (i128::from(*most) - i128::from(*least)) * i128::try_from(place).unwrap_or_default() / 100;
+            (i128::from(*least) + part).to_string()
+        }
+        Column::Text { choices, .. } => {
+            let number = choices.len() * place / 100;
+            choices.get(number).cloned().unwrap_or_default()
+        }
+        Column::Date { least, most, .. } => day(least, most, place).unwrap_or_else(|| least.clone()),
+    }
+}
+
+fn day(least: &str, most: &str, place: usize) -> Option<String> {
+    let first: Date = least.parse().ok()?;
+    let last: Date = most.parse().ok()?;
+    let days = i64::from(first.until(last).ok()?.get_days());
+    let after = days * i64::try_from(place).ok()? / 100;
+    Some(first.checked_add(after.days()).ok()?.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn table() -> Table {
+        let choices: Vec<String> = (1..=8).map(|number| format!("w{number}")).collect();
+        let document = json!({"table": {
+            "data": "ada/patients", "budget": "privacy", "person": {"column": "email", "kind": "email"},
+            "rows": {"several": "day"},
+            "columns": {
+                "ward": {"type": "text", "choices": ["<b>heart</b>", "lungs"]},
+                "room": {"type": "text", "choices": choices},
+                "age": {"type": "integer", "least": -5, "most": 110},
+                "day": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"},
+            },
+        }});
+        Table::from_document(&document).unwrap()
+    }
+
+    #[test]
+    fn a_table_is_described_in_a_sentence() {
+        assert_eq!(
+            in_words(&table()).0,
+            "people identified by email, several rows each; ward: <bdi>&#60;b&#62;heart&#60;/b&#62;</bdi> or <bdi>lungs</bdi>; \
+             room: <bdi>w1</bdi>, <bdi>w2</bdi>, <bdi>w3</bdi>, <bdi>w4</bdi>, <bdi>w5</bdi>, <bdi>w6</bdi> and 2 more; \
+             age: -5 to 110; day: 2025-01-01 to 2025-12-31"
+        );
+    }
+
+    #[test]
+    fn widest_range_of_another_member_does_not_overflow() {
+        let column = json!({"type": "integer", "least": i64::MIN, "most": i64::MAX});
+        assert_eq!(value(&serde_json::from_value(column).unwrap(), 50), "-1");
+    }
+
+    #[test]
+    fn made_up_rows_fit_their_description() {
+        let rows = made_up(&table());
+        assert_eq!(rows.len(), 5);
+        assert_eq!(rows[0], ["ann@mail.example", "<b>heart</b>", "w7", "8", "2025-08-21"]);
+        assert_eq!(rows[0][0], rows[1][0]);
+        let text: String = rows.iter().map(|row| row.join("\t") + "\n").collect();
+        let text = format!("email\tward\troom\tage\tday\n{text}");
+        let converted = tabular::convert(&table(), text.as_bytes(), Vec::new()).unwrap();
+        assert_eq!(converted.rows, 5);
+    }
+}

@@ -1,0 +1,304 @@
+//! Terms of contracts in words.
+
+use askama::{Template, filters::Safe};
+use client::{Names, Service, Terms, TermsStatus};
+use serde_json::Value;
+use workflows::Phrase;
+
+use crate::{
+    judgement::IN_THE_CLEAR,
+    site::Site,
+    text::{escape, name, phrase, segment},
+};
+
+const SECONDS_PER_DAY: i64 = 86_400;
+
+/// A term: its subject, and what the service enforces.
+pub(crate) struct Fact {
+    pub(crate) label: String,
+    pub(crate) text: Safe<String>,
+}
+
+#[derive(Template)]
+#[template(path = "terms.html")]
+struct Facts {
+    facts: Vec<Fact>,
+}
+
+/// Renders the terms of a contract as a list of facts. `status` is that of an accepted contract, whose terms can have been
+/// extended.
+pub(crate) fn html(
+    terms: Option<&Value>,
+    status: Option<&TermsStatus>,
+    privacy_budgets: &[&str],
+    names: &Names,
+) -> askama::Result<Safe<String>> {
+    Facts {
+        facts: facts(terms, status, privacy_budgets, names),
+    }
+    .render()
+    .map(Safe)
+}
+
+/// Returns the terms of a contract in words.
+pub(crate) fn facts(
+    terms: Option<&Value>,
+    status: Option<&TermsStatus>,
+    privacy_budgets: &[&str],
+    names: &Names,
+) -> Vec<Fact> {
+    let in_force = status.and_then(|status| status.terms.clone());
+    let read = in_force.or_else(|| match terms {
+        Some(terms) => serde_json::from_value::<Terms>(terms.clone()).ok(),
+        None => Some(Terms::default()),
+    });
+    let Some(terms) = read else {
+        // Terms of a later version are shown as they are, not left out.
+        let text = terms.map(Value::to_string).unwrap_or_default();
+        return vec![fact("Terms", format!("<code>{}</code>", escape(&text)))];
+    };
+    let shown = |one: workflows::terms::Fact| match (one.label.as_str(), &terms.replaces) {
+        ("End", _) => fact("End", end(&terms)),
+        ("Replaces", Some(replaced)) => fact(
+            "Replaces",
+            format!(
+                "{}. If that contract is still in force, it ends when this contract is signed. Its secrets and keys \
+                 carry over, as does the spending against budgets with the same name.",
+                link_to(replaced)
+            ),
+        ),
+        (BUDGETS, _) if one.value.is_none() => fact(BUDGETS, budgets(&terms, one.phrases, privacy_budgets)),
+        (label, _) => match &one.value {
+            Some(value) => fact(label, format!("<code>{}</code>", escape(value))),
+            None => {
+                let sentences: Vec<String> = one.phrases.into_iter().map(sentence).collect();
+                fact(label, sentences.join("<br>"))
+            }
+        },
+    };
+    let mut facts = workflows::terms::facts(&terms, status, names);
+    // First what a reader with little time asks for: who, until when, and who gets results.
+    facts.sort_by_key(|fact| {
+        FIRST
+            .iter()
+            .position(|label| *label == fact.label)
+            .unwrap_or(FIRST.len())
+    });
+    let mut shown: Vec<Fact> = facts.into_iter().map(shown).collect();
+    if !shown.iter().any(|fact| fact.label == RESULTS) {
+        let nobody = "Results do not need approval. The workloads in the clean rooms decide who receives them.";
+        shown.insert(2.min(shown.len()), fact(RESULTS, nobody.to_owned()));
+    }
+    shown
+}
+
+/// Label of the term about results.
+const RESULTS: &str = "Results";
+
+/// Label of the fact about budgets.
+const BUDGETS: &str = "Budgets";
+
+/// Describes each budget. The terms state no units, so only `privacy_budgets` are known to be in epsilon.
+fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> String {
+    const KNOWN: &str = "This is a privacy budget, measured in epsilon (ε, differential privacy).";
+    const GENERAL: &str = "Workloads must charge a budget before they compute. Privacy budgets for tables are \
+         measured in epsilon (ε, differential privacy).";
+    let is_privacy = |budget: &client::Budget| privacy_budgets.contains(&budget.name.as_str());
+    let line = |(budget, words): (&client::Budget, Phrase)| {
+        if is_privacy(budget) {
+            format!("{} {KNOWN}", sentence(words))
+        } else {
+            sentence(words)
+        }
+    };
+    let mut lines: Vec<String> = terms.budgets.iter().zip(phrases).map(line).collect();
+    if !terms.budgets.iter().any(is_privacy) {
+        lines.push(GENERAL.to_owned());
+    }
+    lines.join("<br>")
+}
+
+/// Labels of the terms that come first.
+const FIRST: [&str; 3] = ["Parties", "End", RESULTS];
+
+/// Says what can go wrong with a contract: who can stop it, and what is not proven.
+///
+/// # Errors
+/// Those of the service.
+pub(crate) async fn risks(site: &Site, service: &Service) -> client::Result<Safe<String>> {
+    const STOP: &str =
+        "Any party can stop this contract at any time, which prevents its clean rooms from receiving keys.";
+    Ok(Safe(if site.is_in_the_clear(service).await? {
+        format!("{STOP} {IN_THE_CLEAR}")
+    } else {
+        STOP.to_owned()
+    }))
+}
+
+/// Returns a link to a contract.
+pub(crate) fn link_to(contract: &str) -> String {
+    format!(
+        "<a href=\"/ui/contracts/{}\"><bdi>{}</bdi></a>",
+        segment(contract),
+        escape(contract)
+    )
+}
+
+fn fact(label: &str, text: String) -> Fact {
+    Fact {
+        label: label.to_owned(),
+        text: Safe(text),
+    }
+}
+
+/// Returns a phrase as a sentence, HTML.
+fn sentence(words: Phrase) -> String {
+    phrase(&words.capitalized()).0 + "."
+}
+
+fn end(terms: &Terms) -> String {
+    let Some(text) = &terms.valid_until else {
+        return "The contract has no end date. It remains in force until the parties replace it.".to_owned();
+    };
+    let Some(at) = crate::text::parse(text) else {
+        return escape(text);
+    };
+    let day = crate::text::last_day(at).0;
+    let is_whole = crate::text::whole_day_before(at).is_some();
+    let left = at - client::now();
+    match (is_whole, left) {
+        (true, ..0) => format!("The contract's last day was {day} (UTC). Clean rooms no longer receive keys."),
+        (false, ..0) => format!("The contract expired on {day}. Clean rooms no longer receive keys."),
+        (true, _) => format!(
+            "The last day is {day} ({}). The contract expires at midnight UTC, after which clean rooms no longer \
+             receive keys.",
+            days(at - 1)
+        ),
+        (false, _) => format!(
+            "The contract expires on {day} ({}), after which clean rooms no longer receive keys.",
+            days(at)
+        ),
+    }
+}
+
+/// Says on which day a time is, by UTC.
+fn days(seconds: i64) -> String {
+    days_after(client::now(), seconds)
+}
+
+fn days_after(now: i64, seconds: i64) -> String {
+    match seconds.div_euclid(SECONDS_PER_DAY) - now.div_euclid(SECONDS_PER_DAY) {
+        ..=0 => "today".to_owned(),
+        1 => "tomorrow".to_owned(),
+        days => format!("in {days} days"),
+    }
+}
+
+/// Splits the id of a secret into its owner, if it names one, and its name. Both are HTML.
+pub(crate) fn secret(id: &str, names: &Names) -> (Option<String>, String) {
+    match id.split_once('_').filter(|(owner, _)| crypto::is_sha256(owner)) {
+        Some((owner, secret)) => (Some(name(names.of(owner))), name(secret)),
+        None => (None, name(id)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn shown(terms: &Value, status: Option<&TermsStatus>) -> String {
+        let facts = facts(Some(terms), status, &[], &Names::default());
+        facts
+            .into_iter()
+            .map(|fact| format!("{}: {}\n", fact.label, fact.text.0))
+            .collect()
+    }
+
+    #[test]
+    fn terms_are_sentences() {
+        let id = "ab".repeat(32);
+        let terms = json!({
+            "parties": ["ada", "birch", "cedar"],
+            "validUntil": "2000-01-01T00:00:00Z",
+            "limits": [
+                {"kind": "secret", "item": format!("{id}_key"), "most": 20},
+                {"kind": "token", "most": 1, "perSeconds": 3600},
+                {"kind": "signature", "most": 5, "perSeconds": 600},
+            ],
+            "sealed": true,
+            "moon": "<full>",
+            "results": {"reviewers": ["ada", "birch"], "needs": 1, "recipients": [{"id": "cedar", "idType": "member"}]},
+            "replaces": "old",
+        });
+        let text = shown(&terms, None);
+        for line in [
+            "Parties: <bdi>ada</bdi>, <bdi>birch</bdi> and <bdi>cedar</bdi> (only the parties vote",
+            "31 December 1999</time> (UTC). Clean rooms no longer receive keys.",
+            "20 releases of secret <bdi>key</bdi> of <bdi>abababababab</bdi>.<br>",
+            "<br>1 token an hour.<br>5 signatures per 10 minutes.",
+            "Text: Sealed",
+            "moon: <code>&#34;&#60;full&#62;&#34;</code>",
+            "Each result is released only after 1 of <bdi>ada</bdi> and <bdi>birch</bdi> has approved it; results \
+             go to <bdi>cedar</bdi>.",
+            "Replaces: <a href=\"/ui/contracts/old\">",
+        ] {
+            assert!(text.contains(line), "{line}\n{text}");
+        }
+    }
+
+    #[test]
+    fn tomorrow_is_the_next_day_by_utc() {
+        let now = crate::text::parse("2027-06-28T10:00:00Z").unwrap();
+        for (time, expected) in [
+            ("2027-06-28T23:59:59Z", "today"),
+            ("2027-06-29T00:00:00Z", "tomorrow"),
+            ("2027-06-29T23:59:59Z", "tomorrow"),
+            // Less than two days away.
+            ("2027-06-30T09:00:00Z", "in 2 days"),
+        ] {
+            assert_eq!(days_after(now, crate::text::parse(time).unwrap()), expected, "{time}");
+        }
+    }
+
+    #[test]
+    fn the_terms_in_force_count_with_their_use() {
+        let status = json!({
+            "time": "2026-01-01T00:00:00Z", "live": true, "left": [13],
+            "terms": {"limits": [{"kind": "secret", "most": 20}], "budgets": [{"name": "privacy", "most": 8000, "warnAt": 80}]},
+            "budgets": [{"name": "privacy", "most": 8000, "left": 1500, "warnAt": 80}],
+        });
+        let text = shown(
+            &json!({"limits": [{"kind": "secret", "most": 7}]}),
+            serde_json::from_value(status).ok().as_ref(),
+        );
+        assert!(text.contains("20 secrets, 13 left."), "{text}");
+        assert!(
+            text.contains("<bdi>privacy</bdi>: 8.000, 1.500 left; warning at 80% (reached)."),
+            "{text}"
+        );
+        assert!(shown(&json!({}), None).contains("All voting members"));
+        assert!(
+            shown(&json!({"parties": 7}), None).starts_with("Terms: <code>"),
+            "terms of an unknown form"
+        );
+    }
+
+    #[test]
+    fn only_a_budget_that_protects_a_table_is_called_a_privacy_budget() {
+        let terms = json!({"budgets": [{"name": "people", "most": 8000}, {"name": "hours", "most": 2000}]});
+        let budgets = |privacy_budgets: &[&str]| {
+            let facts = facts(Some(&terms), None, privacy_budgets, &Names::default());
+            facts.into_iter().find(|fact| fact.label == BUDGETS).unwrap().text.0
+        };
+        assert_eq!(
+            budgets(&["people"]),
+            "<bdi>people</bdi>: 8.000. This is a privacy budget, measured in epsilon (ε, differential \
+             privacy).<br><bdi>hours</bdi>: 2.000."
+        );
+        let unknown = budgets(&[]);
+        assert!(!unknown.contains("This is a privacy budget"), "{unknown}");
+        assert!(unknown.contains("for tables are measured in epsilon"), "{unknown}");
+    }
+}

@@ -1,0 +1,392 @@
+//! Texts, names, numbers and times in pages.
+
+use std::{borrow::Borrow, fmt};
+
+use askama::filters::{Escaper, Safe};
+use jiff::{Timestamp, ZonedDateTime, civil::Date, tz::TimeZone};
+use workflows::{Part, Phrase};
+
+/// Characters that are escaped in a path; points too, which lead out of it.
+const ESCAPED: &percent_encoding::AsciiSet = &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_');
+
+/// Escapes markup, and makes characters visible that a browser would hide or that change the direction of a text: most texts
+/// are those of other parties. `askama.toml` applies it to every value in a template.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Html;
+
+impl Escaper for Html {
+    fn write_escaped_str<W: fmt::Write>(&self, dest: W, string: &str) -> fmt::Result {
+        askama::filters::Html.write_escaped_str(dest, &text_diff::visible(string))
+    }
+}
+
+/// Formats the name of a download (RFC 6266). Clean rooms choose it, so it is no path, and has no character with a meaning.
+pub(crate) fn attachment(name: &str) -> String {
+    let name: String = name
+        .chars()
+        .map(|c| if c.is_control() || "/\\".contains(c) { '_' } else { c })
+        .collect();
+    let plain = |c: char| {
+        if c.is_ascii_alphanumeric() || "._- ".contains(c) {
+            c
+        } else {
+            '_'
+        }
+    };
+    let encoded = percent_encoding::utf8_percent_encode(&name, percent_encoding::NON_ALPHANUMERIC);
+    format!(
+        "attachment; filename=\"{}\"; filename*=UTF-8''{encoded}",
+        name.chars().map(plain).collect::<String>()
+    )
+}
+
+/// Quotes a field of a CSV file (RFC 4180). Spreadsheets take a text for a formula that begins like one, so an apostrophe comes before it.
+#[must_use]
+pub fn csv_field(text: &str) -> String {
+    let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r', '\n']);
+    let mark = if is_formula { "'" } else { "" };
+    format!("\"{mark}{}\"", text.replace('"', "\"\""))
+}
+
+/// Returns a name that every system accepts as part of a file name.
+pub(crate) fn file_name(name: &str) -> String {
+    let plain = any_ascii::any_ascii(name).to_lowercase();
+    let words = plain.split(|c: char| !c.is_ascii_alphanumeric());
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).take(8).collect();
+    if words.is_empty() {
+        "member".into()
+    } else {
+        words.join("-")
+    }
+}
+
+/// Formats a digest in groups of eight digits, which are copied as one word.
+pub(crate) fn hash(digest: &str) -> Safe<String> {
+    let mut html = String::from(r#"<code class="hash">"#);
+    let digits: Vec<char> = digest.chars().collect();
+    for group in digits.chunks(8) {
+        html += &format!("<span>{}</span>", escape(&group.iter().collect::<String>()));
+    }
+    Safe(html + "</code>")
+}
+
+/// Returns a text as HTML.
+pub(crate) fn escape(text: &str) -> String {
+    let mut html = String::with_capacity(text.len() + 16);
+    // Writing to a string cannot fail.
+    let _ = Html.write_escaped_str(&mut html, text);
+    html
+}
+
+/// Returns a message as HTML, with each pair of backticks turned into a `code` element.
+pub(crate) fn with_code(message: &str) -> Safe<String> {
+    let mut html = String::new();
+    let mut rest = message;
+    while let Some((before, after)) = rest.split_once('`')
+        && let Some((code, after)) = after.split_once('`')
+    {
+        html += &format!("{}<code>{}</code>", escape(before), escape(code));
+        rest = after;
+    }
+    Safe(html + &escape(rest))
+}
+
+/// Returns the text that HTML without elements shows.
+#[must_use]
+pub fn unescape(html: &str) -> String {
+    let element = format!("<p>{html}</p>");
+    match roxmltree::Document::parse(&element) {
+        Ok(document) => document.root_element().text().unwrap_or_default().to_owned(),
+        Err(_) => html.to_owned(),
+    }
+}
+
+/// Returns a text for a `textarea`, character by character. Browsers drop a line break at its beginning.
+#[must_use]
+pub fn exact(text: &str) -> Safe<String> {
+    Safe(format!("\n{}", value(text).0))
+}
+
+/// Returns a text for the value of a field, character by character: it is sent again, so nothing may be spelled out.
+pub(crate) fn value(text: &str) -> Safe<String> {
+    let mut html = String::with_capacity(text.len() + 16);
+    // Writing to a string cannot fail.
+    let _ = askama::filters::Html.write_escaped_str(&mut html, text);
+    Safe(html)
+}
+
+/// Returns the name of a member or user as HTML.
+pub(crate) fn name(name: &str) -> String {
+    format!("<bdi>{}</bdi>", escape(name))
+}
+
+/// Joins parts of a sentence, as HTML or text: `a`, `a and b`, or `a, b and c`.
+pub(crate) fn list(parts: &[String]) -> String {
+    match parts {
+        [] => String::new(),
+        [one] => one.clone(),
+        [first @ .., last] => format!("{} and {last}", first.join(", ")),
+    }
+}
+
+/// Most names in a sentence.
+pub(crate) const MAX_NAMED: usize = 8;
+
+/// Joins names for a sentence, as HTML: as [`list`] if they are few, else the first ones and a link to the page with all.
+pub(crate) fn first_names(names: &[String], all: &str) -> Safe<String> {
+    let mut parts: Vec<String> = names.iter().take(MAX_NAMED).map(|one| name(one)).collect();
+    let more = names.len() - parts.len();
+    if more > 0 {
+        parts.push(format!("<a href=\"{}\">{} more</a>", escape(all), count(more)));
+    }
+    Safe(list(&parts))
+}
+
+/// Formats a number with commas: `10,412`.
+pub(crate) fn count(number: usize) -> String {
+    match (number / 1000, number % 1000) {
+        (0, rest) => rest.to_string(),
+        (thousands, rest) => format!("{},{rest:03}", count(thousands)),
+    }
+}
+
+/// Returns the beginning of an id, as commands accept it.
+pub(crate) fn short(id: &str) -> &str {
+    id.get(..12).unwrap_or(id)
+}
+
+/// Escapes a segment of a path.
+pub(crate) fn segment(text: &str) -> String {
+    percent_encoding::utf8_percent_encode(text, ESCAPED).to_string()
+}
+
+/// Returns a phrase as HTML, with names set apart.
+pub(crate) fn phrase(phrase: &Phrase) -> Safe<String> {
+    let part = |part: &Part| match part {
+        Part::Name(text) => name(text),
+        Part::Text(text) => escape(text),
+    };
+    Safe(phrase.parts().iter().map(part).collect())
+}
+
+// Times in pages: in the time zone of this machine, in words. On paper they have their year and are in UTC, so that all parties
+// read the same.
+
+/// Formats a time in seconds since 1970: `today, 09:41`, `12 January, 16:20`, or `3 March 2026, 10:12`.
+pub fn moment(seconds: impl Borrow<i64>) -> Safe<String> {
+    with_paper(*seconds.borrow(), brief_moment)
+}
+
+/// Formats a day: `12 January`, or `3 March 2026`.
+pub(crate) fn day(seconds: impl Borrow<i64>) -> Safe<String> {
+    with_paper(*seconds.borrow(), date)
+}
+
+/// Formats a time as [`moment`], without markup, for an option of a list.
+pub(crate) fn plain(seconds: impl Borrow<i64>) -> String {
+    let seconds = *seconds.borrow();
+    local(seconds).map_or_else(|| seconds.to_string(), |at| brief_moment(&at, &ZonedDateTime::now()))
+}
+
+/// Formats a time of the day, with seconds.
+pub(crate) fn clock(seconds: impl Borrow<i64>) -> Safe<String> {
+    with_paper(*seconds.borrow(), |at, _| at.strftime("%H:%M:%S").to_string())
+}
+
+/// Formats the end of a contract, which is the same for all parties: its last day, `30 June 2027`, if it ends as that does in UTC.
+/// Another end has its time, `30 June 2027, 12:00 UTC`.
+pub(crate) fn last_day(seconds: impl Borrow<i64>) -> Safe<String> {
+    let seconds = *seconds.borrow();
+    time(seconds, &last_day_in_words(seconds))
+}
+
+/// As [`last_day`], without markup.
+pub(crate) fn last_day_in_words(seconds: impl Borrow<i64>) -> String {
+    let seconds = *seconds.borrow();
+    match whole_day_before(seconds) {
+        Some(day) => day.strftime("%-d %B %Y").to_string(),
+        None => in_full(seconds),
+    }
+}
+
+/// Returns the day that ends at a time, in UTC; `None` if that is not the end of one.
+pub(crate) fn whole_day_before(seconds: i64) -> Option<Date> {
+    let at = Timestamp::from_second(seconds).ok()?.to_zoned_datetime(TimeZone::UTC);
+    let is_midnight = at.time() == jiff::civil::Time::midnight();
+    is_midnight.then(|| at.date().yesterday().ok()).flatten()
+}
+
+/// Formats a time with its year and zone: `1 July 2027, 00:00 UTC`.
+pub(crate) fn in_full(seconds: impl Borrow<i64>) -> String {
+    let seconds = *seconds.borrow();
+    let at = Timestamp::from_second(seconds).map(|at| at.to_zoned_datetime(TimeZone::UTC));
+    at.map_or_else(
+        |_| seconds.to_string(),
+        |at| at.strftime("%-d %B %Y, %H:%M UTC").to_string(),
+    )
+}
+
+/// Formats a time that must read the same for all parties, as [`in_full`].
+pub(crate) fn for_all(seconds: impl Borrow<i64>) -> Safe<String> {
+    let seconds = *seconds.borrow();
+    time(seconds, &in_full(seconds))
+}
+
+/// Returns the name of the time zone in which pages have their times.
+pub(crate) fn zone() -> String {
+    let zone = TimeZone::system();
+    let name = zone.iana_name().map(|name| name.trim_start_matches("Etc/").to_owned());
+    name.unwrap_or_else(|| ZonedDateTime::now().strftime("UTC%:z").to_string())
+}
+
+/// Parses a time as the service writes it, `2027-06-30T00:00:00Z`.
+pub(crate) fn parse(text: &str) -> Option<i64> {
+    text.parse::<Timestamp>().ok().map(Timestamp::as_second)
+}
+
+fn brief_moment(at: &ZonedDateTime, now: &ZonedDateTime) -> String {
+    let clock = at.strftime("%H:%M");
+    if at.date() == now.date() {
+        format!("today, {clock}")
+    } else {
+        format!("{}, {clock}", date(at, now))
+    }
+}
+
+fn date(at: &ZonedDateTime, now: &ZonedDateTime) -> String {
+    at.strftime(if at.year() == now.year() { "%-d %B" } else { "%-d %B %Y" })
+        .to_string()
+}
+
+fn local(seconds: i64) -> Option<ZonedDateTime> {
+    let at = Timestamp::from_second(seconds).ok()?;
+    Some(at.to_zoned_datetime(TimeZone::system()))
+}
+
+/// Returns a time in brief for a screen, and in full for paper.
+fn with_paper(seconds: i64, brief: impl FnOnce(&ZonedDateTime, &ZonedDateTime) -> String) -> Safe<String> {
+    let Some(at) = local(seconds) else {
+        return Safe(seconds.to_string());
+    };
+    let brief = time(seconds, &brief(&at, &ZonedDateTime::now())).0;
+    Safe(format!(r#"{brief}<span class="paper">{}</span>"#, in_full(seconds)))
+}
+
+fn time(seconds: i64, text: &str) -> Safe<String> {
+    let Ok(at) = Timestamp::from_second(seconds) else {
+        return Safe(seconds.to_string());
+    };
+    Safe(format!(r#"<time datetime="{at}">{text}</time>"#))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paired_backticks_become_escaped_code() {
+        let html = format!("Run <code>cgs {}</code> or ` {}", escape("<a>"), escape("<b>"));
+        assert_eq!(with_code("Run `cgs <a>` or ` <b>").0, html);
+    }
+
+    #[test]
+    fn markup_and_hidden_characters_are_text() {
+        assert_eq!(escape("<b>\u{202e}a&\""), "&#60;b&#62;\\u{202e}a&#38;&#34;");
+        assert_eq!(escape("größe مستشفى"), "größe مستشفى");
+    }
+
+    #[test]
+    fn a_field_has_the_exact_text() {
+        assert_eq!(exact("\n</textarea>\u{202e}a").0, "\n\n&#60;/textarea&#62;\u{202e}a");
+    }
+
+    #[test]
+    fn escaped_texts_are_read_back() {
+        let text = "R&D <b> \"x\" 'y' &amp; é";
+        assert_eq!(unescape(&escape(text)), text);
+        assert_eq!(unescape("A &#38; B &lt;C&gt;"), "A & B <C>");
+    }
+
+    #[test]
+    fn lists_read_as_sentences() {
+        let of = |parts: &[&str]| list(&parts.iter().map(|&part| part.to_owned()).collect::<Vec<_>>());
+        assert_eq!(
+            [of(&[]), of(&["a"]), of(&["a", "b"]), of(&["a", "b", "c"])],
+            ["", "a", "a and b", "a, b and c"]
+        );
+    }
+
+    #[test]
+    fn long_lists_of_names_are_cut() {
+        let names: Vec<String> = (1..=3000).map(|number| format!("<{number}>")).collect();
+        let all = first_names(&names[..2], "/all").0;
+        assert_eq!(all, "<bdi>&#60;1&#62;</bdi> and <bdi>&#60;2&#62;</bdi>");
+        let cut = first_names(&names, "/all").0;
+        assert!(
+            cut.ends_with("<bdi>&#60;8&#62;</bdi> and <a href=\"/all\">2,992 more</a>"),
+            "{cut}"
+        );
+        assert!(!first_names(&names[..MAX_NAMED], "/all").0.contains("more"));
+    }
+
+    #[test]
+    fn large_numbers_have_commas() {
+        assert_eq!(
+            [0, 999, 10_412, 1_000_007].map(count),
+            ["0", "999", "10,412", "1,000,007"]
+        );
+    }
+
+    #[test]
+    fn a_digest_has_groups() {
+        assert_eq!(
+            hash("0123456789<").0,
+            r#"<code class="hash"><span>01234567</span><span>89&#60;</span></code>"#
+        );
+    }
+
+    #[test]
+    fn a_segment_of_a_path_has_no_other_meaning() {
+        assert_eq!(segment("a/../b?c#d"), "a%2F%2E%2E%2Fb%3Fc%23d");
+    }
+
+    #[test]
+    fn times_name_the_exact_moment() {
+        let this = Timestamp::now().as_second();
+        let old = 1_700_000_000;
+        assert!(moment(this).0.contains(">today, "), "{}", moment(this).0);
+        assert!(
+            day(old).0.starts_with(r#"<time datetime="2023-11-14T22:13:20Z">1"#),
+            "{}",
+            day(old).0
+        );
+        let paper = r#" November 2023</time><span class="paper">14 November 2023, 22:13 UTC</span>"#;
+        assert!(day(old).0.ends_with(paper), "{}", day(old).0);
+        assert!(
+            plain(old).contains(" November 2023, ") && !plain(old).contains('<'),
+            "{}",
+            plain(old)
+        );
+        assert_eq!(parse("2023-11-14T22:13:20Z"), Some(old));
+        assert_eq!(parse("yesterday"), None);
+        assert_eq!(moment(i64::MAX).0, i64::MAX.to_string());
+    }
+
+    #[test]
+    fn a_contract_has_one_last_day() {
+        let end = |text: &str| last_day(parse(text).unwrap()).0;
+        assert_eq!(
+            end("2027-07-01T00:00:00Z"),
+            r#"<time datetime="2027-07-01T00:00:00Z">30 June 2027</time>"#
+        );
+        assert!(end("2027-06-30T12:00:00Z").contains(">30 June 2027, 12:00 UTC<"));
+    }
+
+    #[test]
+    fn the_name_of_a_member_cannot_change_the_header() {
+        assert_eq!(file_name("Ada Hospital"), "ada-hospital");
+        assert_eq!(file_name("a\"; x=\r\n../b"), "a-x-b");
+        assert_eq!(file_name("Universität Zürich, EBPI"), "universitat-zurich-ebpi");
+        assert_eq!(file_name("…"), "member");
+    }
+}

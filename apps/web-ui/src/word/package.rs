@@ -1,0 +1,240 @@
+//! The parts of a document, which are found by their relationships (Open Packaging Conventions, ISO/IEC 29500-2). Their names are free:
+//! Word for the web calls the main one `word/document2.xml`.
+
+use std::{
+    collections::HashMap,
+    io::{Cursor, Read as _},
+};
+
+use percent_encoding::percent_decode_str;
+use zip::{ZipArchive, result::ZipError};
+
+use super::{attribute, named, parse};
+
+/// Longest part of a document that is read, in bytes: more than the longest text of a contract.
+pub(super) const MAX_PART_BYTES: u64 = 16 << 20;
+
+/// Most bytes of all parts that are read.
+const MAX_BYTES: u64 = 2 * MAX_PART_BYTES;
+
+pub(super) const TOO_LONG: &str = "This document is too large to import.";
+
+pub(super) const DAMAGED: &str = "This file is damaged or is not a word processor document. If your word processor \
+     can open it, save it as .docx and choose that file.";
+
+/// The parts of a document by name.
+pub(super) struct Package<'a> {
+    archive: ZipArchive<Cursor<&'a [u8]>>,
+    /// Names in the archive, by those in lower case: the names of parts do not depend on it.
+    names: HashMap<String, String>,
+    /// Bytes that can still be read.
+    left: u64,
+}
+
+/// Where a part names another one.
+#[derive(Debug, PartialEq, Eq)]
+struct Relationship {
+    /// The last word of its type, such as `styles`: what comes before it differs between the two forms of the standard.
+    kind: String,
+    target: String,
+}
+
+/// The main part of a document, and those that it names.
+#[derive(Debug)]
+pub(super) struct Main {
+    name: String,
+    relationships: Vec<Relationship>,
+}
+
+impl<'a> Package<'a> {
+    /// Opens an archive.
+    ///
+    /// # Errors
+    /// A sentence that says which file to choose instead.
+    pub(super) fn open(content: &'a [u8]) -> Result<Self, String> {
+        let archive = ZipArchive::new(Cursor::new(content)).map_err(|_| DAMAGED)?;
+        let names = archive.file_names().filter_map(|name| Some(name.ok()?.into_owned()));
+        let names = names.map(|name| (plain(&name), name)).collect();
+        Ok(Self {
+            archive,
+            names,
+            left: MAX_BYTES,
+        })
+    }
+
+    /// Finds the main part.
+    ///
+    /// # Errors
+    /// A sentence about the file, if it is no document.
+    pub(super) fn main(&mut self) -> Result<Main, String> {
+        if let Some(kind) = self.text("mimetype")?.filter(|kind| !kind.contains("word")) {
+            return Err(other_kind(kind.trim()));
+        }
+        let named = self.relationships("")?.into_iter();
+        let mut named = named.filter(|relationship| relationship.kind == "officedocument");
+        let name = match named.find(|main| self.names.contains_key(&main.target)) {
+            Some(main) => main.target,
+            None => self.typed_main()?.unwrap_or_else(|| "word/document.xml".into()),
+        };
+        let relationships = self.relationships(&name)?;
+        Ok(Main { name, relationships })
+    }
+
+    /// Returns the part that has the type of a main one, for archives whose relationships are lost.
+    fn typed_main(&mut self) -> Result<Option<String>, String> {
+        let types = self.text("[content_types].xml")?.unwrap_or_default();
+        let main = parse(&types).and_then(|types| {
+            let main = named(types.descendants(), "Override").find(|part| {
+                let kind = attribute(*part, "ContentType").unwrap_or_default();
+                kind.contains("word") && kind.ends_with("main+xml")
+            })?;
+            Some(plain(attribute(main, "PartName")?))
+        });
+        Ok(main)
+    }
+
+    /// Returns the relationships of a part, or those of the package for an empty name.
+    fn relationships(&mut self, part: &str) -> Result<Vec<Relationship>, String> {
+        let (folder, name) = part.rsplit_once('/').unwrap_or(("", part));
+        let separator = if folder.is_empty() { "" } else { "/" };
+        let xml = self.text(&format!("{folder}{separator}_rels/{name}.rels"))?;
+        let xml = xml.unwrap_or_default();
+        let Some(document) = parse(&xml) else {
+            return Ok(Vec::new());
+        };
+        let within = named(document.descendants(), "Relationship")
+            .filter(|node| attribute(*node, "TargetMode") != Some("External"));
+        let relationships = within.filter_map(|node| {
+            let kind = attribute(node, "Type")?.rsplit('/').next()?;
+            Some(Relationship {
+                kind: kind.to_ascii_lowercase(),
+                target: resolved(folder, attribute(node, "Target")?),
+            })
+        });
+        Ok(relationships.collect())
+    }
+
+    /// Returns the text of the main part.
+    ///
+    /// # Errors
+    /// A sentence that says which file to choose instead.
+    pub(super) fn body(&mut self, main: &Main) -> Result<String, String> {
+        self.text(&main.name)?.ok_or_else(|| DAMAGED.into())
+    }
+
+    /// Returns the parts of a kind that the main one names, at most `most`.
+    ///
+    /// # Errors
+    /// A sentence that says which file to choose instead.
+    pub(super) fn named(&mut self, main: &Main, kind: &str, most: usize) -> Result<Vec<String>, String> {
+        let of_kind = main.relationships.iter().filter(|named| named.kind == kind);
+        let mut names: Vec<String> = of_kind.map(|named| named.target.clone()).collect();
+        if main.relationships.is_empty() {
+            // Without relationships, parts are known by their usual names.
+            let is_usual = |name: &&String| {
+                let (_, name) = name.rsplit_once('/').unwrap_or(("", name));
+                let number = name.strip_prefix(kind).and_then(|rest| rest.strip_suffix(".xml"));
+                number.is_some_and(|number| number.chars().all(|c| c.is_ascii_digit()))
+            };
+            names = self.names.keys().filter(is_usual).cloned().collect();
+            names.sort();
+        }
+        names.truncate(most);
+        let texts = names.iter().map(|name| self.text(name));
+        let texts = texts.collect::<Result<Vec<_>, _>>()?;
+        Ok(texts.into_iter().flatten().collect())
+    }
+
+    /// Returns the properties of the document: its title, and what else is known of it.
+    ///
+    /// # Errors
+    /// A sentence that says which file to choose instead.
+    pub(super) fn properties(&mut self) -> Result<String, String> {
+        let named = self.relationships("")?.into_iter();
+        let mut named = named.filter(|relationship| relationship.kind == "core-properties");
+        let name = named
+            .next()
+            .map_or_else(|| "docprops/core.xml".into(), |named| named.target);
+        Ok(self.text(&name)?.unwrap_or_default())
+    }
+
+    /// Reads a part; `None` if there is none of this name.
+    fn text(&mut self, name: &str) -> Result<Option<String>, String> {
+        let Some(name) = self.names.get(name) else {
+            return Ok(None);
+        };
+        let file = match self.archive.by_name(name) {
+            Err(ZipError::FileNotFound) => return Ok(None),
+            file => {
+                file.map_err(|_| "This document is password-protected or damaged. Save a copy without a password.")?
+            }
+        };
+        let most = self.left.min(MAX_PART_BYTES);
+        let mut bytes = Vec::new();
+        let mut limited = file.take(most + 1);
+        limited.read_to_end(&mut bytes).map_err(|_| DAMAGED)?;
+        let length = bytes.len() as u64;
+        if length > most {
+            return Err(TOO_LONG.into());
+        }
+        self.left -= length;
+        let text = String::from_utf8(bytes).or_else(|bytes| strict_input::text::decode(bytes.into_bytes()));
+        Ok(Some(text.map_err(|_| DAMAGED)?))
+    }
+}
+
+/// Returns the name of a part as it is compared. Some programs write it with backslashes.
+fn plain(name: &str) -> String {
+    let name = name.replace('\\', "/");
+    name.trim_start_matches('/').to_lowercase()
+}
+
+/// Returns the name of the part that a target means, seen from a folder.
+fn resolved(folder: &str, target: &str) -> String {
+    let target = percent_decode_str(target).decode_utf8_lossy();
+    let target = target.replace('\\', "/");
+    let mut segments: Vec<&str> = match target.starts_with('/') {
+        true => Vec::new(),
+        false => folder.split('/').filter(|segment| !segment.is_empty()).collect(),
+    };
+    for segment in target.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => drop(segments.pop()),
+            name => segments.push(name),
+        }
+    }
+    segments.join("/").to_lowercase()
+}
+
+/// Says what to do with an archive that names its type, as those of LibreOffice do.
+fn other_kind(kind: &str) -> String {
+    let what = match kind {
+        kind if kind.starts_with("application/vnd.oasis.opendocument.text") => {
+            "LibreOffice documents (.odt) cannot be imported."
+        }
+        kind if kind.starts_with("application/vnd.oasis.opendocument.") => {
+            "This is a spreadsheet, drawing or presentation, not a text document."
+        }
+        _ => "This is not a word processor document.",
+    };
+    super::save_as_docx(what)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_seen_from_the_folder_of_its_part() {
+        for (folder, target, expected) in [
+            ("word", "styles.xml", "word/styles.xml"),
+            ("word", "/word/Document2.xml", "word/document2.xml"),
+            ("word", "../docProps/./core.xml", "docprops/core.xml"),
+            ("", "my%20word\\a.xml", "my word/a.xml"),
+            ("", "../../a.xml", "a.xml"),
+        ] {
+            assert_eq!(resolved(folder, target), expected, "{target}");
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Actions of proposals in words. The phrases are those of the shipped constitution (`constitution/actions.js`).
+
+use std::{collections::BTreeMap, sync::LazyLock};
+
+use client::{Action, Names};
+use protocol::{JsonFields as _, ShippedAction, shipped_action};
+use serde_json::Value;
+
+use crate::{Phrase, amount};
+
+/// Most actions that are named in a phrase.
+const MAX_NAMED: usize = 2;
+
+/// Display wording for some of the constitution's phrases. Editing a phrase in the constitution itself would change
+/// its digest, and running services would then appear to have custom rules.
+static WORDING: LazyLock<BTreeMap<String, String>> =
+    LazyLock::new(|| serde_json::from_str(include_str!("actions/wording.json")).unwrap_or_default());
+
+/// Returns the request of a proposal, as it follows "asks to".
+#[must_use]
+pub fn request(actions: &[Action], names: &Names) -> Phrase {
+    request_with(actions, &|member| names.of(member).to_owned())
+}
+
+/// As [`request`], with the names that a function gives to the ids of members.
+#[must_use]
+pub fn request_with(actions: &[Action], name_of: &dyn Fn(&str) -> String) -> Phrase {
+    // It only guards the others.
+    let guard = |action: &&Action| actions.len() > 1 && action.name == "assert_service_identity";
+    let actions: Vec<&Action> = actions.iter().filter(|action| !guard(action)).collect();
+    if let Some(phrase) = with_contract(&actions, name_of) {
+        return phrase;
+    }
+    let mut phrases: Vec<Phrase> = Vec::new();
+    for action in &actions {
+        let phrase = parts_of_contract(action, &actions).unwrap_or_else(|| of(action, name_of));
+        if !phrases.contains(&phrase) {
+            phrases.push(phrase);
+        }
+    }
+    let count = phrases.len();
+    let mut named = phrases.into_iter().take(MAX_NAMED);
+    let Some(first) = named.next() else {
+        return Phrase::default().text("make no changes");
+    };
+    match (named.next(), count.saturating_sub(MAX_NAMED)) {
+        (None, _) => first,
+        (Some(second), 0) => first.text(" and ").then(second),
+        (Some(second), more) => {
+            let changes = if more == 1 { "change" } else { "changes" };
+            first
+                .text(", ")
+                .then(second)
+                .text(&format!(", and make {more} more {changes}"))
+        }
+    }
+}
+
+/// Returns whether one vote against a proposal ends it, under the shipped constitution. Others stay open without their last vote.
+#[must_use]
+pub fn ends_with_rejection(actions: &[Action]) -> bool {
+    actions.iter().filter_map(shipped).any(|action| action.veto)
+}
+
+/// Returns whether one party decides on an action alone, under the shipped constitution.
+#[must_use]
+pub fn needs_one_party(action: &Action) -> bool {
+    shipped(action).is_some_and(|action| action.one_party)
+}
+
+/// Returns the value that an action replaces as a whole, under the shipped constitution.
+#[must_use]
+pub fn replaced_value(action: &Action, names: &Names) -> Option<Phrase> {
+    let template = shipped(action)?.replaces.as_deref()?;
+    Some(fill(template, action, &|member| names.of(member).to_owned()))
+}
+
+/// Returns whether two actions replace the same value, so that the later one counts.
+#[must_use]
+pub fn replace_same_value(one: &Action, other: &Action) -> bool {
+    let template = |action| shipped(action)?.replaces.as_deref();
+    let Some(value) = template(one).filter(|value| template(other) == Some(*value)) else {
+        return false;
+    };
+    arguments_in(value).all(|name| argument(one, name).is_some_and(|id| argument(other, name) == Some(id)))
+}
+
+/// Returns the contract to which an action belongs under the shipped constitution, so that its parties decide.
+#[must_use]
+pub fn contract_of(action: &Action) -> Option<&str> {
+    shipped(action)?.contract_in(action.args.as_ref()?)
+}
+
+fn shipped(action: &Action) -> Option<&'static ShippedAction> {
+    shipped_action(&action.name)
+}
+
+/// Describes a contract that is proposed with its policy and deployment.
+fn with_contract(actions: &[&Action], name_of: &dyn Fn(&str) -> String) -> Option<Phrase> {
+    let (contracts, others): (Vec<&Action>, Vec<&Action>) =
+        actions.iter().partition(|action| action.name == "set_contract");
+    let [contract] = contracts.as_slice() else { return None };
+    let id = argument(contract, "contractId")?;
+    let mut parts = Vec::new();
+    for action in others {
+        let part = shipped(action)?.part.as_deref()?;
+        argument(action, "contractId").filter(|other| *other == id)?;
+        if !parts.contains(&part) {
+            parts.push(part);
+        }
+    }
+    parts.sort_unstable();
+    let phrase = of(contract, name_of);
+    Some(if parts.is_empty() {
+        phrase
+    } else {
+        phrase.text(&format!(", with its {}", parts.join(" and ")))
+    })
+}
+
+/// Describes all changes of a contract's parts at once, if there are several.
+fn parts_of_contract(action: &Action, actions: &[&Action]) -> Option<Phrase> {
+    let part = |action: &Action| shipped(action)?.part.as_deref();
+    let id = argument(action, "contractId").filter(|_| part(action).is_some())?;
+    let same = actions
+        .iter()
+        .filter(|other| argument(other, "contractId").as_ref() == Some(&id));
+    let mut parts: Vec<&str> = same.filter_map(|other| part(other)).collect();
+    parts.sort_unstable();
+    parts.dedup();
+    let (last, others) = parts.split_last().filter(|(_, others)| !others.is_empty())?;
+    Some(
+        Phrase::default()
+            .text(&format!("change the {} and {last} of ", others.join(", ")))
+            .name(&id),
+    )
+}
+
+fn of(action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
+    let unknown = || Phrase::default().text("run the action ").name(&action.name);
+    if let Some(phrase) = special(action) {
+        return phrase;
+    }
+    let phrases = shipped(action).map(|known| known.phrase.all()).unwrap_or_default();
+    let is_complete = |template: &&String| arguments_in(template).all(|name| argument(action, name).is_some());
+    let template = phrases.iter().find(is_complete).or(phrases.last());
+    template.map_or_else(unknown, |template| fill(template, action, name_of))
+}
+
+/// Describes an extension that only raises budgets: `raise privacy to 9.000 in the contract trial`.
+fn larger_budgets(action: &Action, contract: &str) -> Option<Phrase> {
+    let args = action.args.as_ref()?.as_object().filter(|args| args.len() == 2)?;
+    let budgets = args.get("budgets")?.as_array().filter(|budgets| !budgets.is_empty())?;
+    let mut phrase = Phrase::default();
+    for (at, budget) in budgets.iter().enumerate() {
+        let most = amount(budget.number("most")?, budget.text("exactMost"));
+        phrase = phrase
+            .text(if at == 0 { "increase " } else { ", " })
+            .name(budget.text("name")?)
+            .text(&format!(" to {most}"));
+    }
+    Some(phrase.text(" in the contract ").name(contract))
+}
+
+/// Describes actions whose purpose depends on the values of their arguments.
+fn special(action: &Action) -> Option<Phrase> {
+    let text = |name: &str| argument(action, name);
+    let start = |text: &str| Phrase::default().text(text);
+    Some(match action.name.as_str() {
+        "extend_contract" => {
+            let contract = text("contractId")?;
+            let looks_first = action
+                .args
+                .as_ref()?
+                .get("firstReviewers")
+                .is_some_and(|first| !first.is_null());
+            match text("validUntil") {
+                Some(until) => start("extend the contract ")
+                    .name(&contract)
+                    .text(" until ")
+                    .last_day(&until),
+                None if looks_first => start("choose who first reviews the results of ").name(&contract),
+                None => return larger_budgets(action, &contract),
+            }
+        }
+        "set_clean_room_policy" => {
+            let change = match text("type")?.as_str() {
+                "add" => "add claims to the attestation policy for ",
+                "remove" => "remove claims from the attestation policy for ",
+                "replace" => "replace the attestation policy for ",
+                _ => return None,
+            };
+            let phrase = start(change).name(&text("contractId")?);
+            match text("from") {
+                Some(from) => phrase.text(" starting on ").day(&from),
+                None => phrase,
+            }
+        }
+        "set_cgs_runtime_options" => {
+            let what = match text("option")?.as_str() {
+                "autoapprove-constitution-proposal" => "rules",
+                "autoapprove-deploymentspec-proposal" => "deployment templates",
+                "autoapprove-deploymentinfo-proposal" => "deployment records",
+                "autoapprove-cleanroompolicy-proposal" => "attestation policies",
+                _ => return None,
+            };
+            let without = if text("status")? == "enabled" {
+                "without a vote"
+            } else {
+                "only with a vote"
+            };
+            start(&format!("let operators change {what} {without}"))
+        }
+        "set_user_invitation_by_jwt_claims" if text("type")? == "remove" => {
+            start("remove claims from the invitation ").name(&text("invitationId")?)
+        }
+        _ => return None,
+    })
+}
+
+/// Inserts arguments into a template: `@` marks the id of a member, `#` an id or digest that is abbreviated.
+fn fill(template: &str, action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
+    let template = WORDING.get(template).map_or(template, String::as_str);
+    let mut phrase = Phrase::default();
+    for (at, part) in template.split(['{', '}']).enumerate() {
+        if at % 2 == 0 {
+            phrase = phrase.text(part);
+            continue;
+        }
+        let name = part.trim_start_matches(MARKS);
+        let value = argument(action, name).unwrap_or_else(|| "?".into());
+        phrase = match part.chars().next() {
+            // A number is no text of its party.
+            _ if is_number(action, name) => phrase.text(&value),
+            Some('@') => phrase.name(&name_of(&value)),
+            Some('#') => phrase.name(value.get(..12).unwrap_or(&value)),
+            _ => phrase.name(&value),
+        };
+    }
+    phrase
+}
+
+const MARKS: [char; 2] = ['@', '#'];
+
+/// Returns the names of the arguments in a template.
+fn arguments_in(template: &str) -> impl Iterator<Item = &str> {
+    let words = template.split(['{', '}']).skip(1).step_by(2);
+    words.map(|word| word.trim_start_matches(MARKS))
+}
+
+fn is_number(action: &Action, name: &str) -> bool {
+    let arguments = action.args.as_ref();
+    arguments.is_some_and(|arguments| protocol::argument(arguments, name).is_some_and(Value::is_number))
+}
+
+/// Returns an argument that is a text or a number.
+fn argument(action: &Action, name: &str) -> Option<String> {
+    match protocol::argument(action.args.as_ref()?, name)? {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(number) => Some(number.to_string()),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,335 @@
+//! Answers of clean rooms to questions: numbers of people by group, or the reason why there are none.
+
+mod text;
+
+use std::collections::BTreeMap;
+
+use client::{ClientError, ContractState, Service};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tabular::{Column, Rows, Table};
+
+pub use text::{AnalysisText, MAX_TEXT_BYTES};
+
+/// Says what the noise in an answer does, and does not promise more.
+pub const NOISE_NOTE: &str =
+    "Random noise limits what an answer can reveal about any one person (differential privacy).";
+
+/// The content of an answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Answer {
+    /// The clean room could not answer after the charge.
+    Failure {
+        /// The reason, in its words.
+        failure: String,
+    },
+    /// Numbers.
+    Counts(Counts),
+}
+
+/// Numbers of people by group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Counts {
+    /// What the groups are about, one entry for each part of a group's name; empty for everybody.
+    #[serde(default)]
+    pub by: Vec<String>,
+    /// Groups in the order of the descriptions.
+    pub groups: Vec<Group>,
+    /// How far 95 of 100 counts are off at most.
+    pub people_within: u64,
+    /// How far 95 of 100 sums are off at most; `None` for an answer without sums.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sum_within: Option<u64>,
+    /// The bounds of one person's value in a sum; `None` without sums, and from clean rooms of earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sum_bounds: Option<SumBounds>,
+    /// The limits on rows that can bias the numbers; empty from clean rooms of earlier versions.
+    #[serde(flatten)]
+    pub row_cuts: RowCuts,
+    /// Count from which on a group is shown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub smallest_shown: Option<u64>,
+}
+
+/// The range to which values are clamped before they are added up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SumBounds {
+    /// The lower bound.
+    pub least: i64,
+    /// The upper bound.
+    pub most: i64,
+}
+
+/// The limits in table descriptions that apply to rows before a person's value is computed.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RowCuts {
+    /// The range to which each value was clamped when the table was encrypted, by `TABLE.COLUMN`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub row_bounds: BTreeMap<String, SumBounds>,
+    /// The most rows of one person that the clean room uses, by table.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub row_limits: BTreeMap<String, u32>,
+}
+
+/// A group of people.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Group {
+    /// Its name.
+    pub group: Vec<String>,
+    /// Number of people; `None` if they are too few to show.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub people: Option<i64>,
+    /// Sum over these people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sum: Option<i64>,
+}
+
+impl Answer {
+    /// Parses the content of a result; `None` if it is no answer.
+    #[must_use]
+    pub fn parse(content: &[u8]) -> Option<Self> {
+        serde_json::from_slice(content).ok()
+    }
+}
+
+impl Counts {
+    /// Returns the sentences that belong below the numbers, wherever these are shown.
+    #[must_use]
+    pub fn notes(&self) -> Vec<String> {
+        let margin = margin_of_error(self.people_within, self.sum_within);
+        let mut notes = vec![format!("{margin} {NOISE_NOTE}")];
+        let has_sum = self.sum_within.is_some();
+        if has_sum {
+            notes.push(clamping_warning(self.sum_bounds));
+        }
+        notes.extend(self.row_cuts.warning());
+        if has_sum || !self.by.is_empty() {
+            notes.push(
+                "People without a value to group by or sum are excluded, and a missing total counts as 0.".into(),
+            );
+        }
+        notes
+    }
+}
+
+impl RowCuts {
+    /// Records the range of a column that is added up or grouped by, if the column is clamped.
+    pub fn add_bounds(&mut self, full_name: &str, column: &Column) {
+        if let Column::Integer {
+            least,
+            most,
+            clamp: true,
+            ..
+        } = *column
+        {
+            self.row_bounds.insert(full_name.to_owned(), SumBounds { least, most });
+        }
+    }
+
+    /// Records the row limit of a table whose columns are read, if a person can have several rows in it.
+    pub fn add_limit(&mut self, name: &str, table: &Table) {
+        if table.rows != Rows::One {
+            self.row_limits.insert(name.to_owned(), table.row_limit());
+        }
+    }
+
+    /// States the limits, and that the margin of error does not include their bias; `None` if there are no limits.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let bounds = self.row_bounds.iter().map(|(column, SumBounds { least, most })| {
+            format!("In each row, {column} is capped to the range {least} to {most}. ")
+        });
+        let limits = self.row_limits.iter().map(|(table, limit)| {
+            let rows = if *limit == 1 { "row" } else { "rows" };
+            format!("The clean room uses at most {limit} {rows} per person in {table}. ")
+        });
+        let sentences: String = bounds.chain(limits).collect();
+        (!sentences.is_empty())
+            .then(|| format!("{sentences}The margin of error does not account for the effect of these limits."))
+    }
+}
+
+/// States the margins of error that a clean room has computed.
+#[must_use]
+pub fn margin_of_error(people_within: u64, sum_within: Option<u64>) -> String {
+    let people = if people_within == 1 { "person" } else { "people" };
+    let sums = sum_within.map_or_else(String::new, |within| format!(" and ±{within} for sums"));
+    format!("Margin of error: ±{people_within} {people}{sums}, at 95% confidence.")
+}
+
+/// Warns that a sum clamps each person's value, and that its margin of error does not include this bias.
+#[must_use]
+pub fn clamping_warning(bounds: Option<SumBounds>) -> String {
+    let (least, most) = bounds.map_or_else(
+        || ("the lower bound".to_owned(), "the upper bound".to_owned()),
+        |bounds| (bounds.least.to_string(), bounds.most.to_string()),
+    );
+    format!(
+        "Values are capped, so a person above {most} counts as {most} and a person below {least} counts as {least}. \
+         The margin of error covers only the noise, so the true sum and mean may fall well outside it."
+    )
+}
+
+/// Returns the accepted descriptions of the tables that the analysis in the data of a document can read, by name.
+///
+/// # Errors
+/// Those of the service.
+pub async fn tables_of_analysis(
+    service: &Service,
+    contract: &str,
+    data: &Value,
+) -> client::Result<BTreeMap<String, Table>> {
+    let mut tables = BTreeMap::new();
+    let Some(text) = AnalysisText::from_document(data) else {
+        return Ok(tables);
+    };
+    // The list only saves requests. Any member can make it too long to read, with large labels on its own drafts.
+    let listed = service.user_documents(None).await.ok();
+    for name in text.possible_tables().into_iter().filter(|name| tabular::is_name(name)) {
+        let id = crate::tables::document(contract, name);
+        if listed.as_ref().is_some_and(|listed| !listed.contains_key(&id)) {
+            continue;
+        }
+        let document = match service.user_document(&id).await {
+            Err(ClientError::Refused { status: 404, .. }) => continue,
+            document => document?,
+        };
+        if document.state == ContractState::Accepted && document.contract_id == contract {
+            let table = document
+                .data
+                .get("table")
+                .and_then(|table| Table::deserialize(table).ok());
+            tables.extend(table.map(|table| (name.to_owned(), table)));
+        }
+    }
+    Ok(tables)
+}
+
+/// Returns the warnings that approvers must see with the data of a document, each with a label. `tables` is the result of
+/// [`tables_of_analysis`].
+#[must_use]
+pub fn warnings_for_approvers(data: &Value, tables: &BTreeMap<String, Table>) -> Vec<(&'static str, String)> {
+    let Some(text) = AnalysisText::from_document(data) else {
+        return Vec::new();
+    };
+    let warnings = [
+        ("size", text.check_size().err()),
+        ("sum", text.has_sum().then(|| clamping_warning(None))),
+        ("rows", text.row_cuts(|name| tables.get(name)).warning()),
+    ];
+    warnings
+        .into_iter()
+        .filter_map(|(label, warning)| Some((label, warning?)))
+        .collect()
+}
+
+impl Group {
+    /// Returns the mean of the sum in tenths, rounded; `None` without people or a sum.
+    #[must_use]
+    pub fn mean_in_tenths(&self) -> Option<i64> {
+        let people = self.people.filter(|people| *people > 0).map(i128::from)?;
+        let tenths = i128::from(self.sum?) * 10;
+        i64::try_from((tenths + people / 2).div_euclid(people)).ok()
+    }
+}
+
+/// Says why no clean room could begin with a question, and who can change that. `code` is that of [`client::Question::failure`].
+#[must_use]
+pub fn why_not_begun(code: &str) -> String {
+    let why = match code {
+        "DataMissing" => {
+            "The clean room could not find the data for a table. The table's owner must provide the data again."
+        }
+        "KeyDoesNotOpen" => {
+            "The clean room could not decrypt a table. Either the file in storage is not the one that its owner \
+             granted access to, or the stored key is wrong. The owner must put the granted file where the clean room \
+             reads it, or grant access to the file that is there."
+        }
+        "ConsentMissing" => "A party has withdrawn its consent to the contract, a table or the analysis.",
+        "TableNotAccepted" => "The analysis uses a table whose owner has not published a table description.",
+        "AnalysisNotUnderstood" => "The clean room could not parse the analysis. Create and approve a new analysis.",
+        "BudgetNotCharged" => {
+            "The analysis does not charge the privacy budget of every table that it reads. Create and approve an \
+             analysis that does."
+        }
+        _ => return format!("The clean room could not start on the question: {code}."),
+    };
+    why.to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_has_numbers_or_a_reason() {
+        let content = br#"{"by": ["patients.ward"], "groups": [{"group": ["heart"], "people": 390, "sum": 120345},
+            {"group": ["lungs"]}], "peopleWithin": 6, "sumWithin": 160000, "smallestShown": 13}    "#;
+        let Some(Answer::Counts(counts)) = Answer::parse(content) else {
+            panic!("no counts")
+        };
+        let means: Vec<Option<i64>> = counts.groups.iter().map(Group::mean_in_tenths).collect();
+        assert_eq!((means, counts.people_within), (vec![Some(3086), None], 6));
+        let failure = Answer::parse(br#"{"failure": "it took too long"}"#);
+        assert_eq!(
+            failure,
+            Some(Answer::Failure {
+                failure: "it took too long".into()
+            })
+        );
+        assert_eq!(Answer::parse(b"PK"), None);
+    }
+
+    #[test]
+    fn notes_of_a_sum_say_that_values_are_cut() {
+        let notes = |more: &str| {
+            let content = format!(r#"{{"groups": [], "peopleWithin": 24{more}}}"#);
+            serde_json::from_str::<Counts>(&content).unwrap().notes().join(" ")
+        };
+        assert_eq!(
+            notes(""),
+            format!("Margin of error: ±24 people, at 95% confidence. {NOISE_NOTE}")
+        );
+        let with_bounds = notes(r#", "sumWithin": 330, "sumBounds": {"least": 0, "most": 20}"#);
+        for part in [
+            "±24 people and ±330 for sums",
+            "above 20 counts as 20",
+            "covers only the noise",
+        ] {
+            assert!(with_bounds.contains(part), "{with_bounds}");
+        }
+        assert!(notes(r#", "sumWithin": 330"#).contains("above the upper bound counts as the upper bound"));
+    }
+
+    #[test]
+    fn notes_state_the_limits_on_rows() {
+        let content =
+            br#"{"groups": [], "peopleWithin": 3, "sumWithin": 610000, "sumBounds": {"least": 0, "most": 300000},
+            "rowBounds": {"claims.amount": {"least": 0, "most": 1000}}, "rowLimits": {"claims": 30}}"#;
+        let Some(Answer::Counts(counts)) = Answer::parse(content) else {
+            panic!("no counts")
+        };
+        assert_eq!(
+            counts.notes()[2],
+            "In each row, claims.amount is capped to the range 0 to 1000. The clean room uses at most 30 rows per \
+             person in claims. The margin of error does not account for the effect of these limits."
+        );
+        assert_eq!(serde_json::json!(counts)["rowLimits"]["claims"], 30);
+    }
+
+    #[test]
+    fn approvers_are_warned_about_sums_only() {
+        let warnings = |text: &str| {
+            let data = serde_json::json!({"analysis": {"language": "people_1", "text": text}});
+            warnings_for_approvers(&data, &BTreeMap::new())
+        };
+        assert_eq!(
+            warnings("people in a\n sum\ttotal a.b 0 to 9"),
+            [("sum", clamping_warning(None))]
+        );
+        assert_eq!(warnings("people in sum\nby sum.b"), []);
+    }
+}

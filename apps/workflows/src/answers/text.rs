@@ -1,0 +1,272 @@
+//! What approvers can be told about the text of a `people_1` analysis without parsing it.
+//!
+//! Only the clean room parses the language. The results here cover all values that an asker can choose, so they can include more than
+//! one question uses, and never less.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Map, Value};
+use tabular::Table;
+
+use super::RowCuts;
+
+/// Longest text. The clean room applies the same limit (`language.py`).
+pub const MAX_TEXT_BYTES: usize = 256 << 10;
+
+/// Most occurrences of `$name` in a text. Each is replaced by a value, so their number multiplies the size of a page. The clean room
+/// applies the same limit.
+const MAX_PARAMETER_USES: usize = 256;
+
+/// The characters at which the clean room ends a line: those of Python's `str.splitlines`.
+const LINE_ENDS: [char; 10] = [
+    '\n', '\r', '\u{b}', '\u{c}', '\u{1c}', '\u{1d}', '\u{1e}', '\u{85}', '\u{2028}', '\u{2029}',
+];
+
+/// The text of a `people_1` analysis, with its parameters.
+#[derive(Debug, Clone, Copy)]
+pub struct AnalysisText<'a> {
+    text: &'a str,
+    parameters: Option<&'a Map<String, Value>>,
+}
+
+impl<'a> AnalysisText<'a> {
+    /// Takes the members `text` and `parameters` of an analysis.
+    #[must_use]
+    pub fn new(text: &'a str, parameters: &'a Map<String, Value>) -> Self {
+        Self {
+            text,
+            parameters: Some(parameters),
+        }
+    }
+
+    /// Reads the data of a document; `None` unless it is a `people_1` analysis.
+    #[must_use]
+    pub fn from_document(data: &'a Value) -> Option<Self> {
+        let analysis = data.get("analysis")?;
+        let text = analysis.get("text")?.as_str()?;
+        let parameters = analysis.get("parameters").and_then(Value::as_object);
+        (analysis.get("language")? == "people_1").then_some(Self { text, parameters })
+    }
+
+    /// Checks the length of the text, and how often it uses parameters.
+    ///
+    /// # Errors
+    /// A sentence that states the exceeded limit.
+    pub fn check_size(self) -> Result<(), String> {
+        let bytes = self.text.len();
+        if bytes > MAX_TEXT_BYTES {
+            return Err(format!(
+                "The clean room cannot run this analysis, because its text is {bytes} bytes long and the limit is \
+                 {MAX_TEXT_BYTES}."
+            ));
+        }
+        let names = self
+            .text
+            .split('$')
+            .skip(1)
+            .filter_map(|rest| rest.split(|c| !is_name_char(c)).next());
+        let uses = names.filter(|name| self.parameter(name).is_some()).count();
+        if uses > MAX_PARAMETER_USES {
+            return Err(format!(
+                "The clean room cannot run this analysis, because it uses parameters {uses} times and the limit is \
+                 {MAX_PARAMETER_USES}."
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the lines that are not empty, as the clean room divides them.
+    pub fn lines(self) -> impl Iterator<Item = &'a str> {
+        let lines = self.text.split(LINE_ENDS).map(|line| line.trim_matches(is_space));
+        lines.filter(|line| !line.is_empty())
+    }
+
+    /// Returns whether a question can have a sum.
+    #[must_use]
+    pub fn has_sum(self) -> bool {
+        self.lines_starting_with("sum").next().is_some()
+    }
+
+    /// Returns the words that can be names of tables.
+    #[must_use]
+    pub fn possible_tables(self) -> BTreeSet<&'a str> {
+        let words = self.possible_words(self.lines());
+        words.into_iter().filter_map(|word| word.split('.').next()).collect()
+    }
+
+    /// Returns the words that can be names of tables in a question with these parameter values.
+    #[must_use]
+    pub fn tables_of_question(self, values: &'a Map<String, Value>) -> BTreeSet<&'a str> {
+        let chosen = values.values().filter_map(Value::as_str);
+        let all = chosen.chain([self.text]).flat_map(words);
+        all.filter_map(|word| word.split('.').next()).collect()
+    }
+
+    /// Returns the limits on rows that can bias an answer. `table` looks a description up by its name.
+    pub fn row_cuts<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowCuts {
+        let mut cuts = RowCuts::default();
+        let column = |word: &str| {
+            let (name, column) = word.split_once('.')?;
+            table(name)?.columns.get(column)
+        };
+        let value_lines = self.lines_starting_with("sum").chain(self.lines_starting_with("by"));
+        for word in self.possible_words(value_lines) {
+            if let Some(column) = column(word) {
+                cuts.add_bounds(word, column);
+            }
+        }
+        // A funnel reads the days of its tables without mentioning their columns.
+        let mut step_lines: Vec<&str> = self.lines_starting_with("then").collect();
+        if !step_lines.is_empty() {
+            step_lines.extend(self.lines().next());
+        }
+        let columns = self.possible_words(self.lines()).into_iter();
+        let read = columns.filter_map(|word| word.split_once('.').map(|(name, _)| name));
+        for name in read.chain(self.possible_words(step_lines.into_iter())) {
+            if let Some(table) = table(name) {
+                cuts.add_limit(name, table);
+            }
+        }
+        cuts
+    }
+
+    /// Returns the lines that start with a keyword for some values of the parameters.
+    fn lines_starting_with(self, keyword: &'static str) -> impl Iterator<Item = &'a str> {
+        let starting_with = |first: Option<&str>| -> BTreeSet<&'a str> {
+            let names = self.parameters.into_iter().flat_map(Map::keys).map(String::as_str);
+            names
+                .filter(|name| self.choices(name).any(|choice| words(choice).next() == first))
+                .collect()
+        };
+        let suppliers = starting_with(Some(keyword));
+        let can_be_empty = starting_with(None);
+        self.lines().filter(move |line| {
+            for word in words(line) {
+                match word.strip_prefix('$') {
+                    Some(name) if suppliers.contains(name) => return true,
+                    Some(name) if can_be_empty.contains(name) => {}
+                    _ => return word == keyword,
+                }
+            }
+            false
+        })
+    }
+
+    /// Returns the words of some lines, and those of all choices of their parameters.
+    fn possible_words(self, lines: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
+        let written: BTreeSet<&str> = lines.flat_map(words).collect();
+        let names = written.iter().filter_map(|word| word.strip_prefix('$'));
+        let chosen = names.flat_map(|name| self.choices(name)).flat_map(words);
+        chosen.chain(written.iter().copied()).collect()
+    }
+
+    fn parameter(self, name: &str) -> Option<&'a Value> {
+        self.parameters?.get(name)
+    }
+
+    /// Returns the choices of a parameter; none for a range of numbers or days.
+    pub fn choices(self, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let choices = self
+            .parameter(name)
+            .and_then(|parameter| parameter.get("choices")?.as_array());
+        choices.into_iter().flatten().filter_map(Value::as_str)
+    }
+}
+
+fn words(line: &str) -> impl Iterator<Item = &str> {
+    line.split(is_space).filter(|word| !word.is_empty())
+}
+
+/// Returns whether the clean room separates words at a character, as Python's `str.split` does.
+fn is_space(c: char) -> bool {
+    c.is_whitespace() || ('\u{1c}'..='\u{1f}').contains(&c)
+}
+
+fn is_name_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_'
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn with_text<T>(text: &str, read: impl Fn(AnalysisText<'_>) -> T) -> T {
+        let choices = |choices: &[&str]| json!({"type": "text", "choices": choices});
+        let parameters = json!({
+            "line": choices(&["by claims", "\u{1f}sum total claims.amount 0 to 9"]),
+            "maybe": choices(&["with", " "]),
+            "word": choices(&["summer", "a sum"]),
+        });
+        read(AnalysisText::new(text, parameters.as_object().unwrap()))
+    }
+
+    #[test]
+    fn sums_are_found_wherever_the_clean_room_reads_them() {
+        let has_sum = |text: &str| with_text(text, |text| text.has_sum());
+        for end in "\n\r\u{b}\u{c}\u{1c}\u{1d}\u{1e}\u{85}\u{2028}\u{2029}".chars() {
+            assert!(
+                has_sum(&format!("people in a{end}\u{1f}sum\u{1f}a.b 0 to 9")),
+                "{end:?}"
+            );
+        }
+        for line in ["$line", "$maybe sum a.b 0 to 9", "$maybe $line"] {
+            assert!(has_sum(&format!("people in a\n{line}")), "{line}");
+        }
+        for line in ["$word sum", "with a.b $line", "$maybe", "by a\u{1f}sum"] {
+            assert!(!has_sum(&format!("people in a\n{line}")), "{line}");
+        }
+    }
+
+    #[test]
+    fn row_cuts_are_those_of_the_columns_that_a_question_can_read() {
+        let claims = json!({
+            "data": "birch/claims", "budget": "privacy", "person": {"column": "email", "kind": "email"},
+            "rows": "several", "mostRows": 30,
+            "columns": {"amount": {"type": "integer", "least": 0, "most": 1000, "clamp": true},
+                        "nights": {"type": "integer", "least": 0, "most": 9}},
+        });
+        let claims: Table = serde_json::from_value(claims).unwrap();
+        let limit = json!({"rowLimits": {"claims": 30}});
+        let both = json!({"rowBounds": {"claims.amount": {"least": 0, "most": 1000}}, "rowLimits": {"claims": 30}});
+        for (line, expected) in [
+            ("sum total claims.amount 0 to 300000", &both),
+            ("by total claims.amount each 50 to 5000", &both),
+            ("$line", &both),
+            ("sum total claims.nights 0 to 99", &limit),
+            ("with claims.amount 5 to 9", &limit),
+            ("then sales within 3 days", &limit),
+            ("by sales", &json!({})),
+        ] {
+            let text = format!("people in claims\n{line}");
+            let cuts = with_text(&text, |text| {
+                text.row_cuts(|name| (name == "claims").then_some(&claims))
+            });
+            assert_eq!(json!(cuts), *expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_question_reads_the_tables_of_its_own_values_only() {
+        let values = json!({"line": "by first sales.day"});
+        let parameters = json!({"line": {"type": "text", "choices": ["by claims", "by first sales.day"]}});
+        let text = AnalysisText::new("people in patients\n$line", parameters.as_object().unwrap());
+        let names = text.tables_of_question(values.as_object().unwrap());
+        assert_eq!(
+            ["patients", "sales", "claims"].map(|name| names.contains(name)),
+            [true, true, false]
+        );
+    }
+
+    #[test]
+    fn analysis_text_is_refused_just_above_each_limit() {
+        let check = |text: &str| with_text(text, |text| text.check_size());
+        let most_uses = "$word or US$ or $5 ".repeat(256);
+        assert_eq!(check(&most_uses), Ok(()));
+        assert!(check(&format!("{most_uses}x$word")).unwrap_err().contains("257 times"));
+        let longest = "é".repeat(131_072);
+        assert_eq!(check(&longest), Ok(()));
+        assert!(check(&format!("{longest}x")).unwrap_err().contains("262145 bytes"));
+    }
+}

@@ -1,0 +1,210 @@
+use std::{collections::BTreeMap, fmt};
+
+use client::{Effect, Names, Write};
+use text_diff::one_line;
+
+/// Governance tables without their prefix, and the name of a record in them.
+const RECORDS: [(&str, &str); 39] = [
+    ("accepted_contracts", "accepted contract"),
+    ("accepted_member_documents", "accepted document"),
+    ("accepted_user_invitations", "accepted invitation"),
+    ("cgs_consortium", "consortium formation record"),
+    ("cgs_runtime_options", "option"),
+    ("constitution", "constitution"),
+    ("contract_terms", "terms in force for contract"),
+    ("contracts_logging_status", "logging setting for contract"),
+    ("contracts_telemetry_status", "telemetry setting for contract"),
+    ("deployment_info", "deployment info for contract"),
+    ("deployment_specs", "deployment spec for contract"),
+    ("js_runtime_options", "script limits"),
+    ("jwt.issuer_audiences", "audiences for token issuer"),
+    ("jwt.issuers", "token issuer"),
+    ("jwt.public_signing_keys_metadata_v2", "token issuer key"),
+    ("members.acks", "state acknowledgement for member"),
+    ("members.certs", "certificate for member"),
+    ("members.encryption_public_keys", "encryption key for member"),
+    ("members.info", "member"),
+    ("next_policies", "scheduled policy replacement for contract"),
+    ("nodes.claims", "attested claims for node"),
+    ("nodes.endorsed_certificates", "certificate for node"),
+    ("nodes.info", "node"),
+    ("nodes.snp.host_data", "allowed host data"),
+    ("nodes.snp.measurements", "allowed measurement"),
+    ("nodes.snp.tcb_versions", "minimum TCB version for processor"),
+    ("nodes.snp.uvm_endorsements", "trusted UVM endorsement issuer"),
+    ("nodes.virtual.host_data", "allowed host data (virtual)"),
+    ("nodes.virtual.measurements", "allowed measurement (virtual)"),
+    ("proposals_info", "proposal"),
+    ("service.config", "service settings"),
+    ("service.info", "service status"),
+    ("software_rules", "software holds and withdrawals for contract"),
+    ("tls.ca_cert_bundles", "CA bundle"),
+    ("transparency_ledgers", "keys for transparency ledger"),
+    ("user_identities", "user identity"),
+    ("user_invitations", "invitation"),
+    ("users.certs", "certificate for user"),
+    ("users.info", "user"),
+];
+
+/// Tables of a contract or an invitation, whose name follows the prefix.
+const PARTS: [(&str, &str); 2] = [
+    ("policies.cleanroom-", "policy claim"),
+    ("user_invitations-", "invitation claim"),
+];
+
+/// Describes an effect other than writes.
+#[must_use]
+pub fn effect(name: &str) -> &str {
+    match name {
+        "transitionServiceToOpen" => "the service opens and recovery shares are issued",
+        "rekeyLedger" => "a new ledger secret and new recovery shares are issued",
+        "deleteSecrets" => "a member's secrets are deleted",
+        "refreshRecoveryShares" => "new recovery shares are issued and the old shares stop working",
+        "chunkLedger" => "a new ledger chunk is started",
+        "snapshot" => "a snapshot is written",
+        "setJwtPublicSigningKeys" => "a token issuer's keys are replaced, as shown above",
+        "removeJwtPublicSigningKeys" => "a token issuer's keys are removed, as shown above",
+        other => other,
+    }
+}
+
+/// A changed record in words. It is displayed in one line, with its table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Record<'a> {
+    /// `new`, `removed` or `changed`.
+    pub change: &'static str,
+    /// Kind of the record, such as `certificate of member`.
+    pub kind: &'static str,
+    /// Key of the record; `None` in a table with a single value.
+    pub key: Option<String>,
+    /// Name of the member that the record belongs to.
+    pub member: Option<String>,
+    /// Name of the table.
+    pub table: &'a str,
+}
+
+/// Names the records in the preview of a proposal.
+#[derive(Debug)]
+pub struct Records<'a> {
+    names: &'a Names,
+    /// Names of the members that the proposal adds.
+    new: BTreeMap<&'a str, &'a str>,
+}
+
+impl<'a> Records<'a> {
+    /// Takes the names of the present members, and those that the proposal adds.
+    #[must_use]
+    pub fn new(names: &'a Names, effect: &'a Effect) -> Self {
+        let members = effect
+            .writes
+            .iter()
+            .filter(|write| write.table == "public:ccf.gov.members.info");
+        let name = |write: &'a Write| {
+            let name = protocol::given_name(write.after.as_ref()?.get("member_data")?)?;
+            Some((write.key.as_ref()?.as_str()?, name))
+        };
+        Self {
+            names,
+            new: members.filter_map(name).collect(),
+        }
+    }
+
+    /// Describes a record.
+    #[must_use]
+    pub fn of<'w>(&self, write: &'w Write) -> Record<'w> {
+        let change = match (&write.before, &write.after) {
+            (None, _) => "new",
+            (_, None) => "removed",
+            _ => "changed",
+        };
+        let short = write.table.strip_prefix("public:ccf.gov.").unwrap_or_default();
+        let key = write
+            .key
+            .as_ref()
+            .map(|key| key.as_str().map_or_else(|| key.to_string(), str::to_owned));
+        let member = key.as_deref().filter(|_| short.starts_with("members."));
+        let member = member
+            .and_then(|id| self.names.get(id).or_else(|| self.new.get(id).copied()))
+            .map(str::to_owned);
+        let part = PARTS
+            .iter()
+            .find_map(|(prefix, kind)| Some((*kind, short.strip_prefix(prefix)?)));
+        let (kind, key) = match part {
+            Some((kind, whole)) => (kind, key.map(|key| format!("{key} of {whole}"))),
+            None => (
+                RECORDS
+                    .iter()
+                    .find(|(table, _)| *table == short)
+                    .map_or("record", |(_, words)| words),
+                key,
+            ),
+        };
+        Record {
+            change,
+            kind,
+            key,
+            member,
+            table: &write.table,
+        }
+    }
+}
+
+impl fmt::Display for Record<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            change,
+            kind,
+            key,
+            member,
+            table,
+        } = self;
+        let words: String = [member, key]
+            .into_iter()
+            .flatten()
+            .map(|word| format!(" {word}"))
+            .collect();
+        f.write_str(&one_line(&format!("{change}: {kind}{words} ({table})")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn tables_are_sorted_and_unique() {
+        assert!(RECORDS.windows(2).all(|pair| pair[0].0 < pair[1].0));
+    }
+
+    #[test]
+    fn new_members_are_shown_by_name() {
+        let effect: Effect = serde_json::from_value(json!({
+            "proposalId": "p", "wouldBe": "Accepted", "writes": [
+                {"table": "public:ccf.gov.members.certs", "key": "cccc", "after": "PEM", "format": "text"},
+                {"table": "public:ccf.gov.members.info", "key": "cccc", "format": "json",
+                 "after": {"member_data": {"identifier": "cedar"}, "status": "Accepted"}},
+                {"table": "public:other", "key": {"base64": "/w=="}, "after": 1, "format": "json"},
+                {"table": "public:ccf.gov.policies.cleanroom-trial", "key": "sub", "after": 1, "format": "json"},
+            ],
+        }))
+        .unwrap();
+        let names = Names::default();
+        let records = Records::new(&names, &effect);
+        assert_eq!(
+            effect
+                .writes
+                .iter()
+                .map(|write| records.of(write).to_string())
+                .collect::<Vec<_>>(),
+            [
+                "new: certificate for member cedar cccc (public:ccf.gov.members.certs)",
+                "new: member cedar cccc (public:ccf.gov.members.info)",
+                r#"new: record {"base64":"/w=="} (public:other)"#,
+                "new: policy claim sub of trial (public:ccf.gov.policies.cleanroom-trial)",
+            ]
+        );
+    }
+}

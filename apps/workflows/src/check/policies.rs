@@ -1,0 +1,128 @@
+//! Checks the clean room policies that a proposal would put in force.
+
+use std::collections::BTreeSet;
+
+use attestation::{EvidenceKind, policy::Kind};
+use client::Action;
+use deployment::change_policy;
+use protocol::JsonFields as _;
+use serde_json::{Map, Value};
+
+use super::{Finding, ServiceState, Severity, arguments_of};
+use crate::{
+    moment,
+    policy_change::{MAKER, hole},
+    policy_lint::{self, HOST_DATA},
+};
+
+/// Name of the action that changes a policy.
+pub(super) const ACTION: &str = "set_clean_room_policy";
+
+/// One action that changes a policy.
+struct PolicyAction<'a> {
+    contract: &'a str,
+    operation: &'a str,
+    kind: &'a str,
+    claims: &'a Map<String, Value>,
+    /// Whether the claims replace the policy at a later date.
+    is_scheduled: bool,
+}
+
+impl<'a> PolicyAction<'a> {
+    fn from_arguments(args: &'a Value) -> Option<Self> {
+        Some(Self {
+            contract: args.text("contractId")?,
+            operation: args.text("type")?,
+            kind: args.text("policyType").unwrap_or(EvidenceKind::of_unnamed().name),
+            claims: args.get("claims")?.as_object()?,
+            is_scheduled: args.text("from").is_some(),
+        })
+    }
+
+    /// Warns of claims that the evidence kind does not have, which are usually misspelt.
+    fn unknown_claims(&self) -> impl Iterator<Item = Finding> {
+        let kind = EvidenceKind::named(self.kind);
+        let names = self.claims.keys();
+        let unknown = names.filter(move |claim| kind.is_none_or(|kind| !kind.has(claim)));
+        unknown.map(|claim| {
+            Finding::warning(format!(
+                "{} evidence does not contain the claim {claim:?}, so the service will reject this policy. Check the \
+                 spelling and the evidence kind",
+                self.kind
+            ))
+        })
+    }
+}
+
+pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<Finding> {
+    let changes: Vec<PolicyAction<'_>> = arguments_of(actions, ACTION)
+        .filter_map(PolicyAction::from_arguments)
+        .collect();
+    let mut findings: Vec<Finding> = changes.iter().flat_map(PolicyAction::unknown_claims).collect();
+    let contracts: BTreeSet<&str> = changes.iter().map(|change| change.contract).collect();
+    for contract in contracts {
+        let of_contract = changes.iter().filter(|change| change.contract == contract);
+        let (scheduled, immediate): (Vec<_>, Vec<_>) = of_contract.partition(|change| change.is_scheduled);
+        for change in scheduled {
+            findings.extend(check_result(Map::new(), &[change]));
+        }
+        if immediate.iter().any(|change| change.operation == "replace")
+            && let Some(next) = state.next_policies.get(contract)
+        {
+            findings.push(Finding::warning(format!(
+                "this cancels the policy replacement scheduled for {contract} on {}",
+                moment(&next.from)
+            )));
+        }
+        if !immediate.is_empty() {
+            let current = state.policies.get(contract).cloned().unwrap_or_default();
+            findings.extend(check_result(current, &immediate));
+        }
+    }
+    findings
+}
+
+/// Checks the policy that results from applying changes in order. A single change can look harmless and still open the policy.
+fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -> Vec<Finding> {
+    let is_addition = !policy.is_empty()
+        && changes.iter().all(|change| change.operation != "replace")
+        && changes
+            .iter()
+            .any(|change| change.operation == "add" && change.kind == Kind::Caci.name());
+    for change in changes {
+        change_policy(&mut policy, change.operation, change.claims);
+    }
+    let mut findings = Vec::new();
+    if policy.contains_key(MAKER) && policy.contains_key(HOST_DATA) {
+        // Removing host data also adds a placeholder, and a removal must always be possible.
+        let removes = changes.iter().any(|change| change.operation == "remove");
+        findings.push(Finding::new(
+            if is_addition && !removes {
+                Severity::Error
+            } else {
+                Severity::Warning
+            },
+            "the policy would specify both a software digest and a publisher, and clean rooms would have to match \
+             both. Replace the whole policy with one that specifies only the digest or only the publisher: cgs \
+             policy replace CONTRACT --statement FILE",
+        ));
+    }
+    let notes = hole(&policy)
+        .map(str::to_owned)
+        .into_iter()
+        .chain(policy_lint::trust(&policy));
+    findings.extend(notes.map(|note| Finding::new(Severity::Note, note)));
+    // An existing policy can have unproven registers. They are an error only if the proposal adds claims of that kind.
+    let adds_machines = changes
+        .iter()
+        .any(|change| change.operation != "remove" && change.kind == Kind::Cvm.name());
+    let error = policy_lint::unproven_registers(&policy).filter(|_| adds_machines);
+    findings.extend(error.map(|text| Finding::new(Severity::Error, text)));
+    let warnings = policy_lint::check_policy(&policy).into_iter();
+    findings.extend(
+        warnings
+            .filter(|text| Some(text.as_str()) != error)
+            .map(Finding::warning),
+    );
+    findings
+}

@@ -1,0 +1,178 @@
+use crypto::{
+    Curve, SigningKey,
+    issue::{Validity, self_signed},
+};
+use serde_json::json;
+
+use super::*;
+use crate::{policy_change::MAKER, policy_lint::HOST_DATA};
+
+const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
+
+fn record<T: serde::de::DeserializeOwned>(value: Value) -> T {
+    serde_json::from_value(value).unwrap()
+}
+
+fn policy(operation: &str, kind: &str, claims: Value) -> Action {
+    let mut args = json!({"contractId": "trial", "type": operation, "policyType": kind});
+    args["claims"] = claims;
+    Action::new("set_clean_room_policy", args)
+}
+
+fn with_policy(claims: Value) -> ServiceState {
+    ServiceState {
+        policies: [("trial".to_owned(), record(claims))].into(),
+        ..ServiceState::default()
+    }
+}
+
+/// Returns the findings of one severity, one on each line.
+fn found(state: &ServiceState, actions: &[Action], severity: Severity) -> String {
+    let findings = state.check(actions).into_iter();
+    let texts: Vec<String> = findings
+        .filter(|one| one.severity == severity)
+        .map(|one| one.text)
+        .collect();
+    texts.join("\n")
+}
+
+fn warnings(state: &ServiceState, actions: &[Action]) -> String {
+    found(state, actions, Severity::Warning)
+}
+
+#[test]
+fn open_malformed_and_misspelt_policies_get_warnings() {
+    let of = |claims| warnings(&ServiceState::default(), &[policy("add", "snp-caci", claims)]);
+    assert!(of(json!({HOST_DATA: [ALLOW_ALL]})).contains("any program"));
+    assert!(of(json!({HOST_DATA: ["ABC"]})).contains("64 hexadecimal digits"));
+    assert!(
+        of(json!({"x-ms-sevsnpvm-hostdta": ["ab"]})).contains("does not contain the claim \"x-ms-sevsnpvm-hostdta\"")
+    );
+    assert_eq!(of(json!({HOST_DATA: ["ab".repeat(32)]})), "");
+}
+
+#[test]
+fn the_resulting_policy_is_checked() {
+    let digest = json!({HOST_DATA: ["ab".repeat(32)]});
+    let state = with_policy(json!({HOST_DATA: ["ab".repeat(32)], "x-ms-sevsnpvm-is-debuggable": [false]}));
+    assert!(warnings(&state, &[policy("remove", "snp-caci", digest.clone())]).contains("any program"));
+    let open = with_policy(json!({HOST_DATA: [ALLOW_ALL]}));
+    assert!(warnings(&open, &[policy("add", "snp-caci", digest.clone())]).contains("any program"));
+    assert_eq!(warnings(&open, &[policy("replace", "snp-caci", digest.clone())]), "");
+
+    // A later change of the current policy does not repair a scheduled one.
+    let mut scheduled = policy("replace", "snp-caci", json!({"x-ms-sevsnpvm-is-debuggable": [false]}));
+    scheduled.args.as_mut().unwrap()["from"] = "2099-01-01T00:00:00Z".into();
+    assert!(warnings(&state, &[scheduled, policy("add", "snp-caci", digest)]).contains("any program"));
+}
+
+#[test]
+fn only_additions_make_an_unsound_policy_an_error() {
+    let errors = |state: &ServiceState, action| found(state, &[action], Severity::Error);
+    let registers = json!({"pcr4": ["a", "b"]});
+    let added = policy("add", "snp-cvm", registers.clone());
+    assert!(errors(&ServiceState::default(), added).contains("paravisor"));
+    let removed = policy("remove", "snp-cvm", json!({"pcr4": ["a"]}));
+    assert_eq!(errors(&with_policy(registers), removed), "");
+    let digest = policy("add", "snp-caci", json!({HOST_DATA: ["ab".repeat(32)]}));
+    assert!(errors(&with_policy(json!({MAKER: ["did:x"]})), digest).contains("would have to match both"));
+}
+
+#[test]
+fn a_replacement_reports_the_scheduled_one_that_it_cancels() {
+    let state = ServiceState {
+        next_policies: [("trial".to_owned(), record(json!({"from": "2099-06-30T00:00:00Z"})))].into(),
+        ..ServiceState::default()
+    };
+    let of = |operation| {
+        warnings(
+            &state,
+            &[policy(operation, "snp-caci", json!({HOST_DATA: ["ab".repeat(32)]}))],
+        )
+    };
+    assert_eq!(
+        of("replace"),
+        "this cancels the policy replacement scheduled for trial on 2099-06-30 00:00 UTC"
+    );
+    assert_eq!(of("add"), "");
+}
+
+#[test]
+fn an_issuer_without_audiences_gets_a_warning() {
+    let issuer = || Action::new("set_jwt_issuer", json!({"issuer": "i"}));
+    let audiences = |list: &[&str]| Action::new("set_jwt_issuer_audiences", json!({"issuer": "i", "audiences": list}));
+    let new = ServiceState::default();
+    let restricted = ServiceState {
+        audiences: [("i".to_owned(), vec!["a".to_owned()])].into(),
+        ..ServiceState::default()
+    };
+    for (state, actions, is_open) in [
+        (&new, vec![issuer()], true),
+        (&new, vec![issuer(), audiences(&["a"])], false),
+        (&new, vec![issuer(), audiences(&["a"]), audiences(&[])], true),
+        (&restricted, vec![issuer()], false),
+        (&restricted, vec![audiences(&[])], true),
+    ] {
+        assert_eq!(
+            warnings(state, &actions).contains("any audience"),
+            is_open,
+            "{actions:?}"
+        );
+    }
+}
+
+#[test]
+fn a_server_certificate_that_is_a_ca_gets_a_warning() {
+    let of = |bundle: &str| {
+        let action = Action::new("set_ca_cert_bundle", json!({"name": "roots", "cert_bundle": bundle}));
+        warnings(&ServiceState::default(), &[action])
+    };
+    let key = SigningKey::generate(Curve::P256).unwrap();
+    let root = crypto::issue::service_certificate(&key, "root", Validity { from: 0, days: 2 });
+    let root = root.unwrap().to_pem();
+    assert_eq!(of(&root), "");
+    let text = of(&(root + include_str!("../../../../crates/crypto/src/certificate/server-and-authority.pem")));
+    assert!(text.starts_with("CN=localhost is both a server certificate"), "{text}");
+}
+
+#[test]
+fn only_a_lower_recovery_threshold_gets_a_warning() {
+    let state = ServiceState {
+        recovery_threshold: 3,
+        ..ServiceState::default()
+    };
+    for name in members::SET_THRESHOLD {
+        let of = |threshold: u64| warnings(&state, &[Action::new(name, json!({"recovery_threshold": threshold}))]);
+        assert!(of(2).contains("lowers the recovery threshold from 3 to 2"), "{name}");
+        assert_eq!(of(3) + &of(4), "");
+    }
+}
+
+#[test]
+fn a_new_member_with_the_name_or_a_key_of_another_gets_a_warning() {
+    let [key, other_key] = [(); 2].map(|()| SigningKey::generate(Curve::P256).unwrap());
+    let certificate = |key, from| self_signed(key, "uni", &[], Validity { from, days: 1 }).unwrap();
+    let (known, renewed, other) = (
+        certificate(&key, 0),
+        certificate(&key, 86_400),
+        certificate(&other_key, 0),
+    );
+    let share_key = crypto::wrap::generate_rsa_pair().unwrap().0;
+    let state = ServiceState {
+        members: vec![record(json!({
+            "memberId": known.id(), "certificate": known.to_pem(), "memberData": {"identifier": "uni"},
+            "publicEncryptionKey": share_key, "recoveryRole": "Participant", "status": "Active",
+        }))],
+        ..ServiceState::default()
+    };
+    let of = |name: &str, certificate: &crypto::Certificate, share_key: Option<&str>| {
+        let args =
+            json!({"cert": certificate.to_pem(), "member_data": {"identifier": name}, "encryption_pub_key": share_key});
+        warnings(&state, &[Action::new("set_member", args)])
+    };
+    assert!(of("university", &renewed, None).contains("cgs member remove"));
+    assert!(of("uni", &other, None).contains("cgs member remove"));
+    assert!(of("bank", &other, Some(&share_key)).contains("the same encryption key as uni"));
+    assert!(!of("uni", &other, Some(&share_key)).contains("encryption key"));
+    assert_eq!(of("bank", &other, None) + &of("uni", &known, Some(&share_key)), "");
+}

@@ -1,0 +1,246 @@
+//! The part of a plan about contracts and what belongs to them.
+
+use client::{Action, ContractState, Terms};
+use protocol::add_some;
+use serde_json::{Map, Value, json};
+use strict_input::amount::Amount;
+
+use super::{DraftBelow, EntryKind, Missing, Obstacle, PlannedEntry, Step, same};
+use crate::{
+    CurrentText, Seal,
+    consortium::{Consortium, Present, PresentContract, WantedContract, WantedDocument},
+    policy_change::{Operation, PolicyChange},
+};
+
+pub(super) fn of_contract(wanted: &WantedContract, all: &Consortium, present: &Present) -> PlannedEntry {
+    let mut entry = PlannedEntry::new(EntryKind::Contract, &wanted.id);
+    match present.contracts.get(&wanted.id) {
+        Some(known) if known.text.seal != Seal::None => entry.step = Step::Blocked(Obstacle::Sealed),
+        Some(known) if known.is_accepted() => of_accepted(&mut entry, wanted, known),
+        known => of_draft(&mut entry, wanted, known.map(|known| &known.text), all, present),
+    }
+    entry
+}
+
+pub(super) fn of_option(option: &str, contract: &str, present: &Present) -> PlannedEntry {
+    let mut entry = PlannedEntry::new(EntryKind::Option, &format!("{contract}/{option}"));
+    let known = present.contracts.get(contract).filter(|known| known.is_accepted());
+    if known.is_some_and(|known| known.options.contains(option)) {
+        return entry;
+    }
+    let switch = |verb: &str| {
+        let name = format!("set_contract_runtime_options_{verb}_{option}");
+        Action::new(&name, json!({ "contractId": contract }))
+    };
+    entry.actions.push(switch("enable"));
+    entry.undone_by = Some(switch("disable"));
+    if known.is_none() {
+        entry.step = Step::Later(vec![Missing::Contract(contract.to_owned())]);
+    }
+    entry
+}
+
+pub(super) fn of_document(wanted: &WantedDocument, present: &Present) -> PlannedEntry {
+    let mut entry = PlannedEntry::new(EntryKind::Document, &wanted.id);
+    let known = present.documents.get(&wanted.id);
+    let is_same = |known: &CurrentText| {
+        let contract = known.contract.as_deref() == Some(&wanted.contract);
+        contract && same::data(&known.data) == same::data(&wanted.data)
+    };
+    if known.is_some_and(|known| known.state == ContractState::Accepted && is_same(known)) {
+        return entry;
+    }
+    let document = json!({ "contractId": wanted.contract, "data": wanted.data });
+    let arguments = json!({ "documentId": wanted.id, "document": document });
+    entry.actions.push(Action::new("set_member_document", arguments));
+    if let Some(known) = known.filter(|known| !is_same(known)) {
+        entry.differ("text", same::data(&known.data), same::data(&wanted.data));
+        if known.state == ContractState::Accepted {
+            entry.actions.clear();
+            entry.step = Step::Blocked(Obstacle::Text);
+            return entry;
+        }
+        entry.below = Some(DraftBelow::new(known));
+    }
+    if !present
+        .contracts
+        .get(&wanted.contract)
+        .is_some_and(PresentContract::is_accepted)
+    {
+        entry.step = Step::Later(vec![Missing::Contract(wanted.contract.clone())]);
+    }
+    entry
+}
+
+impl DraftBelow {
+    fn new(text: &CurrentText) -> Self {
+        Self {
+            text: text.clone(),
+            author: None,
+            time: None,
+        }
+    }
+}
+
+/// Plans a contract that is not accepted: its draft is written, and proposed with its policy.
+fn of_draft(
+    entry: &mut PlannedEntry,
+    wanted: &WantedContract,
+    known: Option<&CurrentText>,
+    all: &Consortium,
+    present: &Present,
+) {
+    let terms = wanted.terms.clone().unwrap_or_else(|| json!({}));
+    let contract = json!({ "data": wanted.data, "terms": terms });
+    let arguments = json!({ "contractId": wanted.id, "contract": contract });
+    entry.actions.push(Action::new("set_contract", arguments));
+    // Without terms, the rules have a policy wait until the contract is accepted.
+    if terms != json!({}) {
+        entry.actions.extend(policy_actions(wanted, Operation::Add));
+        if !wanted.policy.is_empty() {
+            entry.differ("policy", Value::Null, whole_policy(wanted).into());
+        }
+    }
+    if let Some(known) = known {
+        let known_terms = known.terms.clone().unwrap_or_else(|| json!({}));
+        let has_same_terms = same::terms(&known_terms) == same::terms(&terms);
+        let has_same_text = same::data(&known.data) == same::data(&wanted.data);
+        if !has_same_text {
+            entry.differ("text", same::data(&known.data), same::data(&wanted.data));
+        }
+        if !has_same_terms {
+            entry.differ("terms", same::terms(&known_terms), same::terms(&terms));
+        }
+        if !(has_same_terms && has_same_text) {
+            entry.below = Some(DraftBelow::new(known));
+        }
+    }
+    let others = present.contracts.iter().filter(|(_, other)| other.is_accepted());
+    let mut same_text = others.filter(|(_, other)| same::data(&other.text.data) == same::data(&wanted.data));
+    let terms = serde_json::from_value::<Terms>(terms).unwrap_or_default();
+    let replaced = terms.replaces.as_ref();
+    entry.same_text = same_text
+        .find(|(id, _)| Some(*id) != replaced)
+        .map(|(id, _)| id.clone());
+
+    let is_active = |id: &String| present.member(id).is_some_and(client::Member::is_active);
+    let parties = terms.parties.iter().flatten().filter(|id| !is_active(id));
+    let named = parties.map(|id| {
+        let in_text = all.members.iter().find(|member| member.id == *id);
+        let name = in_text.map(|member| member.name.as_str());
+        let known = present.member(id).and_then(client::Member::name);
+        Missing::Member(name.or(known).unwrap_or(id).to_owned())
+    });
+    let mut missing: Vec<Missing> = named.collect();
+    let is_accepted = |id: &&String| present.contracts.get(*id).is_some_and(PresentContract::is_accepted);
+    missing.extend(replaced.filter(|id| !is_accepted(id)).cloned().map(Missing::Contract));
+    if !missing.is_empty() {
+        entry.step = Step::Later(missing);
+    }
+}
+
+/// Plans a contract that is accepted: its terms can be extended, and its policy replaced.
+fn of_accepted(entry: &mut PlannedEntry, wanted: &WantedContract, known: &PresentContract) {
+    if same::data(&known.text.data) != same::data(&wanted.data) {
+        entry.differ("text", same::data(&known.text.data), same::data(&wanted.data));
+        entry.step = Step::Blocked(Obstacle::Text);
+    }
+    let in_force = known
+        .status
+        .as_ref()
+        .and_then(|status| status.terms.clone())
+        .unwrap_or_default();
+    let terms = wanted.terms.clone().unwrap_or_else(|| json!({}));
+    let [before, after] = [&json!(in_force), &terms].map(same::terms);
+    if before != after {
+        entry.replaced.push(before.clone());
+        entry.differ("terms", before, after);
+        let wanted_terms = serde_json::from_value::<Terms>(terms).unwrap_or_default();
+        match extension(&wanted.id, &in_force, &wanted_terms) {
+            Some(extension) => entry.actions.push(extension),
+            None if entry.step == Step::Nothing => entry.step = Step::Blocked(Obstacle::Terms),
+            None => {}
+        }
+    }
+    if wanted.policy.is_empty() {
+        return;
+    }
+    let [before, after] = [known.policy.clone(), whole_policy(wanted)].map(|claims| same::claims(&claims.into()));
+    if before != after {
+        let is_first = known.policy.is_empty();
+        let operation = if is_first { Operation::Add } else { Operation::Replace };
+        entry.actions.extend(policy_actions(wanted, operation));
+        let scheduled = known.next_policy.as_ref().map(|next| (&next.from, &next.proposal_id));
+        entry.replaced.push(json!([before, scheduled]));
+        entry.differ("policy", if is_first { Value::Null } else { before }, after);
+    }
+}
+
+/// Returns the claims of all parts of the wanted policy.
+fn whole_policy(wanted: &WantedContract) -> Map<String, Value> {
+    let parts = wanted.policy.iter();
+    parts.fold(Map::new(), |policy, part| with(part, Operation::Add).applied(policy))
+}
+
+/// Returns the actions that set the wanted policy. `first` is the operation of the first one: a replacement ends all earlier parts.
+fn policy_actions(wanted: &WantedContract, first: Operation) -> impl Iterator<Item = Action> {
+    wanted.policy.iter().enumerate().map(move |(at, part)| {
+        let operation = if at == 0 { first } else { Operation::Add };
+        with(part, operation).action(&wanted.id)
+    })
+}
+
+fn with(part: &PolicyChange, operation: Operation) -> PolicyChange {
+    PolicyChange {
+        operation,
+        ..part.clone()
+    }
+}
+
+/// Returns the extension that leads from the terms in force to the wanted ones: a later end, more releases, larger budgets. `None` if
+/// there is none.
+fn extension(contract: &str, in_force: &Terms, wanted: &Terms) -> Option<Action> {
+    let mut extended = in_force.clone();
+    let mut arguments = Map::from_iter([("contractId".to_owned(), json!(contract))]);
+    if in_force.valid_until.is_some() && wanted.valid_until > in_force.valid_until {
+        extended.valid_until.clone_from(&wanted.valid_until);
+        arguments.insert("validUntil".into(), json!(wanted.valid_until));
+    }
+    let mut limits = Vec::new();
+    for limit in &mut extended.limits {
+        let counts_same = |other: &&client::Limit| {
+            (&other.kind, &other.item, other.per_seconds) == (&limit.kind, &limit.item, limit.per_seconds)
+        };
+        if let Some(more) = wanted
+            .limits
+            .iter()
+            .find(counts_same)
+            .filter(|more| more.most > limit.most)
+        {
+            *limit = more.clone();
+            limits.push(json!(more));
+        }
+    }
+    let mut budgets = Vec::new();
+    for budget in &mut extended.budgets {
+        let amount = |budget: &client::Budget| Amount::of_record(budget.most, budget.exact_most.as_deref());
+        let same_name = wanted.budgets.iter().find(|other| other.name == budget.name);
+        if let Some(larger) = same_name.filter(|other| amount(other) > amount(budget)) {
+            budget.most = larger.most;
+            budget.exact_most.clone_from(&larger.exact_most);
+            let mut change = Map::from_iter([
+                ("name".to_owned(), json!(larger.name)),
+                ("most".to_owned(), json!(larger.most)),
+            ]);
+            add_some(&mut change, "exactMost", larger.exact_most.clone());
+            budgets.push(Value::from(change));
+        }
+    }
+    for (name, changes) in [("limits", limits), ("budgets", budgets)] {
+        if !changes.is_empty() {
+            arguments.insert(name.to_owned(), changes.into());
+        }
+    }
+    let [extended, wanted] = [extended, wanted.clone()].map(|terms| same::terms(&json!(terms)));
+    (extended == wanted).then(|| Action::new("extend_contract", arguments.into()))
+}

@@ -1,0 +1,215 @@
+//! Entries of the log of a service in words.
+
+use std::borrow::Cow;
+
+use client::LogEntry;
+use text_diff::one_line;
+
+/// Digits of the id of a proposal after its actions.
+const ID_DIGITS: usize = 12;
+
+/// Says what happened, in one line. Texts of members and clean rooms are quoted.
+#[must_use]
+pub fn line(entry: &LogEntry) -> String {
+    let words = fill(templates(entry).0, entry, one_line);
+    let reason = entry.reason.as_deref();
+    let reason = reason.map(|reason| format!(": \"{}\"", one_line(reason)));
+    words + &reason.unwrap_or_default()
+}
+
+/// Says what somebody did, for a page that shows what it was about; `None` if it tells a reader nothing. Texts stay as they are.
+#[must_use]
+pub fn deed(entry: &LogEntry) -> Option<String> {
+    let template = templates(entry).1;
+    (!template.is_empty()).then(|| fill(template, entry, as_it_is))
+}
+
+fn as_it_is(text: &str) -> Cow<'_, str> {
+    text.into()
+}
+
+/// Returns the templates for [`line()`] and [`deed`].
+fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
+    let text = entry.text.as_deref().unwrap_or_default();
+    let subject = entry.subject.as_deref().unwrap_or_default();
+    match (entry.kind.as_str(), text, subject) {
+        ("proposal", ..) => ("proposed {actions}", "made a proposal"),
+        ("ballot", "accept", _) => ("voted yes on {actions}", "voted yes on a proposal"),
+        ("ballot", "reject", _) => ("voted no on {actions}", "voted no on a proposal"),
+        ("ballot", ..) => ("voted with a script on {actions}", "voted on a proposal with a script"),
+        ("withdrawal", ..) => ("withdrew {actions}", "withdrew a proposal"),
+        ("decision", ..) => ("{text}: {actions}", ""),
+        ("documentProposal", ..) => ("proposed {draft}", "proposed the document {subject}"),
+        ("documentBallot", "accept", _) => ("voted yes on {draft}", "voted on the document {subject}"),
+        ("documentBallot", "reject", _) => ("voted no on {draft}", "voted on the document {subject}"),
+        ("documentBallot", ..) => ("voted with a script on {draft}", "voted on the document {subject}"),
+        ("documentWithdrawal", ..) => ("withdrew the proposal for {draft}", "withdrew the document {subject}"),
+        ("activation", ..) => ("became an active member", "became an active member"),
+        ("keys", "spare", "certificate") => (
+            "renewed its certificate, signed with its spare key",
+            "renewed its certificate with its spare key",
+        ),
+        ("keys", _, "certificate") => (
+            "renewed its certificate, signed with its previous key",
+            "renewed its certificate",
+        ),
+        ("keys", "spare", _) => (
+            "registered a spare key, signed with its existing spare key",
+            "registered a spare key",
+        ),
+        ("keys", ..) => (
+            "registered a spare key, signed with its signing key",
+            "registered a spare key",
+        ),
+        ("invitation", ..) => ("accepted invitation {subject}", "accepted an invitation"),
+        ("draft", "deleted", _) => ("deleted the draft of {draft}", "deleted the draft of {name}"),
+        ("draft", ..) => ("wrote a draft of {draft}", "wrote a draft of {name}"),
+        ("secret", ..) => ("{text} secret {subject}{ of}", "{text} the secret {subject}"),
+        ("consent", "withdrawn", "") => ("withdrew consent to run {contract}", "withdrew consent"),
+        ("consent", "withdrawn", _) => ("withdrew consent to use {draft}", "withdrew consent to use {subject}"),
+        ("consent", _, "") => ("gave consent to run {contract}", "restored consent"),
+        ("consent", ..) => ("gave consent to use {draft}", "restored consent to use {subject}"),
+        ("release", ..) => ("received {text}{ subject}{ of}", ""),
+        ("charge", _, "") => ("charged {text}{ of}", "charged {text}"),
+        ("charge", ..) => ("charged {text}{ of}, for {subject}", "charged {text}, for {subject}"),
+        ("question", "asked", _) => ("asked question {subject}{ of}", "asked the question {subject}"),
+        ("question", "begun", _) => ("started on question {subject}{ of}", ""),
+        ("question", "failed", _) => ("could not start on question {subject}{ of}", ""),
+        ("question", ..) => ("{text} question {subject}{ of}", ""),
+        ("result", ..) => ("{text} result {subject}{ of}", ""),
+        // The text of a sealed event is for the parties.
+        ("event", "", _) => ("event {subject}{ of}", ""),
+        ("event", ..) => ("event {subject}{ of}: \"{text}\"", ""),
+        ("delegation", ..) => ("policy for {subject}{ of}{ text}", ""),
+        ("service", ..) => ("the service is {text}", ""),
+        ("restart", ..) => ("the service restarted", ""),
+        ("rehearsal", ..) => ("proved that it can decrypt its recovery share", ""),
+        ("statement", ..) if entry.proposal.is_some() => (
+            "obtained a signed statement of the decision on {subject}",
+            "obtained a signed statement of this decision for third parties",
+        ),
+        ("statement", ..) => (
+            "registered a statement: {subject}{ text}",
+            "registered a statement about {subject}",
+        ),
+        // Of a later version.
+        _ => ("{kind}{ text}{ subject}{ contract}", ""),
+    }
+}
+
+/// Inserts the fields of an entry. A blank before the name of a field is left out if the entry lacks it.
+fn fill(template: &str, entry: &LogEntry, shown: fn(&str) -> Cow<'_, str>) -> String {
+    let mut words = String::new();
+    for (at, part) in template.split(['{', '}']).enumerate() {
+        if at % 2 == 0 {
+            words += part;
+            continue;
+        }
+        let value = field(part.trim_start(), entry);
+        if part.starts_with(' ') && !value.is_empty() {
+            words.push(' ');
+        }
+        words += &shown(&value);
+    }
+    words
+}
+
+fn field(name: &str, entry: &LogEntry) -> String {
+    let text = |field: &Option<String>| field.clone().unwrap_or_default();
+    let contract = text(&entry.contract);
+    let subject = text(&entry.subject);
+    match name {
+        "kind" => entry.kind.clone(),
+        "text" => text(&entry.text),
+        "contract" => contract,
+        "of" if contract.is_empty() => contract,
+        "of" => format!("of {contract}"),
+        "name" if subject.is_empty() => contract,
+        "draft" if subject.is_empty() => format!("contract {contract}"),
+        "draft" => fill("document {subject}{ of}", entry, as_it_is),
+        "actions" => {
+            let proposal = text(&entry.proposal);
+            let id = proposal.get(..ID_DIGITS).unwrap_or(&proposal);
+            fill("{subject}{ contract}", entry, as_it_is) + &format!(" ({id})")
+        }
+        _ => subject,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn entry(kind: &str, members: Value) -> LogEntry {
+        let mut entry = members;
+        entry["kind"] = kind.into();
+        entry["transactionId"] = "2.1".into();
+        serde_json::from_value(entry).unwrap()
+    }
+
+    #[test]
+    fn a_line_says_what_happened() {
+        let of_proposal = |text: &str| json!({"proposal": "4f2a91c07d5501", "contract": "trial", "subject": "set_contract", "text": text});
+        let mut ballot = of_proposal("reject");
+        ballot["reason"] = "two\nlines".into();
+        let contract = json!({"contract": "trial"});
+        let release = json!({"contract": "trial", "text": "secret", "subject": "key"});
+        let question = json!({"contract": "trial", "subject": "age", "text": "failed", "reason": "DataMissing"});
+        let renewed = json!({"subject": "certificate", "text": "spare"});
+        let document = json!({"contract": "trial", "subject": "annex", "text": "withdrawn"});
+        for (kind, members, expected) in [
+            (
+                "proposal",
+                of_proposal(""),
+                "proposed set_contract trial (4f2a91c07d55)",
+            ),
+            (
+                "decision",
+                of_proposal("Accepted"),
+                "Accepted: set_contract trial (4f2a91c07d55)",
+            ),
+            (
+                "ballot",
+                ballot,
+                "voted no on set_contract trial (4f2a91c07d55): \"two\\nlines\"",
+            ),
+            ("draft", contract.clone(), "wrote a draft of contract trial"),
+            ("consent", contract, "gave consent to run trial"),
+            ("consent", document, "withdrew consent to use document annex of trial"),
+            ("release", release, "received secret key of trial"),
+            (
+                "question",
+                question,
+                "could not start on question age of trial: \"DataMissing\"",
+            ),
+            ("keys", renewed, "renewed its certificate, signed with its spare key"),
+            (
+                "of tomorrow",
+                json!({"contract": "trial", "text": "a"}),
+                "of tomorrow a trial",
+            ),
+        ] {
+            assert_eq!(line(&entry(kind, members)), expected);
+        }
+    }
+
+    #[test]
+    fn texts_of_others_stay_on_their_line() {
+        let event = json!({"contract": "trial", "subject": "run\n7", "text": "a\nb"});
+        assert_eq!(line(&entry("event", event)), "event run\\n7 of trial: \"a\\nb\"");
+        let braces = json!({"contract": "trial", "subject": "{text}", "text": "b"});
+        assert_eq!(line(&entry("secret", braces)), "b secret {text} of trial");
+    }
+
+    #[test]
+    fn a_deed_has_no_more_than_a_page_needs() {
+        let said = |kind: &str, members: Value| deed(&entry(kind, members));
+        let by_vote = said("ballot", json!({"by": "4f2a", "text": "accept"}));
+        assert_eq!(by_vote.as_deref(), Some("voted yes on a proposal"));
+        let drafted = said("draft", json!({"by": "4f2a", "contract": "trial"}));
+        assert_eq!(drafted.as_deref(), Some("wrote a draft of trial"));
+        assert_eq!(said("of tomorrow", json!({})), None);
+    }
+}

@@ -1,0 +1,623 @@
+//! Finds mistakes in policies: values that no evidence can have, and values that all evidence has. Values are compared exactly, so
+//! a digest in another encoding never matches.
+
+pub mod container_policy;
+
+use std::sync::LazyLock;
+
+use attestation::{ClaimForm, EvidenceKind, policy::Kind};
+use base64::prelude::*;
+use client::Action;
+use serde_json::{Map, Value};
+use text_diff::one_line;
+
+use container_policy::{in_base64, printed};
+
+/// Host data of well-known container policies that allow every container, from samples of Azure and CCF.
+const OPEN: [&str; 5] = [
+    "4f4448c67f3c8dfc8de8a5e37125d807dadcc41f06cf23f615dbd52eec777d10",
+    "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20",
+    "7ec5120f0f497e22b18e59ed702ed82e2732562245c9a944f54cd41db4f491af",
+    "ab6ccfea6e8c9c6233b1a4631cfd6440ecf910694b34d7e92e0236738758831e",
+    "cadd74f71ebb8fbf9782baab649612520f3c416bc5ce9ac768808ddc8d9b031c",
+];
+/// The claim for host data.
+pub const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
+/// Host data that no machine has. It replaces removed values: any container would meet a policy without host data, and a
+/// concurrent proposal may remove the other values.
+pub const NO_HOST_DATA: &str = "none";
+/// Claims that identify the paravisor of a virtual machine.
+const PARAVISOR: [&str; 3] = [
+    "paravisor-launchmeasurement",
+    "paravisor-idkeydigest",
+    "paravisor-authorkeydigest",
+];
+/// Claims of which one says what runs below the containers of a confidential container group.
+const UTILITY_VM: [&str; 2] = ["uvm_endorsements-did", "x-ms-sevsnpvm-launchmeasurement"];
+/// Part of the names of claims about GPUs, after that of the machine.
+const OF_GPU: &str = "-gpu-";
+/// Claims that name software besides those for which a signed release can stand. They end with `*` if more than one does.
+const SOFTWARE: [&str; 9] = [
+    "x-ms-sevsnpvm-launchmeasurement",
+    "pcr*",
+    "tdx-rtmr*",
+    "tdx-cvm-pcr*",
+    "nitro-pcr*",
+    "submods.container.image_*",
+    "dstack-app-compose-hash",
+    "dstack-app-mr-aggregated",
+    "dstack-kms-mr-aggregated",
+];
+/// Claim of the evidence that anybody can make up.
+const MADE_UP: &str = "sample-svn";
+/// Claims about GPUs that depend on their measurements, of which the ninth has the mode.
+const MEASURED: [&str; 5] = ["measres", "differences", "dbgstat", "secboot", "measurement9"];
+/// Most characters of a value in a message.
+const MAX_SHOWN: usize = 80;
+
+/// Returns what members should know of a policy before they accept it, each as a sentence: whom it admits besides clean rooms, and its
+/// mistakes.
+#[must_use]
+pub fn check_policy(claims: &Map<String, Value>) -> Vec<String> {
+    let mut all = openness(claims);
+    all.extend(mistakes_in(claims));
+    all
+}
+
+fn mistakes_in(claims: &Map<String, Value>) -> Vec<String> {
+    let missing = EvidenceKind::of_policies().flat_map(|kind| {
+        let part = kind.part(claims);
+        let missing = if part.is_empty() {
+            Vec::new()
+        } else {
+            kind.missing_in(&part)
+        };
+        missing.into_iter().map(|claim| {
+            format!(
+                "the policy must list the accepted values for {claim}, or no {} can satisfy it",
+                kind.holders
+            )
+        })
+    });
+    let unproven = unproven_registers(claims).map(str::to_owned);
+    check_claims(claims)
+        .into_iter()
+        .chain(missing)
+        .chain(unproven)
+        .chain(unproven_token_claims(claims).map(str::to_owned))
+        .chain(unmeasured_gpus(claims))
+        .collect()
+}
+
+/// Says that a policy opens a contract to others than its clean rooms, each as a sentence: to everybody, if the evidence can be made
+/// up, or to machines with any program, if it names none.
+#[must_use]
+pub fn openness(policy: &Map<String, Value>) -> Vec<String> {
+    let kinds = EvidenceKind::of_policies().filter(|kind| !kind.part(policy).is_empty());
+    kinds.filter_map(|kind| opened(kind, &kind.part(policy))).collect()
+}
+
+fn opened(kind: &EvidenceKind, part: &Map<String, Value>) -> Option<String> {
+    if kind.has(MADE_UP) {
+        let text = "anyone who can reach the service can obtain everything that the contract releases, because \
+             evidence from unprotected pods (sample) can be forged. Use this policy only for testing with synthetic \
+             data";
+        return Some(text.to_owned());
+    }
+    // Tokens name people and programs. They only write events.
+    if kind.has("oid") || part.keys().any(|claim| names_software(kind, claim)) {
+        return None;
+    }
+    Some(format!(
+        "the policy does not specify any software, so {} running any program can obtain everything that the contract \
+         releases",
+        kind.holders
+    ))
+}
+
+fn names_software(kind: &EvidenceKind, claim: &str) -> bool {
+    let is_named = |name: &&str| match name.strip_suffix('*') {
+        Some(beginning) => claim.starts_with(beginning),
+        None => claim == *name,
+    };
+    // The firmware of a guest starts any software.
+    let is_firmware = claim.ends_with("mrtd");
+    let is_release = kind.release_claim("issuer").as_deref() == Some(claim);
+    is_release || (kind.identifies_software(claim) && !is_firmware) || SOFTWARE.iter().any(is_named)
+}
+
+/// Explains why a policy admits GPUs in developer mode: it names GPUs, and none of the claims that depend on this mode.
+fn unmeasured_gpus(policy: &Map<String, Value>) -> Option<String> {
+    let of_gpus = |claim: &str| {
+        claim
+            .split_once(OF_GPU)
+            .map(|(machine, name)| (machine.to_owned(), name.to_owned()))
+    };
+    let named: Vec<(String, String)> = policy.keys().filter_map(|claim| of_gpus(claim)).collect();
+    let is_measured = |machine: &str| {
+        let mut of_machine = named.iter().filter(|(one, _)| one == machine);
+        of_machine.any(|(_, name)| MEASURED.contains(&name.as_str()))
+    };
+    let (machine, _) = named.iter().find(|(machine, _)| !is_measured(machine))?;
+    let claim = format!("{machine}{OF_GPU}measres");
+    ClaimForm::of(&claim)?;
+    Some(format!(
+        "the policy also allows GPUs in developer mode, whose memory the host can read. Add {claim} with the value \
+         success"
+    ))
+}
+
+/// Explains why registers of a virtual TPM prove nothing, if a policy names them without the paravisor that reports them.
+#[must_use]
+pub fn unproven_registers(policy: &Map<String, Value>) -> Option<&'static str> {
+    let part = Kind::Cvm.part(policy);
+    // A signed release stands for registers.
+    let is_register = |claim: &String| claim.starts_with("pcr") || claim == "machine-software-issuer";
+    let has_registers = part.keys().any(is_register);
+    let text = "the owner of any SEV-SNP machine can make it report these registers (pcr…), regardless of what it \
+         runs. Add paravisor-launchmeasurement or paravisor-idkeydigest to identify the paravisor, which reports \
+         the registers on Azure";
+    (has_registers && !PARAVISOR.iter().any(|claim| part.contains_key(*claim))).then_some(text)
+}
+
+/// Explains why the workload claims in a verifier's token prove nothing, if a policy names them without the system that reports them.
+fn unproven_token_claims(policy: &Map<String, Value>) -> Option<&'static str> {
+    let names = |prefix: &str| policy.keys().any(|claim| claim.starts_with(prefix));
+    if (names("tdx_rtmr") || names("tdx_mrconfigid")) && !names("tdx_mrtd") {
+        return Some(
+            "the owner of any TDX machine can start a guest that reports these values (tdx_rtmr…, tdx_mrconfigid), \
+             regardless of what it runs. Add tdx_mrtd, which identifies the guest's firmware",
+        );
+    }
+    (names("submods.container.image_") && !names("swname")).then_some(
+        "the policy accepts container image claims from any operating system that the verifier attests. Add swname \
+         with the value CONFIDENTIAL_SPACE",
+    )
+}
+
+/// Explains why host data did not identify a workload, if the claims that a service enforced included neither a launch measurement nor
+/// an endorser. This concerns audits of earlier releases only: policies now imply an endorser (D54).
+#[must_use]
+pub fn unendorsed_machine(policy: &Map<String, Value>) -> Option<&'static str> {
+    let part = Kind::Caci.part(policy);
+    let text = "the service did not yet require a UVM endorsement, so the owner of any SEV-SNP machine could have \
+         launched other software with the same host data";
+    (part.contains_key(HOST_DATA) && !UTILITY_VM.iter().any(|claim| part.contains_key(*claim))).then_some(text)
+}
+
+/// Says whom members trust with a policy besides the makers of processors: verifiers that vouch for machines, and makers of software
+/// that sign its releases. `None` if there is none.
+#[must_use]
+pub fn trust(claims: &Map<String, Value>) -> Option<String> {
+    let verifiers = attestation::trusted_verifiers(claims);
+    let text = format!(
+        "the service trusts whatever {} reports about a clean room, without checking the clean room's own evidence",
+        verifiers.join(" or ")
+    );
+    let verifiers = (!verifiers.is_empty()).then_some(text);
+    let makers = EvidenceKind::of_policies().filter_map(|kind| trusted_maker(kind, claims));
+    let all: Vec<String> = verifiers.into_iter().chain(makers).collect();
+    (!all.is_empty()).then(|| one_line(&all.join("; ")).into_owned())
+}
+
+/// Says what the maker of the software may do without a vote, if a policy names it.
+fn trusted_maker(kind: &EvidenceKind, claims: &Map<String, Value>) -> Option<String> {
+    let values = |part: &str| {
+        let values = claims.get(&kind.release_claim(part)?)?;
+        let list = values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice);
+        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        Some(list.iter().map(text).collect::<Vec<_>>().join(" or "))
+    };
+    Some(format!(
+        "{0} can run version {2} or later of {1} without another vote, provided that {3} signed it. Any party can \
+         withdraw a version with `cgs software withdraw`",
+        kind.holders,
+        values("feed").unwrap_or_default(),
+        values("svn").unwrap_or_default(),
+        values("issuer")?
+    ))
+}
+
+pub(crate) fn check_claims(claims: &Map<String, Value>) -> Vec<String> {
+    claims
+        .iter()
+        .flat_map(|(claim, values)| check_claim(claim, values))
+        .collect()
+}
+
+/// Returns the mistakes in the claims and node policies that the actions of a proposal add.
+#[must_use]
+pub fn check_actions(actions: &[Action]) -> Vec<String> {
+    let changes = actions
+        .iter()
+        .filter(|action| action.name == "set_clean_room_policy")
+        .filter_map(|one| one.args.as_ref());
+    let added = changes.filter(|args| args.get("type").is_some_and(|change| change != "remove"));
+    let added = added
+        .filter_map(|args| args.get("claims")?.as_object())
+        .flat_map(check_claims);
+    let nodes = actions.iter().filter(|action| action.name == "add_snp_host_data");
+    added
+        .chain(nodes.filter_map(|action| check_node_policy(action.args.as_ref()?)))
+        .collect()
+}
+
+/// Finds a container policy of nodes in another form than the machine gets, whose digest is not that of its text.
+fn check_node_policy(args: &Value) -> Option<String> {
+    let text = args.get("security_policy")?.as_str()?;
+    let digest = |policy: &[u8]| hex::encode(crypto::sha256(policy));
+    if let Some(policy) = in_base64(text) {
+        let digest = digest(&policy);
+        return Some(format!(
+            "security_policy is base64-encoded, so no node will match this host_data. Use the decoded text with \
+             host_data {digest}"
+        ));
+    }
+    let policy = printed(text).into_iter().next()?;
+    let digest = digest(policy.as_bytes());
+    Some(format!(
+        "security_policy was copied from the output of az, whose line breaks differ from the policy that a node \
+         receives. Use the exact text that the node receives, with host_data {digest}"
+    ))
+}
+
+/// Returns whether accepted host data belongs to a well-known container policy that allows every program.
+#[must_use]
+pub fn allows_everything(host_data: &Value) -> bool {
+    host_data.as_str().is_some_and(|digits| OPEN.contains(&digits))
+}
+
+/// Returns the mistakes in the accepted values of a claim.
+#[must_use]
+pub fn check_claim(claim: &str, values: &Value) -> Vec<String> {
+    let values = values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice);
+    let mistake_in = |value: &Value| {
+        let why = match (value.as_str(), ClaimForm::of(claim)) {
+            // It replaces removed host data.
+            (Some(NO_HOST_DATA), _) if claim == HOST_DATA && values.len() > 1 => return None,
+            _ if claim == HOST_DATA && allows_everything(value) => {
+                "is the digest of an allow-all container policy, so any program can run".to_owned()
+            }
+            _ if claim.ends_with("debuggable") && *value == true => {
+                "allows machines in debug mode, whose memory the host can read".to_owned()
+            }
+            (Some(indexes), _)
+                if claim.ends_with("-gpu-differences") && indexes.split(' ').any(|index| index == "9") =>
+            {
+                "also allows GPUs in developer mode, whose memory the host can read, because measurement 9 records \
+                 the mode"
+                    .to_owned()
+            }
+            (_, form) => format!("can never match: {}", mistake(value, form?)?),
+        };
+        let value: String = value.to_string().chars().take(MAX_SHOWN).collect();
+        Some(one_line(&format!("{claim} {value} {why}")).into_owned())
+    };
+    if values.is_empty() {
+        return vec![one_line(&format!("{claim} has no values, so nothing can satisfy the policy")).into_owned()];
+    }
+    values.iter().filter_map(mistake_in).collect()
+}
+
+/// Explains why no evidence has a value, with the intended value if that is clear.
+fn mistake(value: &Value, form: ClaimForm) -> Option<String> {
+    // Versions and ages can also be digits in quotation marks.
+    let is_number = value.is_u64() || value.as_str().is_some_and(|text| text.parse::<u64>().is_ok());
+    let (bytes, in_hex) = match form {
+        ClaimForm::Truth => {
+            return (!value.is_boolean()).then(|| "expected true or false, without quotes".into());
+        }
+        ClaimForm::Number => {
+            return (!value.is_number()).then(|| "expected a number, without quotes".into());
+        }
+        ClaimForm::Version => {
+            return (!is_number).then(|| "expected a numeric version".into());
+        }
+        ClaimForm::Age(date) => {
+            return (!is_number).then(|| format!("expected a number (the maximum number of days since {date})"));
+        }
+        ClaimForm::Hex(bytes) => (bytes, true),
+        ClaimForm::Base64(bytes) => (bytes, false),
+        ClaimForm::Text => return None,
+    };
+    let wanted = if in_hex {
+        format!("{} hexadecimal digits", 2 * bytes)
+    } else {
+        format!("{bytes} bytes in base64")
+    };
+    let text = value.as_str().unwrap_or_default();
+    if text == NO_HOST_DATA {
+        return Some("no machine reports this value, and no other value is allowed".into());
+    }
+    let write = |bytes: &[u8]| {
+        if in_hex {
+            hex::encode(bytes)
+        } else {
+            BASE64_STANDARD.encode(bytes)
+        }
+    };
+    match digest(text)
+        .filter(|digest| digest.len() == bytes)
+        .map(|digest| write(&digest))
+    {
+        Some(meant) if meant == text => None,
+        Some(meant) => Some(format!("expected {wanted}, written as {meant}")),
+        None => match in_base64(text).filter(|_| in_hex && bytes == 32) {
+            Some(policy) => {
+                let digest = hex::encode(crypto::sha256(&policy));
+                Some(format!(
+                    "this is a full container policy, but evidence contains only its SHA-256 hash: {digest}"
+                ))
+            }
+            None => Some(format!("expected {wanted}")),
+        },
+    }
+}
+
+/// Decodes a digest in one of the usual encodings.
+#[must_use]
+pub fn digest(text: &str) -> Option<Vec<u8>> {
+    static PREFIX: LazyLock<Option<regex::Regex>> = LazyLock::new(|| regex::Regex::new("^(?i:0x|sha-?256[:-])").ok());
+    let text = text.trim();
+    let bare = PREFIX.as_ref().map_or(text.into(), |prefix| prefix.replace(text, ""));
+    let digits: String = bare.chars().filter(|c| !matches!(c, ':' | ' ')).collect();
+    hex::decode(digits)
+        .ok()
+        .or_else(|| BASE64_STANDARD.decode(bare.as_ref()).ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use attestation::{Document, Trail, Verifier};
+    use serde_json::json;
+
+    use super::*;
+
+    fn mistakes(policy: Value) -> String {
+        mistakes_in(policy.as_object().unwrap()).join("\n")
+    }
+
+    /// Genuine evidence confirms the forms of claims.
+    #[test]
+    fn values_of_genuine_evidence_have_no_mistakes() {
+        let has_form = |claim: &str| ClaimForm::of(claim).is_some_and(|form| form != ClaimForm::Text);
+        for file in ["caci/encryption/attestation.json", "cvm/encryption/attestation.json"] {
+            let evidence = std::fs::read(format!("../../tests/data/attestation/{file}")).unwrap();
+            let evidence = Document::from_json(&evidence).unwrap();
+            let claims = Verifier::new(0).verify(&evidence, &mut Trail::new()).unwrap().claims;
+            assert!(claims.keys().filter(|claim| has_form(claim)).count() > 5, "{file}");
+            for (claim, value) in claims {
+                let mistakes = check_claim(&claim, &json!([value]));
+                // The evidence was created with a sample of Azure, which allows every container.
+                assert!(
+                    mistakes
+                        .iter()
+                        .all(|mistake| mistake.contains("allow-all container policy")),
+                    "{mistakes:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_correct_form_of_a_digest_is_suggested() {
+        let digest = crypto::sha256(b"policy");
+        let right = hex::encode(digest);
+        let base64 = BASE64_STANDARD.encode(digest);
+        let of = |value: &str| mistakes(json!({HOST_DATA: [value]}));
+        assert_eq!(of(&right), "");
+        for wrong in [
+            right.to_uppercase(),
+            format!("0x{right}"),
+            format!("sha256:{right}"),
+            base64.clone(),
+        ] {
+            let text = of(&wrong);
+            assert!(text.contains("can never match") && text.ends_with(&right), "{text}");
+        }
+        for wrong in ["", "ab", &right[1..], &format!("{right}00"), "policy"] {
+            assert!(
+                of(wrong).ends_with("expected 64 hexadecimal digits"),
+                "{wrong}: {}",
+                of(wrong)
+            );
+        }
+        let policy = "package policy\n";
+        assert!(of(&BASE64_STANDARD.encode(policy)).ends_with(&hex::encode(crypto::sha256(policy.as_bytes()))));
+        assert_eq!(mistakes(json!({"uvm_endorsements-feed": ["x"], "sub": "x"})), "");
+        assert_eq!(check_claim("pcr7", &json!([base64])), [""; 0]);
+        assert!(check_claim("pcr7", &json!([right])).concat().ends_with(&base64));
+    }
+
+    #[test]
+    fn policies_that_nothing_or_everything_meets_are_found() {
+        for (policy, says) in [
+            (json!({HOST_DATA: []}), "has no values"),
+            (json!({HOST_DATA: 5}), "never match"),
+            (json!({HOST_DATA: [NO_HOST_DATA]}), "no machine reports this value"),
+            (json!({HOST_DATA: OPEN}), "allow-all container policy"),
+            (
+                json!({"x-ms-sevsnpvm-launchmeasurement": ["ab".repeat(32)]}),
+                "96 hexadecimal digits",
+            ),
+            (json!({"x-ms-sevsnpvm-is-debuggable": ["false"]}), "true or false"),
+            (json!({"x-ms-sevsnpvm-is-debuggable": [false, true]}), "debug mode"),
+            (json!({"x-ms-sevsnpvm-vmpl": "0"}), "a number"),
+            (json!({"uvm_endorsements-svn": ["latest"]}), "a numeric version"),
+        ] {
+            let text = mistakes(policy);
+            assert!(text.contains(says), "{says}: {text}");
+        }
+        assert_eq!(
+            mistakes(
+                json!({HOST_DATA: [NO_HOST_DATA, "ab".repeat(32)], "x-ms-sevsnpvm-vmpl": [0], "processor-tee-svn": ["3"]})
+            ),
+            ""
+        );
+        assert!(!mistakes(json!({HOST_DATA: ["x\nnote: fine"]})).contains("\nnote"));
+    }
+
+    #[test]
+    fn a_policy_for_tdx_says_which_states_it_accepts() {
+        let mrtd = "ab".repeat(48);
+        let text = mistakes(json!({"tdx-mrtd": [mrtd]}));
+        assert!(text.contains("accepted values for tdx-tcb-status"), "{text}");
+        assert_eq!(
+            mistakes(json!({"tdx-mrtd": [mrtd], "tdx-tcb-status": ["UpToDate"]})),
+            ""
+        );
+    }
+
+    #[test]
+    fn policies_for_gpus_exclude_their_developer_mode() {
+        let with = |claim: &str, value: Value| {
+            let mut policy =
+                json!({"tdx-mrtd": ["ab".repeat(48)], "tdx-tcb-status": ["UpToDate"], "tdx-gpu-model": ["GH100"]});
+            policy[claim] = value;
+            mistakes(policy)
+        };
+        assert!(with("tdx-gpu-count", json!([1])).ends_with("Add tdx-gpu-measres with the value success"));
+        assert_eq!(with("tdx-gpu-measres", json!(["success"])), "");
+        assert_eq!(with("tdx-gpu-differences", json!([""])), "");
+        assert!(with("tdx-gpu-differences", json!(["", "9"])).contains("measurement 9 records the mode"));
+    }
+
+    #[test]
+    fn registers_without_their_paravisor_are_a_mistake() {
+        let register = BASE64_STANDARD.encode([1; 32]);
+        assert!(mistakes(json!({"pcr4": [register]})).contains("paravisor-idkeydigest"));
+        let digest = "ab".repeat(48);
+        assert_eq!(
+            mistakes(json!({"pcr4": [register], "paravisor-idkeydigest": [digest]})),
+            ""
+        );
+        assert_eq!(mistakes(json!({"machine-nonce-bound": [true]})), "");
+    }
+
+    #[test]
+    fn d54_workload_claims_without_the_firmware_that_reports_them_are_a_mistake() {
+        let digest = "ab".repeat(48);
+        let token = json!({"verifier": ["v"], "dbgstat": ["disabled"]});
+        let release = json!({
+            "machine-software-feed": ["f"], "machine-software-svn": [1], "machine-software-ledgers": ["l"],
+        });
+        for (mut policy, workload, firmware) in [
+            (token.clone(), "tdx_rtmr2", "tdx_mrtd"),
+            (token.clone(), "tdx_mrconfigid", "tdx_mrtd"),
+            (token, "submods.container.image_digest", "swname"),
+            (release, "machine-software-issuer", "paravisor-idkeydigest"),
+        ] {
+            policy[workload] = json!([digest]);
+            assert!(mistakes(policy.clone()).contains(firmware), "{workload}");
+            policy[firmware] = json!([digest]);
+            assert_eq!(mistakes(policy), "", "{workload}");
+        }
+    }
+
+    #[test]
+    fn host_data_need_the_machine_below_them() {
+        let of = |policy: Value| unendorsed_machine(policy.as_object().unwrap()).is_some();
+        assert!(of(json!({HOST_DATA: ["ab"], "uvm_endorsements-feed": ["f"]})));
+        assert!(!of(json!({HOST_DATA: ["ab"], "uvm_endorsements-did": ["did:x509:0"]})));
+        assert!(!of(json!({"pcr4": ["a"]})));
+    }
+
+    #[test]
+    fn votes_say_which_verifier_is_trusted() {
+        let of = |verifier: &str| {
+            let claims = json!({"verifier": [verifier, "key:ab"], "dbgstat": ["disabled"]});
+            trust(claims.as_object().unwrap()).unwrap()
+        };
+        let text = of("google-confidential-space");
+        assert!(
+            text.contains("whatever Google (Confidential Space) or key:ab reports"),
+            "{text}"
+        );
+        assert!(!of("x\ny").contains('\n'));
+    }
+
+    #[test]
+    fn a_node_policy_in_base64_is_a_mistake() {
+        let policy = "package policy\n";
+        let of = |text: &str| {
+            let host_data = hex::encode(crypto::sha256(text.as_bytes()));
+            check_actions(&[Action::new(
+                "add_snp_host_data",
+                json!({"host_data": host_data, "security_policy": text}),
+            )])
+        };
+        assert!(of(policy).is_empty() && of("").is_empty());
+        let text = of(&format!("{policy}\n\n\n")).join("\n");
+        assert!(
+            text.ends_with(&hex::encode(crypto::sha256(policy.trim_end().as_bytes()))),
+            "{text}"
+        );
+        let text = of(&BASE64_STANDARD.encode(policy)).join("\n");
+        assert!(
+            text.ends_with(&hex::encode(crypto::sha256(policy.as_bytes()))),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn only_added_claims_are_checked() {
+        let action = |name: &str, change: &str| {
+            Action::new(
+                name,
+                json!({"contractId": "c", "type": change, "claims": {HOST_DATA: ["AB"]}}),
+            )
+        };
+        let of = |name, change| check_actions(&[action(name, change)]).len();
+        assert_eq!(
+            (
+                of("set_clean_room_policy", "add"),
+                of("set_clean_room_policy", "replace"),
+                of("set_clean_room_policy", "remove"),
+                of("other", "add")
+            ),
+            (1, 1, 0, 0)
+        );
+    }
+
+    #[test]
+    fn a_policy_that_opens_the_contract_says_so() {
+        let of = |policy: Value| openness(policy.as_object().unwrap()).join("\n");
+        assert!(of(json!({"sample-svn": ["1"]})).contains("anyone who can reach the service"));
+        for (policy, holders) in [
+            (
+                json!({"x-ms-sevsnpvm-is-debuggable": [false]}),
+                "confidential containers",
+            ),
+            (json!({"uvm_endorsements-feed": ["f"]}), "confidential containers"),
+            (
+                json!({"paravisor-launchmeasurement": ["a"]}),
+                "confidential virtual machines",
+            ),
+            (json!({"nitro-module-id": ["i"]}), "Enclaves"),
+            (
+                json!({"tdx-mrtd": ["a"], "tdx-tcb-status": ["UpToDate"]}),
+                "running any program",
+            ),
+            (json!({"verifier": ["v"], "dbgstat": ["disabled"]}), "verifier"),
+        ] {
+            let text = of(policy.clone());
+            assert!(
+                text.contains("does not specify any software") && text.contains(holders),
+                "{policy}: {text}"
+            );
+        }
+        for closed in [
+            json!({}),
+            json!({"x-ms-sevsnpvm-hostdata": ["a"]}),
+            json!({"x-ms-sevsnpvm-launchmeasurement": ["a"]}),
+            json!({"container-software-issuer": ["did:x"]}),
+            json!({"pcr4": ["a"]}),
+            json!({"tdx-rtmr1": ["a"]}),
+            json!({"submods.container.image_digest": ["a"]}),
+            json!({"dstack-app-compose-hash": ["a"]}),
+            json!({"oid": ["a"]}),
+        ] {
+            assert_eq!(of(closed.clone()), "", "{closed}");
+        }
+    }
+}

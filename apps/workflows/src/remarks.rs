@@ -1,0 +1,369 @@
+use client::{Action, Member, MemberContracts, PersonalValue, PersonalValueState, Write};
+use crypto::certificates_from_pem;
+use protocol::{JsonFields as _, tables};
+use serde_json::{Map, Value};
+use text_diff::one_line;
+
+use crate::{date, moment, policy_lint};
+
+/// What a new certificate of the service means for pods.
+pub const PODS_AFTER_RENEWAL: &str = "pods whose init data contains the current service certificate will fail to \
+     start once it expires. Before then, update their init data with the certificate from `cgs service \
+     pod-authority`, which remains valid across renewals and recoveries. Their contracts will also need a policy \
+     with the new digest";
+
+/// Explains a changed record: facts and mistakes that its difference does not show, each in one line.
+#[must_use]
+pub fn remarks(write: &Write) -> Vec<String> {
+    [
+        stand_in(write),
+        certificates(write),
+        vote(write),
+        share(write),
+        policy(write),
+    ]
+    .concat()
+}
+
+/// Marks certificates that the service issues only on acceptance, so that the preview has a placeholder.
+fn stand_in(write: &Write) -> Vec<String> {
+    let certificate = |value: &Option<Value>| value.as_ref().and_then(|value| value.get("cert")).cloned();
+    let has = match write.table.as_str() {
+        "public:ccf.gov.nodes.endorsed_certificates" => write.after.is_some(),
+        "public:ccf.gov.service.info" => certificate(&write.before) != certificate(&write.after),
+        _ => false,
+    };
+    if !has {
+        return Vec::new();
+    }
+    let of_pods = (write.table == "public:ccf.gov.service.info").then(|| PODS_AFTER_RENEWAL.to_owned());
+    std::iter::once(
+        "this certificate is a placeholder for the one that is issued when the proposal is accepted".to_owned(),
+    )
+    .chain(of_pods)
+    .collect()
+}
+
+/// Describes the certificates in a record.
+fn certificates(write: &Write) -> Vec<String> {
+    let text = write.after.as_ref().and_then(Value::as_str).unwrap_or_default();
+    let found = certificates_from_pem(text).unwrap_or_default();
+    let describe = |certificate: &crypto::Certificate| {
+        let subject = one_line(certificate.subject()).into_owned();
+        let id = certificate.id();
+        let from = date(certificate.not_before());
+        let to = date(certificate.not_after());
+        format!("certificate for {subject}, valid from {from} to {to}, SHA-256 {id}")
+    };
+    found.iter().map(describe).collect()
+}
+
+/// Notes a change of a member's right to vote, under the shipped constitution.
+fn vote(write: &Write) -> Vec<String> {
+    let counts = |value: &Option<Value>| member(write, value.as_ref()).map(|member| member.is_counted());
+    let says = match (counts(&write.before), counts(&write.after)) {
+        (before, after) if before == after => return Vec::new(),
+        (_, Some(true)) => "this is a voting member, so once it is active, nothing is accepted without its vote",
+        (_, Some(false)) => "this is not a voting member",
+        (_, None) => return Vec::new(),
+    };
+    vec![says.to_owned()]
+}
+
+/// Notes a member that could recover the service, and so decrypt its secrets, alone.
+fn share(write: &Write) -> Vec<String> {
+    let owns =
+        |value: &Option<Value>| member(write, value.as_ref()).is_some_and(|member| member.recovery_role == "Owner");
+    let new = owns(&write.after) && !owns(&write.before);
+    new.then(|| "this member's recovery share is enough on its own to decrypt the service's secrets".to_owned())
+        .into_iter()
+        .collect()
+}
+
+/// Mistakes in the claims of an attestation policy.
+fn policy(write: &Write) -> Vec<String> {
+    let is_policy = write.table.starts_with(tables::POLICIES);
+    match (write.key.as_ref().and_then(Value::as_str), &write.after) {
+        (Some(claim @ "verifier"), Some(values)) if is_policy => {
+            let policy = Map::from_iter([(claim.to_owned(), values.clone())]);
+            policy_lint::trust(&policy).into_iter().collect()
+        }
+        (Some(claim), Some(values)) if is_policy => policy_lint::check_claim(claim, values),
+        (Some(_), Some(next)) if write.table == tables::NEXT_POLICIES => next_policy(next),
+        _ => Vec::new(),
+    }
+}
+
+/// Says that a policy that comes later can be stopped, and names mistakes in its claims.
+fn next_policy(next: &Value) -> Vec<String> {
+    let from = moment(next.text("from").unwrap_or_default());
+    let stop = format!("any party can cancel the replacement and keep the current policy until {from}");
+    let claims = next.get("claims").and_then(Value::as_object);
+    let trust = claims.and_then(policy_lint::trust);
+    let mistakes = claims.map(policy_lint::check_claims).unwrap_or_default();
+    std::iter::once(one_line(&stop).into_owned())
+        .chain(trust)
+        .chain(mistakes)
+        .collect()
+}
+
+fn member(write: &Write, record: Option<&Value>) -> Option<Member> {
+    let record = record.filter(|_| write.table == "public:ccf.gov.members.info")?;
+    let role = record.text("recovery_role");
+    Some(Member {
+        id: String::new(),
+        certificate: String::new(),
+        member_data: record.get("member_data").cloned().unwrap_or_default(),
+        public_encryption_key: None,
+        recovery_role: role.unwrap_or_default().to_owned(),
+        status: String::new(),
+    })
+}
+
+// Personal data, of which the actions have digests.
+
+/// Names the field of a personal value: `preferred_username of invitation analyst`.
+#[must_use]
+pub fn field_of(value: &PersonalValue) -> String {
+    format!("{} of {} {}", value.field, value.kind, value.id)
+}
+
+/// Says why nobody can vote for a proposal with these values; `None` if the service shows each value that the proposer has signed.
+#[must_use]
+pub fn unknown_value(values: &[PersonalValue]) -> Option<String> {
+    let unknown = values.iter().find(|one| one.state != PersonalValueState::Verified)?;
+    let name = field_of(unknown);
+    Some(match unknown.state {
+        PersonalValueState::Forged => {
+            format!("the {name} that the service returned does not match what the proposer signed")
+        }
+        _ => format!("the service does not have the {name}, so the person cannot be identified"),
+    })
+}
+
+// What ends when a member leaves.
+
+/// Contracts that are named in a line. More are counted.
+const MAX_NAMED: usize = 20;
+
+/// A member that leaves, or loses its vote.
+#[derive(Debug, Clone, Copy)]
+pub struct Departure<'a> {
+    /// Name of the member.
+    pub name: &'a str,
+    /// The contracts that it is a party of.
+    pub contracts: &'a MemberContracts,
+    /// Whether it is removed, and does not only lose its vote.
+    pub removed: bool,
+}
+
+impl Departure<'_> {
+    /// Describes the consequences, each in one line. The contracts that stop in any case come first.
+    #[must_use]
+    pub fn lines(self) -> Vec<String> {
+        let Self {
+            name,
+            contracts,
+            removed,
+        } = self;
+        let mut lines = Vec::new();
+        if !contracts.named.is_empty() {
+            let stop = if removed { "stop" } else { "pause" };
+            let named = list(&contracts.named);
+            lines.push(format!(
+                "Without {name} as a party, these contracts will {stop} and their clean rooms will receive nothing: \
+                 {named}"
+            ));
+        }
+        if removed && !contracts.of_all.is_empty() {
+            let named = list(&contracts.of_all);
+            lines.push(format!(
+                "If {name} is removed without its own vote, these contracts between all members will also stop: \
+                 {named}"
+            ));
+        }
+        if removed {
+            lines.push(format!(
+                "If {name} is removed without its own vote, its stored secrets will be deleted"
+            ));
+        }
+        lines.into_iter().map(|line| one_line(&line).into_owned()).collect()
+    }
+}
+
+fn list(contracts: &[String]) -> String {
+    let more = contracts.len().saturating_sub(MAX_NAMED);
+    let named = contracts
+        .iter()
+        .take(MAX_NAMED)
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+        .join(", ");
+    if more == 0 {
+        named
+    } else {
+        format!("{named} and {more} more")
+    }
+}
+
+/// Returns the ids of the members with a vote that a proposal removes or takes the vote from.
+pub fn leaving<'a>(actions: &[Action], members: impl Iterator<Item = &'a Member>) -> Vec<&'a str> {
+    let leaves = |member: &&Member| member.is_counted() && actions.iter().any(|action| ends_vote(action, member));
+    members.filter(leaves).map(|member| member.id.as_str()).collect()
+}
+
+fn ends_vote(action: &Action, member: &Member) -> bool {
+    let argument = |name: &str| action.args.as_ref().and_then(|args| args.get(name));
+    if argument("member_id").and_then(Value::as_str) != Some(&member.id) {
+        return false;
+    }
+    match action.name.as_str() {
+        "remove_member" => true,
+        "set_member_data" => {
+            let member_data = argument("member_data").cloned().unwrap_or_default();
+            !Member {
+                member_data,
+                ..member.clone()
+            }
+            .is_counted()
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{Curve, SigningKey, issue};
+    use serde_json::json;
+
+    use super::*;
+
+    fn remarks(value: Value) -> String {
+        super::remarks(&serde_json::from_value(value).unwrap()).join("\n")
+    }
+
+    #[test]
+    fn placeholder_certificates_are_marked() {
+        let info = |cert: &str, status: &str| json!({"cert": cert, "status": status});
+        let of = |after: Value| {
+            remarks(
+                json!({"table": "public:ccf.gov.service.info", "format": "json", "before": info("PEM", "Opening"),
+            "after": after}),
+            )
+            .contains("is a placeholder")
+        };
+        assert!(of(info("OTHER", "Opening")) && !of(info("PEM", "Open")));
+    }
+
+    #[test]
+    fn each_certificate_is_described() {
+        let key = SigningKey::generate(Curve::P256).unwrap();
+        let validity = issue::Validity {
+            from: 1_700_000_000,
+            days: 2,
+        };
+        let made = ["ada", "birch"].map(|name| issue::self_signed(&key, name, &[], validity).unwrap());
+        let after = made.clone().map(|certificate| certificate.to_pem()).concat();
+        let text = remarks(json!({"table": "public:ccf.gov.tls.ca_cert_bundles", "format": "json", "after": after}));
+        assert_eq!(text.lines().count(), 2, "{text}");
+        for (line, certificate) in text.lines().zip(made) {
+            assert!(
+                line.contains(&certificate.id()) && line.contains(certificate.subject()),
+                "{line}"
+            );
+            assert!(line.contains("2023-11-14 to 2023-11-16"), "{line}");
+        }
+    }
+
+    #[test]
+    fn mistakes_in_policies_are_reported() {
+        let of = |values: Value| {
+            remarks(
+                json!({"table": "public:ccf.gov.policies.cleanroom-c", "key": "x-ms-sevsnpvm-hostdata",
+            "format": "json", "after": values}),
+            )
+        };
+        assert!(of(json!(["AB".repeat(32)])).contains(&format!("written as {}", "ab".repeat(32))));
+        assert_eq!(of(json!(["ab".repeat(32)])), "");
+    }
+
+    #[test]
+    fn a_policy_that_comes_later_says_how_to_stop_it() {
+        let next = json!({"from": "2027-06-30T00:00:00Z", "claims": {"x-ms-sevsnpvm-hostdata": ["AB".repeat(32)]}});
+        let text =
+            remarks(json!({"table": "public:ccf.gov.next_policies", "key": "trial", "format": "json", "after": next}));
+        assert!(
+            text.starts_with(
+                "any party can cancel the replacement and keep the current policy until 2027-06-30 00:00 UTC\n"
+            ),
+            "{text}"
+        );
+        assert!(text.contains(&"ab".repeat(32)), "{text}");
+    }
+
+    #[test]
+    fn changes_of_voting_rights_are_noted() {
+        let of = |before: Value, after: Value| {
+            let info = |data: Value| json!({"member_data": data, "status": "Active"});
+            let mut write = json!({"table": "public:ccf.gov.members.info", "format": "json", "after": info(after)});
+            if !before.is_null() {
+                write["before"] = info(before);
+            }
+            remarks(write)
+        };
+        let operator = json!({"isOperator": 1});
+        let none = json!({});
+        assert!(of(Value::Null, none.clone()).contains("nothing is accepted without its vote"));
+        assert!(of(operator.clone(), none.clone()).contains("nothing is accepted without its vote"));
+        assert!(of(none.clone(), operator.clone()).contains("not a voting member"));
+        assert!(of(none, json!({"cgsRoles": {"contractOperator": "true"}})).contains("not a voting member"));
+        assert_eq!(of(operator.clone(), operator), "");
+        let owner =
+            json!({"table": "public:ccf.gov.members.info", "format": "json", "after": {"recovery_role": "Owner"}});
+        assert!(remarks(owner).contains("enough on its own"));
+    }
+
+    fn contracts(value: Value) -> MemberContracts {
+        serde_json::from_value(value).unwrap()
+    }
+
+    #[test]
+    fn the_contracts_that_stop_come_first() {
+        let contracts = contracts(json!({"named": ["readmissions"], "ofAll": ["trial", "x\ny"]}));
+        let lines = Departure {
+            name: "cedar",
+            contracts: &contracts,
+            removed: true,
+        }
+        .lines();
+        assert!(lines[0].ends_with("receive nothing: readmissions"), "{lines:?}");
+        assert!(lines[1].contains("trial, x") && !lines[1].contains('\n'), "{lines:?}");
+        assert!(lines[2].contains("secrets"), "{lines:?}");
+        let lines = Departure {
+            name: "cedar",
+            contracts: &contracts,
+            removed: false,
+        }
+        .lines();
+        assert_eq!(lines.len(), 1, "{lines:?}");
+    }
+
+    #[test]
+    fn a_member_leaves_with_its_vote() {
+        let member = |id: &str| -> Member {
+            serde_json::from_value(json!({
+            "memberId": id, "certificate": "", "memberData": {}, "recoveryRole": "NonParticipant", "status": "Active",
+        }))
+        .unwrap()
+        };
+        let members = [member("a"), member("b"), member("c")];
+        let data =
+            |id: &str, data: Value| Action::new("set_member_data", json!({"member_id": id, "member_data": data}));
+        let actions = [
+            Action::new("remove_member", json!({"member_id": "a"})),
+            data("b", json!({"isOperator": true})),
+            data("c", json!({"identifier": "cedar"})),
+        ];
+        assert_eq!(leaving(&actions, members.iter()), ["a", "b"]);
+    }
+}

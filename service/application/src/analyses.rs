@@ -1,0 +1,452 @@
+//! Approved analyses: a query or program text that the owners of the data accept once, with the ranges of its parameters, the
+//! smallest group, and the amounts that each run charges.
+//!
+//! An analysis is a user document whose data have the only member `analysis`. Its approvers accept it as any such document. The service
+//! checks what is asked of it, and counts; the agreed program runs the text, and adds the noise.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use handler::{ApiError, Result, to_js_text};
+use kv::Tx;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use strict_input::amount::Amount;
+use time::{Date, format_description::BorrowedFormatItem, macros::format_description};
+
+use crate::{
+    authorisation::{Principal, PrincipalKind, stored_approvers},
+    drafts::USER_DOCUMENT,
+    records::{self, ACCEPTED_CONTRACTS, JsonFields},
+    runtime_options,
+    terms::{
+        self, InForce, Moment, Terms,
+        spending::{self, Amounts},
+    },
+};
+
+/// Most parameters of an analysis, and budgets that it charges.
+const MAX_ENTRIES: usize = 32;
+/// Most choices of a text.
+const MAX_CHOICES: usize = 256;
+/// Most members who ask an analysis.
+const MAX_ASKERS: usize = 100;
+/// Longest name of a language or parameter, in bytes.
+const MAX_NAME_BYTES: usize = 64;
+/// Longest choice, in characters.
+const MAX_CHOICE_CHARS: usize = 200;
+/// Longest given value in an error, in characters.
+const MAX_SHOWN_CHARS: usize = 100;
+/// Largest integer that every JSON parser keeps.
+const MAX_INTEGER: i64 = (1 << 53) - 1;
+
+const DAY: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]");
+
+/// An analysis, as its document has it.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct Analysis {
+    language: String,
+    text: String,
+    #[serde(default)]
+    parameters: Map<String, Value>,
+    smallest_group: Option<u64>,
+    /// What each run charges.
+    #[serde(default)]
+    amounts: Amounts,
+    /// Members who ask it. Then it runs for their questions only.
+    askers: Option<BTreeSet<String>>,
+    /// Time from which on it does not run any more.
+    until: Option<Moment>,
+}
+
+/// A parameter, with the values that are approved.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
+enum Parameter {
+    Date { least: String, most: String },
+    Integer { least: i64, most: i64 },
+    Text { choices: BTreeSet<String> },
+}
+
+impl Analysis {
+    /// Parses the data of a user document; `None` if it is another one.
+    ///
+    /// # Errors
+    /// 400 `InvalidAnalysis` that names the field.
+    fn of(data: &Value) -> Result<Option<Self>> {
+        let fields = data.as_object().filter(|fields| fields.len() == 1);
+        let Some(analysis) = fields.and_then(|fields| fields.get("analysis")?.as_object()) else {
+            return Ok(None);
+        };
+        let parsed = Self::deserialize(Value::Object(analysis.clone())).map_err(|why| invalid(format!("{why}")))?;
+        parsed.check().map_err(invalid)?;
+        Ok(Some(parsed))
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if !is_name(&self.language) {
+            return Err("language must be an identifier, such as sql".into());
+        }
+        if self.text.trim().is_empty() {
+            return Err("text must not be empty".into());
+        }
+        if self.smallest_group == Some(0) {
+            return Err("smallestGroup must be at least 1".into());
+        }
+        if self.parameters.len() > MAX_ENTRIES || self.amounts.len() > MAX_ENTRIES {
+            return Err(format!(
+                "parameters and amounts must have at most {MAX_ENTRIES} entries"
+            ));
+        }
+        for (name, parameter) in &self.parameters {
+            if !is_name(name) {
+                return Err(format!(
+                    "parameters: {name:?} is not a valid name. Use at most {MAX_NAME_BYTES} letters, digits and \
+                     underscores"
+                ));
+            }
+            Parameter::of(parameter).map_err(|why| format!("parameters.{name}: {why}"))?;
+        }
+        let is_number = |askers: &BTreeSet<String>| (1..=MAX_ASKERS).contains(&askers.len());
+        if !self.askers.as_ref().is_none_or(is_number) {
+            return Err(format!("askers must contain 1 to {MAX_ASKERS} member IDs"));
+        }
+        match self.amounts.iter().find(|(_, amount)| !is_amount(**amount)) {
+            Some((name, _)) => Err(format!("amounts: the amount for {name:?} must be greater than zero")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the parameters of a run in the order of the analysis: all that it has, each with an approved value.
+    ///
+    /// # Errors
+    /// 403 `ParameterNotApproved` that names the parameter and its range.
+    pub(crate) fn check_parameters(&self, given: &Map<String, Value>) -> Result<Map<String, Value>> {
+        if let Some(unknown) = given.keys().find(|name| !self.parameters.contains_key(*name)) {
+            let known: Vec<&str> = self.parameters.keys().map(String::as_str).collect();
+            let known = if known.is_empty() {
+                "none".to_owned()
+            } else {
+                known.join(", ")
+            };
+            let unknown: String = unknown.chars().take(MAX_SHOWN_CHARS).collect();
+            return Err(not_approved(format!(
+                "The analysis has no parameter named {unknown:?}. Available parameters: {known}."
+            )));
+        }
+        let mut checked = Map::new();
+        for (name, parameter) in &self.parameters {
+            let parameter = Parameter::of(parameter).map_err(|why| records::invalid_record("an analysis", why))?;
+            let value = given.get(name).unwrap_or(&Value::Null);
+            if !parameter.admits(value) {
+                let found: String = value.to_string().chars().take(MAX_SHOWN_CHARS).collect();
+                let found = if value.is_null() {
+                    "it is missing".into()
+                } else {
+                    format!("it is {found}")
+                };
+                let range = parameter.range();
+                return Err(not_approved(format!(
+                    "Parameter '{name}' must be {range}, but {found}."
+                )));
+            }
+            checked.insert(name.clone(), value.clone());
+        }
+        Ok(checked)
+    }
+
+    /// Refuses a run after the end of the analysis, and one without a question if members are named who ask it.
+    ///
+    /// # Errors
+    /// 403 `AnalysisEnded` or `QuestionNeeded`.
+    pub(crate) fn check_run(&self, time: Moment, has_question: bool) -> Result {
+        if let Some(end) = self.until.filter(|end| time >= *end) {
+            let message =
+                format!("The analysis expired at {end} (until). Ask its approvers to approve a new analysis.");
+            return Err(ApiError::forbidden("AnalysisEnded", message));
+        }
+        if self.askers.is_some() && !has_question {
+            let message = "This analysis can only run in response to a question from one of the members listed in its \
+                 askers field. To ask a question, run `cgs ask`.";
+            return Err(ApiError::forbidden("QuestionNeeded", message));
+        }
+        Ok(())
+    }
+
+    /// Returns what a program needs to run the analysis.
+    pub(crate) fn shown(&self) -> Value {
+        let mut shown = json!({ "language": self.language, "text": self.text });
+        if let (Some(shown), Some(smallest)) = (shown.as_object_mut(), self.smallest_group) {
+            shown.insert("smallestGroup".into(), smallest.into());
+        }
+        shown
+    }
+
+    /// Returns the language and the text.
+    pub(crate) fn source(&self) -> (&str, &str) {
+        (&self.language, &self.text)
+    }
+
+    /// Returns what each run charges.
+    pub(crate) fn amounts(&self) -> &Amounts {
+        &self.amounts
+    }
+}
+
+impl Parameter {
+    fn of(value: &Value) -> Result<Self, String> {
+        let parameter = Self::deserialize(value).map_err(|why| why.to_string())?;
+        let is_right = match &parameter {
+            Self::Date { least, most } => is_day(least) && is_day(most) && least <= most,
+            Self::Integer { least, most } => [least, most].iter().all(|one| one.abs() <= MAX_INTEGER) && least <= most,
+            Self::Text { choices } => {
+                let is_short = |choice: &String| choice.chars().count() <= MAX_CHOICE_CHARS;
+                (1..=MAX_CHOICES).contains(&choices.len()) && choices.iter().all(is_short)
+            }
+        };
+        match (is_right, parameter) {
+            (true, parameter) => Ok(parameter),
+            (false, Self::Date { .. }) => {
+                Err("least and most must be dates such as 2025-01-31, and least must not be after most".into())
+            }
+            (false, Self::Integer { .. }) => {
+                Err("least and most must be integers below 2^53, and least must not exceed most".into())
+            }
+            (false, Self::Text { .. }) => Err(format!(
+                "choices must contain 1 to {MAX_CHOICES} strings of at most {MAX_CHOICE_CHARS} characters each"
+            )),
+        }
+    }
+
+    fn admits(&self, value: &Value) -> bool {
+        match self {
+            // Days in this form have the order of their texts.
+            Self::Date { least, most } => value
+                .as_str()
+                .is_some_and(|day| is_day(day) && (least.as_str()..=most.as_str()).contains(&day)),
+            Self::Integer { least, most } => value.as_i64().is_some_and(|number| (*least..=*most).contains(&number)),
+            Self::Text { choices } => value.as_str().is_some_and(|text| choices.contains(text)),
+        }
+    }
+
+    /// Describes the approved values.
+    fn range(&self) -> String {
+        match self {
+            Self::Date { least, most } => format!("a date from {least} to {most}"),
+            Self::Integer { least, most } => format!("a whole number from {least} to {most}"),
+            Self::Text { choices } => {
+                let choices: Vec<String> = choices.iter().map(|choice| format!("{choice:?}")).collect();
+                format!("one of {}", choices.join(", "))
+            }
+        }
+    }
+}
+
+/// Returns whether a text is a name that every language takes for a variable.
+fn is_name(text: &str) -> bool {
+    let is_letter = |c: u8| c.is_ascii_alphabetic() || c == b'_';
+    let has_letters = text.bytes().all(|c| is_letter(c) || c.is_ascii_digit());
+    text.len() <= MAX_NAME_BYTES && has_letters && text.bytes().next().is_some_and(is_letter)
+}
+
+fn is_day(text: &str) -> bool {
+    Date::parse(text, DAY).is_ok_and(|day| day.to_string() == text)
+}
+
+/// Returns whether an amount can be charged.
+pub(crate) fn is_amount(amount: Amount) -> bool {
+    !amount.is_zero()
+}
+
+/// 400 `InvalidAnalysis`
+fn invalid(why: impl Into<String>) -> ApiError {
+    ApiError::bad_request("InvalidAnalysis", format!("data.analysis: {}.", why.into()))
+}
+
+/// 400 `InvalidAnalysis` for a draft whose runs would be refused.
+fn invalid_draft(why: &ApiError) -> ApiError {
+    ApiError::bad_request("InvalidAnalysis", format!("data.analysis.amounts: {}", why.message))
+}
+
+/// 403 `ParameterNotApproved`
+fn not_approved(message: String) -> ApiError {
+    ApiError::forbidden("ParameterNotApproved", message)
+}
+
+// Drafts and proposals.
+
+/// Checks the data of a user document if it is an analysis: its form, and once the contract is accepted also its budgets and
+/// approvers. Without approvers, the proposal names them.
+///
+/// # Errors
+/// 400 `InvalidAnalysis` that names the field, the budget or the missing approvers.
+pub(crate) fn check_document(tx: &mut Tx, contract: &str, data: &Value, approvers: &[Principal]) -> Result {
+    let Some(analysis) = Analysis::of(data)? else {
+        return Ok(());
+    };
+    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+        return Ok(());
+    }
+    let terms = terms::of_contract(tx, contract)?;
+    let members: BTreeSet<String> = approvers
+        .iter()
+        .filter(|approver| approver.kind == PrincipalKind::Member)
+        .map(|approver| approver.id.clone())
+        .collect();
+    for (name, amount) in &analysis.amounts {
+        let budget = spending::find(contract, &terms, name).map_err(|why| invalid_draft(&why))?;
+        if *amount > budget.total() {
+            return Err(invalid(format!(
+                "amounts: a single run would exceed the total of budget {name:?}, which is {}",
+                budget.total()
+            )));
+        }
+    }
+    let parties = terms::deciders(tx, &terms)?;
+    if let Some(other) = analysis.askers.iter().flatten().find(|asker| !parties.contains(asker)) {
+        let other: String = other.chars().take(MAX_SHOWN_CHARS).collect();
+        return Err(invalid(format!(
+            "askers: {other:?} is not a party to contract {contract:?}"
+        )));
+    }
+    if approvers.is_empty() {
+        return Ok(());
+    }
+    check_owners(tx, &terms, &analysis.amounts, &members).map_err(|why| invalid_draft(&why))
+}
+
+/// Refuses an analysis unless the owners of each budget that it charges have approved it, so that nobody spends the budget of another.
+/// One that charges nothing is for all who decide on the contract, since the service cannot tell whose data it reads.
+///
+/// # Errors
+/// 403 `OwnerNotAsked` that names those who are missing.
+fn check_owners(tx: &mut Tx, terms: &Terms, amounts: &Amounts, approvers: &BTreeSet<String>) -> Result {
+    let mut owners = BTreeSet::new();
+    for budget in amounts.keys().filter_map(|name| terms.budget(name)) {
+        owners.extend(spending::owners(tx, terms, budget)?);
+    }
+    if amounts.is_empty() {
+        owners.extend(terms::deciders(tx, terms)?);
+    }
+    let missing: Vec<String> = owners
+        .difference(approvers)
+        .map(|owner| format!("m[{owner}]"))
+        .collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let of = if amounts.is_empty() {
+        "An analysis that does not charge a budget must be approved by all parties to the contract"
+    } else {
+        "An analysis must be approved by the owners of every budget that it charges"
+    };
+    let message = format!(
+        "{of}. Missing approvers: {}. Propose the analysis again with these members as approvers.",
+        missing.join(", ")
+    );
+    Err(ApiError::forbidden("OwnerNotAsked", message))
+}
+
+// Accepted analyses.
+
+/// An analysis that its approvers have accepted, and whose use they allow now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Approved {
+    pub(crate) analysis: Analysis,
+    /// SHA-256 of the data of the document, as the service writes them, in hexadecimal digits.
+    pub(crate) digest: String,
+    /// Members who have accepted it.
+    members: BTreeSet<String>,
+}
+
+impl Approved {
+    /// Reads an accepted analysis of a contract.
+    ///
+    /// # Errors
+    /// 403 `UserDocumentNotAccepted`, `UserDocumentRuntimeOptionDisabled` or `NotAnAnalysis`; 400 `ContractIdMismatch`; 503 `ServiceResuming`.
+    pub(crate) fn read(tx: &mut Tx, contract: &str, document: &str) -> Result<Self> {
+        let accepted = runtime_options::require_document_consent(tx, contract, document)?;
+        let data = accepted.get("data").unwrap_or(&Value::Null);
+        let other = |why: &str| {
+            let message = format!("UserDocument {document} is not an analysis: {why}");
+            ApiError::forbidden("NotAnAnalysis", message)
+        };
+        // Earlier versions have accepted data of any form.
+        let analysis = Analysis::of(data).map_err(|why| other(&why.message))?;
+        let analysis = analysis.ok_or_else(|| other("its data must be {\"analysis\": {…}}, with no other fields."))?;
+        Ok(Self {
+            analysis,
+            digest: hex::encode(crypto::sha256(to_js_text(data).as_bytes())),
+            members: members_who_accepted(&accepted)?,
+        })
+    }
+
+    /// Returns whether a member has accepted the analysis under this id.
+    pub(crate) fn is_accepted_by(&self, member: &str) -> bool {
+        self.members.contains(member)
+    }
+
+    /// Refuses a run unless those whose data it may read have approved the analysis.
+    ///
+    /// # Errors
+    /// 403 `OwnerNotAsked`
+    pub(crate) fn check_owners(&self, tx: &mut Tx, in_force: &InForce) -> Result {
+        let now = |id: &String| in_force.former_parties.get(id).unwrap_or(id).clone();
+        let members: BTreeSet<String> = self.members.iter().map(now).collect();
+        check_owners(tx, &in_force.terms, &self.analysis.amounts, &members)
+    }
+
+    /// Refuses a question by a member who has no part in the contract, or whom the analysis does not name.
+    ///
+    /// # Errors
+    /// 403 `NotAsker` that names those who may ask.
+    pub(crate) fn check_asker(&self, tx: &mut Tx, in_force: &InForce, member: &str) -> Result {
+        let parties = terms::deciders(tx, &in_force.terms)?;
+        let now = |id: &String| in_force.former_parties.get(id).unwrap_or(id).clone();
+        let named = self.analysis.askers.as_ref();
+        let askers: BTreeSet<String> = match named {
+            Some(askers) => askers.iter().map(now).filter(|asker| parties.contains(asker)).collect(),
+            None => parties.into_iter().collect(),
+        };
+        if askers.contains(member) {
+            return Ok(());
+        }
+        let askers: Vec<String> = askers.iter().map(|asker| format!("m[{asker}]")).collect();
+        let message = format!(
+            "Member m[{member}] is not allowed to run this analysis. Allowed members: {}.",
+            askers.join(", ")
+        );
+        Err(ApiError::forbidden("NotAsker", message))
+    }
+}
+
+/// Returns what a run of an accepted analysis charges; nothing for other documents.
+pub(crate) fn amounts_of(tx: &mut Tx, document: &str) -> Result<Amounts> {
+    let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
+    let analysis = Analysis::of(accepted.get("data").unwrap_or(&Value::Null)).unwrap_or_default();
+    Ok(analysis.map(|analysis| analysis.amounts).unwrap_or_default())
+}
+
+/// Returns the members who have accepted a document. An approver that had left when it was decided was not waited for.
+fn members_who_accepted(accepted: &Value) -> Result<BTreeSet<String>> {
+    let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
+    for vote in accepted.list("finalVotes") {
+        let is_yes = vote.get("ballot").is_some_and(|ballot| ballot == "accepted");
+        if let Some(id) = vote.text("approverId").filter(|_| is_yes) {
+            *votes.entry(id).or_default() += 1;
+        }
+    }
+    // The votes do not tell a member from a user of the same id, so both must have voted.
+    let approvers: BTreeSet<Principal> = stored_approvers(accepted)?.into_iter().collect();
+    let named = |id: &str| approvers.iter().filter(|approver| approver.id == id).count();
+    let has_voted = |approver: &&Principal| votes.get(approver.id.as_str()).copied() == Some(named(&approver.id));
+    Ok(approvers
+        .iter()
+        .filter(|approver| approver.kind == PrincipalKind::Member)
+        .filter(has_voted)
+        .map(|approver| approver.id.clone())
+        .collect())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,176 @@
+//! Policies in force for the clean rooms of a contract: its own, and those that clean rooms have set for delegates. Evidence is
+//! admitted that meets one of them, unless a party has stopped the software.
+
+use attestation::{
+    Claims, EvidenceKind,
+    policy::{explain, with_defaults},
+};
+use handler::{Result, to_js_text};
+use kv::Tx;
+use serde_json::{Map, Value};
+
+use super::{
+    delegation,
+    matching::{Dated, DelegateName, MatchingRules, PolicyMismatch, for_kind, meets, of_contract},
+};
+use crate::software::{self, ProvenSoftware};
+
+/// A policy that evidence meets.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct MatchedPolicy {
+    /// `contract`, or kind and id of a delegate.
+    pub(crate) name: String,
+    /// SHA-256 of the stored claims for the kind of evidence, without implied and inherited ones, in hexadecimal digits.
+    pub(crate) version: String,
+    /// How the age of the evidence was judged, if the policy limits it.
+    pub(crate) dated: Option<Dated>,
+    /// The software, if audits need it to judge the release.
+    pub(crate) software: Option<ProvenSoftware>,
+}
+
+/// A policy with its name, as in [`MatchedPolicy::name`].
+type NamedPolicy = (String, Map<String, Value>);
+
+/// Name of the policy of the contract itself.
+const CONTRACT_POLICY: &str = "contract";
+
+/// Compares claims with the policy of a contract, and then with that of a delegate, and looks whether a party has stopped the
+/// software. `clock` is that of the node, in milliseconds since 1970; this holds for every function here.
+///
+/// # Errors
+/// 500 if a policy is invalid.
+pub(crate) fn find_match(
+    tx: &mut Tx,
+    contract: &str,
+    delegate: Option<DelegateName<'_>>,
+    (kind, claims): (&EvidenceKind, &Claims),
+    clock: u64,
+) -> Result<Result<MatchedPolicy, PolicyMismatch>> {
+    let main = of_contract(tx, contract, clock)?;
+    if main.is_empty() {
+        return Ok(Err(PolicyMismatch::NoPolicy));
+    }
+    let (name, version, policy) = if meets(tx, (contract, &main), (kind, claims), clock)? {
+        (CONTRACT_POLICY.to_owned(), version_id(&main, kind), main)
+    } else {
+        let Some(delegate) = delegate else {
+            return Ok(Err(PolicyMismatch::ClaimsDiffer));
+        };
+        let delegated = delegation::find(tx, contract, delegate, clock)?;
+        let required = delegated.required(&main, MatchingRules::Current);
+        if !meets(tx, (contract, &required), (kind, claims), clock)? {
+            return Ok(Err(PolicyMismatch::ClaimsDiffer));
+        }
+        (delegate.name(), version_id(&delegated.claims, kind), required)
+    };
+    let software = match software::judge(tx, contract, &policy, (kind, claims))? {
+        Ok(software) => software,
+        Err(why) => return Ok(Err(why)),
+    };
+    Ok(Ok(MatchedPolicy {
+        dated: Dated::new(tx, (contract, &policy), (kind, claims), clock)?,
+        version,
+        name,
+        software,
+    }))
+}
+
+/// Returns every policy in force for a contract: its own first, then those of delegates with their inherited claims.
+///
+/// # Errors
+/// 500 if a policy is invalid.
+pub(crate) fn all_policies(tx: &mut Tx, contract: &str, clock: u64) -> Result<Vec<NamedPolicy>> {
+    let voted = of_contract(tx, contract, clock)?;
+    let mut policies = vec![(CONTRACT_POLICY.to_owned(), voted.clone())];
+    for delegation in delegation::list(tx, contract, clock)? {
+        let required = delegation.policy.required(&voted, MatchingRules::Current);
+        if !required.is_empty() {
+            policies.push((delegation.name(), required));
+        }
+    }
+    Ok(policies)
+}
+
+/// A policy for one kind of evidence.
+pub(crate) struct PolicyVersion {
+    /// As in [`MatchedPolicy::version`].
+    pub(crate) id: String,
+    kind: &'static EvidenceKind,
+    claims: Map<String, Value>,
+}
+
+/// Returns the current versions of a policy by name: one for each kind of evidence that it admits under `rules`.
+///
+/// # Errors
+/// 500 if a policy is invalid.
+pub(crate) fn versions(
+    tx: &mut Tx,
+    contract: &str,
+    name: &str,
+    rules: MatchingRules,
+    clock: u64,
+) -> Result<Vec<PolicyVersion>> {
+    let voted = of_contract(tx, contract, clock)?;
+    let mut policies = Vec::new();
+    if name == CONTRACT_POLICY {
+        let required = match rules {
+            MatchingRules::AsWritten => voted.clone(),
+            MatchingRules::Current => with_defaults(voted.clone()),
+        };
+        policies.push((voted, required));
+    } else {
+        // Types and ids can contain slashes, so several delegates can share a name.
+        for delegation in delegation::list(tx, contract, clock)? {
+            if delegation.name() == name {
+                let required = delegation.policy.required(&voted, rules);
+                policies.push((delegation.policy.claims, required));
+            }
+        }
+    }
+    let versions = policies.iter().flat_map(|(stored, required)| {
+        EvidenceKind::of_policies().map(move |kind| PolicyVersion {
+            id: version_id(stored, kind),
+            kind,
+            claims: kind.part(required),
+        })
+    });
+    Ok(versions.filter(|version| !version.claims.is_empty()).collect())
+}
+
+impl PolicyVersion {
+    /// Returns the kind of evidence, and the claims that it must meet, including implied and inherited ones.
+    pub(crate) fn parts(&self) -> (&'static EvidenceKind, &Map<String, Value>) {
+        (self.kind, &self.claims)
+    }
+
+    /// Returns whether the policy limits the age of evidence.
+    pub(crate) fn limits_age(&self) -> bool {
+        self.kind.age().is_some_and(|(age, _)| self.claims.contains_key(age))
+    }
+
+    /// Returns whether evidence was not too old at a time. Its other claims are not known.
+    ///
+    /// # Errors
+    /// 500 if the policy is invalid.
+    pub(crate) fn admits_age(&self, dated: Dated) -> Result<bool> {
+        let Some((age, date)) = self.kind.age() else {
+            return Ok(true);
+        };
+        let claims = Claims::from([(date.to_owned(), dated.date.into())]);
+        let claims = self.kind.claims_at(&claims, dated.judged_at.0);
+        let explained = explain(&[("", &for_kind(&self.claims, self.kind)?)], &claims);
+        let mut judged = explained.alternatives.iter().flat_map(|one| &one.claims);
+        Ok(judged.any(|claim| claim.claim == age && claim.met))
+    }
+}
+
+/// Returns SHA-256 of the claims for a kind of evidence, in hexadecimal digits.
+fn version_id(claims: &Map<String, Value>, kind: &EvidenceKind) -> String {
+    let mut sorted: Vec<(String, Value)> = kind.part(claims).into_iter().collect();
+    sorted.sort_by(|(one, _), (other, _)| one.cmp(other));
+    let text = to_js_text(&Value::Object(sorted.into_iter().collect()));
+    hex::encode(crypto::sha256(text.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests;

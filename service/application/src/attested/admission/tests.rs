@@ -1,0 +1,348 @@
+//! Policies of each kind of evidence, policies that replace the present one from a date on, and delegations.
+
+use attestation::{
+    ParsedEvidence as _,
+    policy::Kind,
+    report_data_of,
+    simulated::{self, TdxMachine},
+};
+use crypto::RsaKey;
+use handler::{Caller, Input};
+use serde_json::json;
+
+use super::{DelegateName, delegation::find, *};
+use crate::{
+    attested::{matching::NEXT_POLICIES, release::inconsistency},
+    charges::{self, charge_budgets},
+    contracts::{check_proposal, get_policy},
+    delegates::put_delegate,
+    events::put_event,
+    records::{CHARGES, RELEASES},
+    secrets::get_secret,
+    terms::CONTRACT_TERMS,
+    testing::{
+        CleanRoom, NOW, body, commit, container, input, machine, member, run_attested_at, sign_at, token, with_policy,
+        world,
+    },
+};
+
+fn with_claims(rows: &[(&str, Value)]) -> Tx {
+    let mut tx = world();
+    for (name, values) in rows {
+        tx.put(
+            "public:ccf.gov.policies.cleanroom-c",
+            (*name).to_owned(),
+            values.to_string(),
+        );
+    }
+    tx
+}
+
+fn met(tx: &mut Tx, kind: Kind, claims: Value) -> Result<MatchedPolicy, PolicyMismatch> {
+    let claims: Claims = claims.as_object().unwrap().clone().into_iter().collect();
+    find_match(tx, "c", None, (kind.into(), &claims), 0).unwrap()
+}
+
+#[test]
+fn d10_evidence_meets_only_the_policy_of_its_own_kind() {
+    let mut tx = with_claims(&[
+        ("x-ms-sevsnpvm-hostdata", json!(["ab"])),
+        ("oid", json!(["u"])),
+        ("pcr4", json!(["x"])),
+    ]);
+    let endorsed = |mut claims: Value| {
+        claims["uvm_endorsements-did"] = attestation::uvm::AZURE_ISSUER.into();
+        claims["uvm_endorsements-feed"] = attestation::uvm::AZURE_FEED.into();
+        claims
+    };
+    let all = endorsed(json!({"x-ms-sevsnpvm-hostdata": "ab", "oid": "u", "pcr4": "x"}));
+    for (kind, own) in [
+        (Kind::Caci, "x-ms-sevsnpvm-hostdata"),
+        (Kind::Jwt, "oid"),
+        (Kind::Cvm, "pcr4"),
+    ] {
+        assert_eq!(met(&mut tx, kind, all.clone()).unwrap().name, "contract");
+        assert!(met(&mut tx, kind, endorsed(json!({own: all[own]}))).is_ok());
+        let mut others = all.clone();
+        others.as_object_mut().unwrap().remove(own);
+        assert_eq!(
+            met(&mut tx, kind, others),
+            Err(PolicyMismatch::ClaimsDiffer),
+            "{kind:?}"
+        );
+    }
+    assert_eq!(
+        met(&mut with_claims(&[("oid", json!(["u"]))]), Kind::Caci, all.clone()),
+        Err(PolicyMismatch::ClaimsDiffer)
+    );
+    assert_eq!(met(&mut world(), Kind::Caci, all), Err(PolicyMismatch::NoPolicy));
+}
+
+#[test]
+fn the_version_covers_only_the_claims_of_the_kind() {
+    let version = |rows: &[(&str, Value)]| {
+        met(&mut with_claims(rows), Kind::Jwt, json!({"oid": "u", "tid": "t"}))
+            .unwrap()
+            .version
+    };
+    let one = version(&[("oid", json!(["u"])), ("tid", json!(["t"]))]);
+    assert_eq!(
+        one,
+        version(&[("tid", json!(["t"])), ("oid", json!(["u"])), ("pcr1", json!(["x"]))])
+    );
+    assert_ne!(one, version(&[("oid", json!(["u", "v"])), ("tid", json!(["t"]))]));
+    assert_eq!(one, hex::encode(crypto::sha256(br#"{"oid":["u"],"tid":["t"]}"#)));
+}
+
+const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
+
+/// One hour after [`NOW`].
+const FROM: (&str, u64) = ("2026-11-30T01:53:20Z", NOW + 3_600_000);
+
+/// Returns the contract `c`, whose clean rooms must show `next` from [`FROM`] on.
+fn with_next(next: &Value) -> Tx {
+    let mut tx = with_policy();
+    tx.put("secrets-c", "active_s", r#"{"value":"v"}"#);
+    tx.put(
+        NEXT_POLICIES,
+        "c",
+        json!({"from": FROM.0, "claims": next, "proposalId": "p"}).to_string(),
+    );
+    commit(tx)
+}
+
+/// Asks for the secret. The record of a release must be one that an auditor accepts.
+fn ask(tx: &mut Tx, room: &CleanRoom, clock: u64) -> &'static str {
+    let params = vec![("contractId", "c".to_owned()), ("secretName", "active_s".to_owned())];
+    let asked = Input {
+        params,
+        body: room.request().to_string().into(),
+        ..input("", "", "", b"")
+    };
+    if let Err(why) = run_attested_at(clock, tx, |tx, context| {
+        get_secret(tx, &Caller::anonymous(), &asked, context)
+    }) {
+        return why.code;
+    }
+    let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
+    assert_eq!(
+        inconsistency(&mut Tx::new(tx.base().clone()), "c", &record).unwrap(),
+        None
+    );
+    *tx = commit(tx.clone());
+    "released"
+}
+
+#[test]
+fn the_earlier_program_gets_nothing_from_the_date_on() {
+    let mut tx = with_next(&json!({"pcr4": [machine().register(4)]}));
+    let earlier = container();
+    let next = machine();
+    assert_eq!(ask(&mut tx, &earlier, FROM.1 - 1), "released");
+    assert_eq!(ask(&mut tx, &earlier, FROM.1), "VerifySnpAttestationFailed");
+    assert_eq!(ask(&mut tx, &next, FROM.1), "released");
+    // What it has delegated falls with it.
+    let data = json!({"type": "add", "claims": {HOST_DATA: "aa"}}).to_string();
+    let params = [
+        ("contractId", "c"),
+        ("delegateType", "secrets"),
+        ("delegateId", "active_s"),
+    ];
+    let params = params.map(|(name, value)| (name, value.to_owned())).to_vec();
+    let delegates = Input {
+        params,
+        body: earlier.signed_request(&data).to_string().into(),
+        ..input("", "", "", b"")
+    };
+    run_attested_at(NOW, &mut tx, |tx, context| {
+        put_delegate(tx, &Caller::anonymous(), (&delegates).into(), context)
+    })
+    .unwrap();
+    let delegate = DelegateName {
+        kind: "secrets",
+        id: "active_s",
+    };
+    assert!(!find(&mut tx, "c", delegate, FROM.1 - 1).unwrap().claims.is_empty());
+    assert!(find(&mut tx, "c", delegate, FROM.1).unwrap().claims.is_empty());
+}
+
+/// A policy has alternatives for each kind of evidence, which all end.
+#[test]
+fn tokens_that_the_earlier_policy_accepted_are_refused_from_the_date_on() {
+    let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
+    tx.put("public:ccf.gov.policies.cleanroom-c", "oid", r#"["o"]"#);
+    let mut event = container().signed_request("{}");
+    event["timestamp"] = "5".into();
+    event.as_object_mut().unwrap().remove("attestation");
+    let mut put = |clock: u64| {
+        let asked = input("contractId", "c", "", event.to_string().as_bytes());
+        let caller = token(&json!({"oid": "o", "tid": "t"}));
+        run_attested_at(clock, &mut tx, |tx, context| {
+            put_event(tx, &caller, (&asked).into(), context)
+        })
+        .map(drop)
+    };
+    put(FROM.1 - 1).unwrap();
+    assert_eq!(put(FROM.1).unwrap_err().code, "VerifyJwtAttestationFailed");
+}
+
+#[test]
+fn a_clock_set_back_does_not_bring_the_earlier_policy_back_once_a_member_has_signed_after_the_date() {
+    let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
+    assert_eq!(ask(&mut tx, &container(), NOW), "released");
+    sign_at(&mut tx, "active", FROM.1);
+    assert_eq!(ask(&mut tx, &container(), NOW), "VerifySnpAttestationFailed");
+}
+
+#[test]
+fn a_release_before_the_date_cannot_be_recorded_after_it() {
+    let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
+    assert_eq!(ask(&mut tx, &container(), NOW), "released");
+    let mut record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
+    assert_eq!(record["time"], "2026-11-30T00:53:20Z");
+    record["time"] = FROM.0.into();
+    assert!(
+        inconsistency(&mut tx, "c", &record)
+            .unwrap()
+            .unwrap()
+            .contains("but the version in force was")
+    );
+    record.as_object_mut().unwrap().remove("time");
+    assert!(
+        inconsistency(&mut tx, "c", &record)
+            .unwrap()
+            .unwrap()
+            .contains("no time")
+    );
+}
+
+/// Returns a clean room on a simulated machine whose collateral is from the day of [`NOW`].
+fn judged_today() -> CleanRoom {
+    let machine = TdxMachine::new(i64::try_from(NOW / 1000).unwrap()).unwrap();
+    simulated::accept_root(&machine.root().id());
+    let key = RsaKey::generate().unwrap();
+    let public = key.public_pem().unwrap();
+    let evidence = machine.evidence(&report_data_of(public.as_bytes(), None)).unwrap();
+    CleanRoom {
+        platform: "tdx",
+        attestation: evidence.to_json(),
+        public,
+        private: key.to_pem().unwrap().as_str().to_owned(),
+    }
+}
+
+/// Returns the contract `c`, whose clean rooms on Intel TDX need collateral of at most 30 days.
+fn with_limit_of_30_days() -> Tx {
+    let mut tx = with_policy();
+    let policy = json!({"tdx-mrtd": ["ab".repeat(48)], "tdx-tcb-status": ["UpToDate"], "tdx-collateral-age": [30]});
+    for (claim, values) in policy.as_object().unwrap() {
+        tx.put("public:ccf.gov.policies.cleanroom-c", claim.clone(), values.to_string());
+    }
+    tx.put("secrets-c", "active_s", r#"{"value":"v"}"#);
+    commit(tx)
+}
+
+/// A day in milliseconds.
+const DAY: u64 = 86_400_000;
+
+#[test]
+fn collateral_is_refused_once_it_is_older_than_the_policy_allows() {
+    let mut tx = with_limit_of_30_days();
+    let room = judged_today();
+    assert_eq!(ask(&mut tx, &room, NOW + 30 * DAY), "released");
+    assert_eq!(ask(&mut tx, &room, NOW + 31 * DAY), "VerifySnpAttestationFailed");
+    assert_eq!(
+        ask(&mut tx, &container(), NOW + 31 * DAY),
+        "released",
+        "others have no such limit"
+    );
+    sign_at(&mut tx, "active", NOW + 31 * DAY);
+    assert_eq!(
+        ask(&mut tx, &room, NOW),
+        "VerifySnpAttestationFailed",
+        "a clock set back"
+    );
+}
+
+#[test]
+fn audits_judge_the_age_of_collateral_again() {
+    let mut tx = with_limit_of_30_days();
+    assert_eq!(ask(&mut tx, &judged_today(), NOW), "released");
+    let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
+    assert_eq!(
+        (&record["time"], &record["evidenceDate"]),
+        (&json!("2026-11-30T00:53:20Z"), &json!(20_261_130))
+    );
+    let mut found = |name: &str, value: Value| {
+        let mut changed = record.clone();
+        changed[name] = value;
+        inconsistency(&mut tx, "c", &changed).unwrap().unwrap()
+    };
+    assert!(found("evidenceDate", json!(20_261_001)).contains("older than the policy allows"));
+    assert!(found("evidenceDate", Value::Null).contains("no evidence date"));
+    assert!(found("time", Value::Null).contains("no valid time"));
+}
+
+#[test]
+fn charges_of_programs_have_the_date_of_their_evidence() {
+    let mut tx = with_limit_of_30_days();
+    tx.put(
+        CONTRACT_TERMS,
+        "c",
+        r#"{"terms":{"budgets":[{"name":"privacy","most":5}]}}"#,
+    );
+    let mut tx = commit(tx);
+    let room = judged_today();
+    let sent = room.signed_request(r#"{"amounts":{"privacy":1}}"#).to_string();
+    let asked = input("contractId", "c", "", sent.as_bytes());
+    let mut charge = |now| {
+        run_attested_at(now, &mut tx, |tx, context| {
+            charge_budgets(tx, &Caller::anonymous(), &asked, context)
+        })
+    };
+    assert_eq!(charge(NOW + 31 * DAY).unwrap_err().code, "VerifySnpAttestationFailed");
+    charge(NOW).unwrap();
+    let record: Value = serde_json::from_slice(&tx.get(CHARGES, b"c").unwrap()).unwrap();
+    assert_eq!(record["evidenceDate"], 20_261_130);
+    let audit = |date: u64| {
+        let mut changed = record.clone();
+        changed["evidenceDate"] = date.into();
+        charges::inconsistency(&mut Tx::new(tx.base().clone()), "c", &changed).unwrap()
+    };
+    assert_eq!(audit(20_261_130), None);
+    assert!(audit(20_261_001).unwrap().contains("older than the policy allows"));
+}
+
+#[test]
+fn the_next_policy_is_shown_until_it_is_in_force() {
+    let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
+    let mut shown = |now: u64| {
+        let asked = Input {
+            now,
+            ..input("contractId", "c", "", b"")
+        };
+        body(&get_policy(&mut tx, &member("active"), &asked).unwrap())
+    };
+    let before = shown(NOW);
+    assert_eq!(
+        before["next"],
+        json!({"from": FROM.0, "policy": {HOST_DATA: ["aa"]}, "proposalId": "p"})
+    );
+    assert!(before["policy"]["pcr4"].is_array());
+    assert_eq!(shown(FROM.1), json!({"proposalIds": [], "policy": {HOST_DATA: ["aa"]}}));
+}
+
+/// The rules judge the date of the request, which a party could set back.
+#[test]
+fn an_early_date_does_not_bring_the_earlier_policy_back() {
+    let mut tx = with_next(&json!({HOST_DATA: ["aa"]}));
+    let keep = json!({"actions": [{"name": "keep_clean_room_policy", "args": {"contractId": "c"}}]});
+    check_proposal(&mut tx, &keep, FROM.1 - 1).unwrap();
+    let why = check_proposal(&mut tx, &keep, FROM.1).unwrap_err();
+    assert_eq!((why.status, why.code), (400, "ProposalFailedToValidate"));
+    assert!(
+        why.message
+            .contains("actions[0]: the policy for contract 'c' has already been replaced"),
+        "{why}"
+    );
+}

@@ -1,0 +1,220 @@
+//! Stored delegations: policies that the clean rooms of a contract set, to admit other clean rooms to a secret, a token subject or a
+//! certificate.
+
+use attestation::{Claims, EvidenceKind, policy::delegated};
+use handler::{ApiError, Result, to_js_text};
+use kv::Tx;
+use protocol::tables::DELEGATES;
+use serde_json::{Map, Value, json};
+
+use super::matching::{DelegateName, MatchingRules, is_met, of_contract};
+use crate::{
+    records::{self, JsonFields, invalid},
+    software::Rules,
+};
+
+/// Different clean rooms that can have set the policy of one delegate.
+const MAX_DELEGATORS: usize = 16;
+
+/// Policy of a delegate, with the claims of the clean rooms that have set it.
+///
+/// It is in force while the claims of all its delegators still meet the policy of the contract. So a delegation ends with the
+/// right of the clean room that made it, and members need not look for it.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct DelegatedPolicy {
+    /// The claims that the delegators have set, without the inherited ones.
+    pub(crate) claims: Map<String, Value>,
+    delegators: Vec<Claims>,
+    pub(crate) standing: DelegatorStanding,
+}
+
+/// Whether the clean rooms that set a delegate's policy meet the policy of the contract.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DelegatorStanding {
+    /// All of them do.
+    #[default]
+    Admitted,
+    /// They meet the voted claims, but the record does not show the endorsement that the policy implies (D54). Any SEV-SNP machine
+    /// could have set such a delegate, so it admits nobody. It remains readable, and keeps its token subject reserved (D36).
+    EndorsementUnknown,
+    /// One of them no longer meets the voted claims, or a party has withdrawn its software.
+    Lapsed,
+}
+
+/// A stored delegate.
+pub(crate) struct Delegation {
+    pub(crate) kind: String,
+    pub(crate) id: String,
+    pub(crate) policy: DelegatedPolicy,
+}
+
+/// Returns the policy of a delegate; empty if there is none, or if it has lapsed. `clock` is that of the node, in milliseconds since
+/// 1970.
+///
+/// # Errors
+/// 500 if the record is invalid.
+pub(crate) fn find(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, clock: u64) -> Result<DelegatedPolicy> {
+    let Some(record) = records::get(tx, &table(contract), &delegate.key())? else {
+        return Ok(DelegatedPolicy::default());
+    };
+    let rules = Rules::read(tx, contract)?.unwrap_or_default();
+    let policy = DelegatedPolicy::read(&record, &of_contract(tx, contract, clock)?, &rules)?;
+    Ok(match policy.standing {
+        DelegatorStanding::Lapsed => DelegatedPolicy::default(),
+        _ => policy,
+    })
+}
+
+/// Returns all stored delegates of a contract, including lapsed ones. `clock` is that of the node, in milliseconds since 1970.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn list(tx: &mut Tx, contract: &str, clock: u64) -> Result<Vec<Delegation>> {
+    let table = table(contract);
+    let policy = of_contract(tx, contract, clock)?;
+    let rules = Rules::read(tx, contract)?.unwrap_or_default();
+    let mut delegations = Vec::new();
+    for (_, record) in tx.entries(&table) {
+        let record = records::parse(&table, &record)?;
+        let text = |name: &str| record.text(name).unwrap_or_default().to_owned();
+        delegations.push(Delegation {
+            kind: text("delegateType"),
+            id: text("delegateId"),
+            policy: DelegatedPolicy::read(&record, &policy, &rules)?,
+        });
+    }
+    Ok(delegations)
+}
+
+impl Delegation {
+    /// Returns `kind/id`, the name of the policy in release records.
+    pub(crate) fn name(&self) -> String {
+        let (kind, id) = (&self.kind, &self.id);
+        DelegateName { kind, id }.name()
+    }
+}
+
+/// Table of the delegations of a contract. The suffix is the whole contract id, so contracts cannot collide (D9).
+fn table(contract: &str) -> String {
+    format!("{DELEGATES}{contract}")
+}
+
+impl DelegatedPolicy {
+    /// Reads a record of a contract that has the policy `policy`, and whose parties have withdrawn the software in `rules`.
+    fn read(record: &Value, policy: &Map<String, Value>, rules: &Rules) -> Result<Self> {
+        let object = |value: &Value| value.as_object().cloned();
+        let claims = record
+            .get("claims")
+            .and_then(object)
+            .ok_or_else(|| invalid_record("claims are missing"))?;
+        let delegators = record.list("vouchers");
+        let delegators = delegators
+            .iter()
+            .map(|one| object(one).map(|claims| claims.into_iter().collect()));
+        let delegators: Vec<Claims> = delegators
+            .collect::<Option<_>>()
+            .ok_or_else(|| invalid_record("a voucher is not an object"))?;
+        let mut is_lapsed = delegators.is_empty();
+        let mut is_endorsed = true;
+        for claims in &delegators {
+            is_lapsed |= !is_met(policy, claims, MatchingRules::AsWritten)? || rules.stops(claims);
+            is_endorsed &= is_met(policy, claims, MatchingRules::Current)?;
+        }
+        let standing = match (is_lapsed, is_endorsed) {
+            (true, _) => DelegatorStanding::Lapsed,
+            (false, false) => DelegatorStanding::EndorsementUnknown,
+            (false, true) => DelegatorStanding::Admitted,
+        };
+        Ok(Self {
+            claims,
+            delegators,
+            standing,
+        })
+    }
+
+    /// Returns the claims that evidence must meet, for all kinds of evidence that the delegate admits under the voted policy.
+    pub(crate) fn required(&self, voted: &Map<String, Value>, rules: MatchingRules) -> Map<String, Value> {
+        match (self.standing, rules) {
+            (DelegatorStanding::Lapsed, _) | (DelegatorStanding::EndorsementUnknown, MatchingRules::Current) => {
+                Map::new()
+            }
+            (_, MatchingRules::AsWritten) => self.claims.clone(),
+            (DelegatorStanding::Admitted, MatchingRules::Current) => delegated(voted, &self.claims),
+        }
+    }
+
+    /// Explains why the delegate admits nobody, or no evidence of some kinds. Each reason comes with the kind that it is limited to.
+    pub(crate) fn obstacles(&self, voted: &Map<String, Value>) -> Vec<(Option<&'static str>, String)> {
+        let of_kind = |kind: &'static EvidenceKind| {
+            let why = kind.delegated_policy(voted, &self.claims).err()?;
+            Some((Some(kind.name), why.to_string()))
+        };
+        let reason = match self.standing {
+            DelegatorStanding::Admitted => return EvidenceKind::of_policies().filter_map(of_kind).collect(),
+            DelegatorStanding::EndorsementUnknown => {
+                "it was created without proof of the UVM endorsement that the contract's policy now requires, so a \
+                 clean room must delegate again"
+            }
+            DelegatorStanding::Lapsed => {
+                "the clean room that created it no longer meets the contract's policy or runs withdrawn software, so \
+                 a clean room must delegate again"
+            }
+        };
+        vec![(None, reason.to_owned())]
+    }
+
+    /// Adds the claims of a clean room that sets this policy.
+    ///
+    /// # Errors
+    /// 400 `InvalidInput` if [`MAX_DELEGATORS`] others have set it.
+    pub(crate) fn add_delegator(&mut self, claims: Claims) -> Result {
+        if self.delegators.contains(&claims) {
+            return Ok(());
+        }
+        if self.delegators.len() >= MAX_DELEGATORS {
+            return Err(invalid(format!(
+                "This policy has already been set by {MAX_DELEGATORS} different clean rooms, which is the limit. \
+                 Remove all of its claims, then add them again."
+            )));
+        }
+        self.delegators.push(claims);
+        Ok(())
+    }
+
+    /// Writes the policy, or removes it if it has no claims.
+    pub(crate) fn write(&self, tx: &mut Tx, contract: &str, delegate: DelegateName<'_>) {
+        if self.claims.is_empty() {
+            tx.remove(&table(contract), delegate.key());
+            return;
+        }
+        let DelegateName { kind, id } = delegate;
+        let record =
+            json!({ "delegateType": kind, "delegateId": id, "claims": self.claims, "vouchers": self.delegators });
+        tx.put(&table(contract), delegate.key(), to_js_text(&record));
+    }
+}
+
+fn invalid_record(why: &str) -> ApiError {
+    records::invalid_record("the delegate policies", why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn claims(value: u32) -> Claims {
+        Claims::from([("x-ms-sevsnpvm-guestsvn".to_owned(), value.into())])
+    }
+
+    #[test]
+    fn delegators_are_distinct_and_bounded() {
+        let mut policy = DelegatedPolicy::default();
+        for value in 0..16 {
+            policy.add_delegator(claims(value)).unwrap();
+        }
+        policy.add_delegator(claims(3)).unwrap();
+        assert_eq!(policy.delegators.len(), 16);
+        let why = policy.add_delegator(claims(16)).unwrap_err();
+        assert_eq!((why.status, why.code), (400, "InvalidInput"));
+    }
+}

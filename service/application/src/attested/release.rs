@@ -1,0 +1,443 @@
+//! The only way out for data that clean rooms are given, and the record of it (D33). `crate::attested` has the invariant.
+
+mod audit;
+mod history;
+
+use std::fmt;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::{Digest, Zeroizing, sha256, sha256_parts, wrap};
+use handler::{ApiError, Body, Output, Result, Untyped, to_js_text};
+use kv::{Tx, TxId};
+use serde_json::{Map, Value};
+
+use super::{
+    AttestedContext, HandlerError,
+    matching::MatchingRules,
+    request::{AdmittedRequest, ResponseKey},
+};
+use crate::{
+    evidence,
+    option_status::require_consent,
+    records::{CHARGES, RELEASES, add_some, invalid},
+    repeats::LAST_REPORTS,
+    results::RecordedStep,
+    software::ProvenSoftware,
+    terms::{self, CountedRelease, LimitedKind, Lineage, Moment},
+};
+pub(crate) use audit::policy_difference;
+pub use audit::{earlier_rules_gap, inconsistency, is_under_earlier_rules, policy_of, unmet_claim};
+pub use history::{HISTORY, ListedRelease};
+
+/// Slots for each item of a contract. Two pieces of evidence in one slot only cause more records.
+const SLOTS: u8 = 64;
+
+/// Result of a handler.
+///
+/// One with a release comes from this module only. An [`Output`] converts into one without: an acknowledgement or public data,
+/// whose JSON is a `T`.
+#[derive(Debug)]
+pub struct AttestedOutput<T = Untyped> {
+    output: Output<T>,
+    record: Option<ReleaseRecord>,
+    release: Option<PendingRelease>,
+}
+
+/// Result of a handler that answers clean rooms.
+pub type AttestedResult<T = Untyped> = Result<AttestedOutput<T>, HandlerError>;
+
+/// Metadata of a release as it is stored in the ledger, without the released data; or of a charge.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReleaseRecord {
+    table: &'static str,
+    contract: String,
+    evidence: Digest,
+    fields: Map<String, Value>,
+    /// Time at which the age of the evidence was judged, if the policy limits it.
+    judged_at: Option<Moment>,
+}
+
+/// A released item, for the release record.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReleasedItem<'a> {
+    /// `secret`, `token`, `certificate`, `signature`, `consent`, `document-consent`, `document` or `boot`.
+    pub(crate) kind: &'a str,
+    /// Id of the item within its kind.
+    pub(crate) id: &'a str,
+    /// Statements of a token or certificate to relying parties, by name. The clean room chooses them, so the record holds it
+    /// accountable.
+    pub(crate) statements: &'a [(&'static str, &'a str)],
+    /// Distinguishes the item from others of its kind, the same when the request is repeated: the version of a secret, all
+    /// claims of a token. The record has a digest of it, so it must not tell the item itself. Empty for items that no limit counts.
+    pub(crate) content: &'a str,
+}
+
+/// Function that makes the released bytes.
+type Make = Box<dyn FnOnce() -> Result<Zeroizing<Vec<u8>>> + Send>;
+
+/// Data to wrap for a clean room once the transaction with its release record is committed.
+pub struct PendingRelease {
+    make: Make,
+    recipient: ResponseKey,
+    content_key: Zeroizing<[u8; 32]>,
+}
+
+impl<T> AttestedOutput<T> {
+    /// Returns the response; [`PendingRelease::finish`] replaces its body, if there is a release.
+    #[must_use]
+    pub fn output(&self) -> &Output<T> {
+        &self.output
+    }
+
+    /// Returns the release record that the handler has written. The node limits the rate of these records.
+    #[must_use]
+    pub fn record(&self) -> Option<&ReleaseRecord> {
+        self.record.as_ref()
+    }
+
+    /// Returns the response, and the release to finish after the commit.
+    #[must_use]
+    pub fn into_parts(self) -> (Output<T>, Option<PendingRelease>) {
+        (self.output, self.release)
+    }
+
+    /// Returns the same result without the type of its body.
+    #[must_use]
+    pub fn untyped(self) -> AttestedOutput {
+        AttestedOutput {
+            output: self.output.untyped(),
+            record: self.record,
+            release: self.release,
+        }
+    }
+}
+
+impl<T> From<Output<T>> for AttestedOutput<T> {
+    fn from(output: Output<T>) -> Self {
+        Self {
+            output,
+            record: None,
+            release: None,
+        }
+    }
+}
+
+impl ReleaseRecord {
+    /// Returns the id of the contract.
+    #[must_use]
+    pub fn contract(&self) -> &str {
+        &self.contract
+    }
+
+    /// Returns the digest that identifies the evidence of the clean room.
+    #[must_use]
+    pub fn evidence(&self) -> &Digest {
+        &self.evidence
+    }
+
+    /// Adds the time by which the terms of the contract were judged, and how the release was counted.
+    fn charged(mut self, charge: CountedRelease, request: Option<&str>, context: &AttestedContext) -> Self {
+        let judged_at = charge.judged_at.or(self.judged_at);
+        add_some(&mut self.fields, "time", judged_at.map(|time| time.to_string()));
+        add_some(&mut self.fields, "request", request.filter(|_| charge.is_limited));
+        add_some(&mut self.fields, "repeated", charge.is_repeat.then_some(true));
+        if let Some(date) = judged_at.filter(|_| charge.is_limited) {
+            context.instant(date).note_in(&mut self.fields);
+        }
+        self
+    }
+
+    fn new(request: &AdmittedRequest, item: ReleasedItem<'_>) -> Self {
+        let mut record = Map::new();
+        record.insert("kind".into(), item.kind.into());
+        record.insert("item".into(), item.id.into());
+        let mut record = with_proof(record, request);
+        for (name, value) in item.statements {
+            record.insert((*name).to_owned(), (*value).into());
+        }
+        Self::of(RELEASES, request, record)
+    }
+
+    fn of(table: &'static str, request: &AdmittedRequest, record: Map<String, Value>) -> Self {
+        Self {
+            table,
+            contract: request.contract().to_owned(),
+            evidence: *request.evidence(),
+            fields: record,
+            judged_at: request.policy().dated.map(|dated| dated.judged_at),
+        }
+    }
+
+    fn text(&self) -> String {
+        to_js_text(&Value::Object(self.fields.clone()))
+    }
+
+    /// Writes the record, and the evidence that it names. Returns SHA-256 of the record, the claims digest in the receipt of its
+    /// transaction.
+    fn write(&self, tx: &mut Tx, context: &AttestedContext) -> Result<Digest> {
+        evidence::keep(tx, &self.contract, &self.evidence, context.caches())?;
+        let text = self.text();
+        let digest = sha256(text.as_bytes());
+        tx.put(self.table, self.contract.clone(), text);
+        Ok(digest)
+    }
+}
+
+/// Adds what the clean room has proven to a record.
+fn with_proof(mut record: Map<String, Value>, request: &AdmittedRequest) -> Map<String, Value> {
+    record.insert("evidenceDigest".into(), hex::encode(request.evidence()).into());
+    record.insert("policy".into(), request.policy().name.as_str().into());
+    record.insert("policyVersion".into(), request.policy().version.as_str().into());
+    let (field, rules) = MatchingRules::FIELD;
+    record.insert(field.into(), rules.into());
+    let software = request.policy().software.as_ref();
+    add_some(&mut record, "software", software.map(ProvenSoftware::to_json));
+    add_some(
+        &mut record,
+        "evidenceDate",
+        request.policy().dated.map(|dated| dated.date),
+    );
+    record
+}
+
+impl PendingRelease {
+    fn new(context: &AttestedContext, request: &AdmittedRequest, make: Make) -> Result<Self> {
+        let recipient = request.recipient()?;
+        Ok(Self {
+            make,
+            recipient,
+            content_key: context.random("key of a wrapped answer"),
+        })
+    }
+
+    /// Makes the data and wraps it for the clean room, `{value}`, or for the session key of a pod. Takes the time of an RSA
+    /// private-key operation. Only the node calls this, after the commit.
+    ///
+    /// # Errors
+    /// 500 if that fails. Errors of the client were found before the record was committed.
+    pub fn finish(self) -> Result<Body> {
+        let bytes = (self.make)()?;
+        let failed = |why: crypto::CryptoError| ApiError::internal(format!("failed to wrap the response: {why}"));
+        match &self.recipient {
+            ResponseKey::CleanRoom(key) => {
+                let wrapped = wrap::wrap_for(key, &self.content_key, &bytes).map_err(failed)?;
+                Ok(Body::Json(format!("{{\"value\":\"{}\"}}", STANDARD.encode(wrapped))))
+            }
+            ResponseKey::Pod(key) => key.encrypt(&bytes).map(Body::Json).map_err(failed),
+        }
+    }
+}
+
+impl fmt::Debug for PendingRelease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Release(…)")
+    }
+}
+
+/// Releases data to a clean room: checks the consent and the terms of the contract, counts the release, writes its record, and
+/// defers `make` until the commit.
+///
+/// # Errors
+/// 403 `ContractNotAccepted`, `ContractDisabled`, `ContractEnded`, `PartyMissing` or `LimitReached`; 400 `InvalidInput` if the key of the clean room cannot wrap.
+pub(crate) fn release(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    request: &AdmittedRequest,
+    item: ReleasedItem<'_>,
+    make: impl FnOnce() -> Result<Zeroizing<Vec<u8>>> + Send + 'static,
+) -> AttestedResult {
+    let lineage = require_consent(tx, request.contract(), context.now())?;
+    let release = PendingRelease::new(context, request, Box::new(make))?;
+    let digest = request_digest(request, item);
+    let counted = (item.kind, item.id);
+    let charge = terms::charge(tx, &lineage, counted, digest.as_deref(), context.clocks())?;
+    let record = ReleaseRecord::new(request, item).charged(charge, digest.as_deref(), context);
+    let mut output = Output::empty();
+    output.claims_digest = record.write(tx, context)?;
+    Ok(AttestedOutput {
+        output,
+        record: Some(record),
+        release: Some(release),
+    })
+}
+
+/// Returns what identifies a request when it is repeated; `None` for one without an id, which always counts.
+///
+/// A secret stays the same, and who has the key has it already. So the key alone identifies a request for one: a program that fails and
+/// starts again in the same clean room does not use up the limit. Other items are made anew, and need the same id, which is random.
+fn request_digest(request: &AdmittedRequest, item: ReleasedItem<'_>) -> Option<String> {
+    let id = request.id()?;
+    let id = if item.kind == LimitedKind::Secret.name() {
+        ""
+    } else {
+        id
+    };
+    Some(digest_of([id, request.key()?, item.kind, item.content]))
+}
+
+/// Returns what identifies a charge when it is repeated, as [`request_digest`]. Nothing is encrypted for the key of the clean room, which
+/// is another one once its sidecar was started again.
+pub(crate) fn charge_digest(request: &AdmittedRequest, content: &str) -> Option<String> {
+    Some(digest_of([request.id()?, "", "charge", content]))
+}
+
+fn digest_of(parts: [&str; 4]) -> String {
+    let parts = parts.map(|part| sha256(part.as_bytes()));
+    hex::encode(sha256(&parts.concat()))
+}
+
+/// Releases the key of a result to a member or user: checks the consent, records the step, and defers `make` until the commit.
+///
+/// # Errors
+/// 403 `ContractNotAccepted` or `ContractDisabled`; 400 `InvalidInput` if the key of the caller cannot wrap.
+pub(crate) fn release_result(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    step: &RecordedStep,
+    recipient_key: String,
+    make: impl FnOnce() -> Result<Zeroizing<Vec<u8>>> + Send + 'static,
+) -> AttestedResult {
+    require_consent(tx, step.contract(), context.now())?;
+    let wrong = |why| invalid(format!("publicKey cannot be used to wrap the response: {why}."));
+    wrap::check_encryption_key(&recipient_key).map_err(wrong)?;
+    let content_key = context.random("key of a wrapped answer");
+    let mut output = Output::empty();
+    output.claims_digest = step.write(tx);
+    Ok(AttestedOutput {
+        output,
+        record: None,
+        release: Some(PendingRelease {
+            make: Box::new(make),
+            recipient: ResponseKey::CleanRoom(recipient_key),
+            content_key,
+        }),
+    })
+}
+
+/// Wraps a document that is public in the ledger, without a release record.
+///
+/// # Errors
+/// 400 `InvalidInput` if the key of the clean room cannot wrap; 500 if the transaction has read a private table.
+pub(crate) fn release_public(
+    tx: &Tx,
+    context: &AttestedContext,
+    request: &AdmittedRequest,
+    document: String,
+) -> AttestedResult {
+    let (reads, _) = tx.clone().into_parts();
+    if let Some(private) = reads.map_names().into_iter().find(|table| !kv::is_public(table)) {
+        let message = format!("a response without a key release record must not depend on the private table {private}");
+        return Err(ApiError::internal(message).into());
+    }
+    let make = Box::new(move || Ok(Zeroizing::new(document.into_bytes())));
+    let release = PendingRelease::new(context, request, make)?;
+    Ok(AttestedOutput {
+        output: Output::empty(),
+        record: None,
+        release: Some(release),
+    })
+}
+
+/// Reports consent to a clean room, in the clear, and writes the release record. Nothing is written if the last report for the
+/// same evidence was equal; `last_change` distinguishes a consent that was withdrawn and given again.
+///
+/// # Errors
+/// 500 if the terms of the contract are invalid.
+pub(crate) fn report_consent<T>(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    request: &AdmittedRequest,
+    item: ReleasedItem<'_>,
+    last_change: Option<TxId>,
+    mut output: Output<T>,
+) -> Result<AttestedOutput<T>> {
+    let record = ReleaseRecord::new(request, item);
+    let version = last_change.map(|change| change.to_string()).unwrap_or_default();
+    let slot = report_slot(request, item);
+    let report = sha256_parts(&[&sha256(record.text().as_bytes()), version.as_bytes()]);
+    if tx.get(LAST_REPORTS, &slot).is_some_and(|last| *last == report) {
+        return Ok(output.into());
+    }
+    tx.put(LAST_REPORTS, slot, report.to_vec());
+    let lineage = Lineage::read(tx, request.contract())?;
+    let charge = terms::charge(tx, &lineage, (item.kind, item.id), None, context.clocks())?;
+    let record = record.charged(charge, None, context);
+    output.claims_digest = record.write(tx, context)?;
+    Ok(AttestedOutput {
+        output,
+        record: Some(record),
+        release: None,
+    })
+}
+
+/// Records a charge, and answers it in the clear: the sums of budgets and the texts of analyses are public.
+///
+/// # Errors
+/// 500 if a record of evidence is invalid.
+pub(crate) fn record_charge(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    request: &AdmittedRequest,
+    charge: Map<String, Value>,
+    mut output: Output,
+) -> Result<AttestedOutput> {
+    let record = ReleaseRecord::of(CHARGES, request, with_proof(charge, request));
+    output.claims_digest = record.write(tx, context)?;
+    Ok(AttestedOutput {
+        output,
+        record: Some(record),
+        release: None,
+    })
+}
+
+/// Returns what a clean room has proven that changes a record at `time`, for that record. Keeps its evidence.
+///
+/// # Errors
+/// 500 if a record of evidence is invalid.
+pub(crate) fn proof_of(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    request: &AdmittedRequest,
+    time: Moment,
+) -> Result<Map<String, Value>> {
+    evidence::keep(tx, request.contract(), request.evidence(), context.caches())?;
+    let mut record = Map::from_iter([("time".to_owned(), time.to_string().into())]);
+    context.instant(time).note_in(&mut record);
+    Ok(with_proof(record, request))
+}
+
+/// Returns the slot of a report: SHA-256 of contract and item, and a number below [`SLOTS`] from the evidence. This bounds the
+/// table, however much evidence clean rooms present.
+fn report_slot(request: &AdmittedRequest, item: ReleasedItem<'_>) -> Vec<u8> {
+    let slot = request.evidence().first().map_or(0, |byte| byte % SLOTS);
+    let digests = [request.contract().as_bytes(), item.kind.as_bytes(), item.id.as_bytes()].map(sha256);
+    [sha256(&digests.concat()).as_slice(), &[slot]].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use handler::Caller;
+
+    use super::*;
+    use crate::{
+        attested::AttestedRequest,
+        testing::{container, input, refused, run_attested, with_policy},
+    };
+
+    #[test]
+    fn private_data_is_never_released_without_a_record() {
+        let request = input("contractId", "c", "", container().request().to_string().as_bytes());
+        let respond = |reads: &str| {
+            run_attested(&mut with_policy(), |tx, context| {
+                let verified = AttestedRequest::read(&Caller::anonymous(), &request)?.verify(tx, context, "c", None)?;
+                tx.get(reads, b"key");
+                release_public(tx, context, &verified, "document".into())
+            })
+        };
+        assert_eq!(
+            container().unwrap_response(respond("public:documents").unwrap()),
+            "document"
+        );
+        assert_eq!(refused(respond("secrets-c")), (500, "InternalError"));
+    }
+}

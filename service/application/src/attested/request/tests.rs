@@ -1,0 +1,296 @@
+//! Requests with missing, invalid, repeated and fresh evidence.
+
+use std::sync::Arc;
+
+use attestation::{Document, Platform, Proven, Rejection, Trail, Verifier};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::json;
+
+use super::*;
+use crate::{
+    attested::{Caches, Dependency, Resolved},
+    testing::{bound_to, container, input, machine, refused, run_attested, with_policy},
+};
+
+/// Verifies a request whose evidence must bind the encryption key.
+fn verify(caller: &Caller, body: &str) -> Result {
+    let mut tx = with_policy();
+    let input = input("", "", "", body.as_bytes());
+    run_attested(&mut tx, |tx, context| {
+        AttestedRequest::read(caller, &input)?
+            .verify(tx, context, "c", None)
+            .map(|_| handler::Output::empty().into())
+    })
+    .map(drop)
+}
+
+fn refusal(body: &Value) -> (u16, &'static str) {
+    refused(verify(&Caller::anonymous(), &body.to_string()))
+}
+
+#[test]
+fn requests_without_evidence_are_refused() {
+    for body in [
+        "",
+        "null",
+        "{}",
+        "5",
+        r#"{"attestation":""}"#,
+        r#"{"attestation":null}"#,
+    ] {
+        assert_eq!(
+            refused(verify(&Caller::anonymous(), body)),
+            (400, "AttestationMissing"),
+            "{body}"
+        );
+    }
+    assert_eq!(
+        refused(verify(&Caller::anonymous(), "{not json")),
+        (400, "InvalidInput")
+    );
+}
+
+#[test]
+fn d12_invalid_credentials_without_evidence_are_refused_with_401() {
+    let why = ApiError::new(401, "InvalidAuthenticationInfo", "Invalid authentication credentials.");
+    let caller = Caller {
+        refused: Some(Box::new(why)),
+        ..Caller::anonymous()
+    };
+    for body in ["", "{}", "{not json"] {
+        assert_eq!(
+            refused(verify(&caller, body)),
+            (401, "InvalidAuthenticationInfo"),
+            "{body}"
+        );
+    }
+    assert_eq!(
+        refused(verify(&caller, r#"{"attestation":{}}"#)),
+        (400, "VerifySnpAttestationFailed")
+    );
+    assert_eq!(
+        verify(&caller, &container().request().to_string()),
+        Ok(()),
+        "valid evidence suffices"
+    );
+}
+
+#[test]
+fn genuine_evidence_proves_a_clean_room() {
+    for clean_room in [container(), machine()] {
+        assert_eq!(
+            verify(&Caller::anonymous(), &clean_room.request().to_string()),
+            Ok(()),
+            "{}",
+            clean_room.platform
+        );
+    }
+}
+
+#[test]
+fn malformed_requests_are_refused_with_specific_codes() {
+    let changed = |change: &dyn Fn(&mut Value)| {
+        let mut body = container().request();
+        change(&mut body);
+        refusal(&body)
+    };
+    assert_eq!(
+        changed(&|body| body["platform"] = "nope".into()),
+        (400, "UnsupportedPlatform")
+    );
+    assert_eq!(changed(&|body| body["platform"] = 5.into()), (400, "InvalidInput"));
+    assert_eq!(
+        changed(&|body| body["platform"] = "snp-cvm".into()),
+        (400, "VerifySnpAttestationFailed")
+    );
+    assert_eq!(
+        changed(&|body| body["attestation"]["evidence"] = "AAAA".into()),
+        (400, "VerifySnpAttestationFailed")
+    );
+    assert_eq!(
+        changed(&|body| body["encrypt"]["publicKey"] = "b3RoZXI=".into()),
+        (400, "ReportDataMismatch")
+    );
+    assert_eq!(
+        changed(&|body| drop(body["encrypt"].take())),
+        (400, "ReportDataMismatch")
+    );
+    assert_eq!(
+        changed(&|body| body["encrypt"]["publicKey"] = "?".into()),
+        (400, "InvalidInput")
+    );
+    assert_eq!(changed(&|body| body["nonce"] = "AAAA".into()), (400, "InvalidInput"));
+    let why = verify(&Caller::anonymous(), r#"{"attestation":"text"}"#).unwrap_err();
+    assert!(
+        why.message.starts_with("cannot read property 'replace' of undefined"),
+        "{why}"
+    );
+}
+
+#[test]
+fn d08_a_request_is_signed_with_the_key_that_is_bound() {
+    let clean_room = container();
+    let other = machine();
+    let signed = clean_room.signed_request("{}");
+    assert_eq!(verify(&Caller::anonymous(), &signed.to_string()), Ok(()));
+    let mut two = signed.clone();
+    two["sign"] = other.signed_request("{}")["sign"].clone();
+    assert_eq!(refusal(&two), (400, "ReportDataMismatch"));
+    // Keys are compared, not their encodings.
+    let mut rewritten = signed;
+    rewritten["sign"]["publicKey"] = STANDARD.encode(format!("{}\n", clean_room.public)).into();
+    assert_eq!(verify(&Caller::anonymous(), &rewritten.to_string()), Ok(()));
+    // The only key of a request must be the bound one.
+    let mut only = other.signed_request("{}");
+    only["attestation"] = clean_room.attestation.clone();
+    only["platform"] = clean_room.platform.into();
+    only["encrypt"] = clean_room.request()["encrypt"].clone();
+    assert_eq!(refusal(&only), (400, "ReportDataMismatch"));
+}
+
+#[test]
+fn evidence_is_verified_once_for_all_requests() {
+    let mut tx = with_policy();
+    let caches = Arc::new(Caches::default());
+    let ask = |tx: &mut Tx, body: &Value, proof: Option<Result<Proven, Rejection>>| {
+        let mut context = AttestedContext::new(0, [0; 32], caches.clone());
+        if let Some(outcome) = proof {
+            context.supply(Resolved::Evidence(Ok(VerifiedEvidence {
+                outcome: outcome.map(Arc::new),
+                nonce: None,
+            })));
+        }
+        let input = input("", "", "", body.to_string().as_bytes());
+        let request = AttestedRequest::read(&Caller::anonymous(), &input).unwrap();
+        request
+            .verify_binding(tx, &context, "c", None, KeyBinding::Encryption)
+            .map(|_| ())
+    };
+    let is_verified_again = |result| matches!(result, Err(HandlerError::Needs(Dependency::Evidence(..))));
+    let body = container().request();
+    let invalid = Document::from_json(b"{}").unwrap_err();
+    assert!(is_verified_again(ask(&mut tx, &body, None)));
+    assert!(ask(&mut tx, &body, Some(Err(invalid))).is_err());
+    assert!(
+        is_verified_again(ask(&mut tx, &body, None)),
+        "invalid evidence is not kept"
+    );
+
+    let document = Document::of_platform(Platform::SnpCaci, body["attestation"].clone()).unwrap();
+    let proven = Verifier::new(1).verify(&document, &mut Trail::default()).unwrap();
+    ask(&mut tx, &body, Some(Ok(proven))).unwrap();
+    ask(&mut tx, &body, None).unwrap();
+
+    // All other checks are made again.
+    let mut other_key = body.clone();
+    other_key["encrypt"]["publicKey"] = STANDARD.encode("another key").into();
+    assert_eq!(
+        refused(unwrap_refusal(ask(&mut tx, &other_key, None))),
+        (400, "ReportDataMismatch")
+    );
+    let mut fresh = body.clone();
+    fresh["nonce"] = STANDARD.encode([5; 32]).into();
+    assert!(is_verified_again(ask(&mut tx, &fresh, None)), "a nonce is used up");
+    let mut without_policy = crate::testing::world();
+    let refusal = refused(unwrap_refusal(ask(&mut without_policy, &body, None)));
+    assert_eq!(refusal, (400, "VerifySnpAttestationFailed"));
+}
+
+fn unwrap_refusal(result: Result<(), HandlerError>) -> Result {
+    match result {
+        Ok(()) => Ok(()),
+        Err(HandlerError::Refused(why)) => Err(why),
+        Err(HandlerError::Needs(dependency)) => panic!("{dependency:?}"),
+    }
+}
+
+fn verify_with(tx: &mut Tx, body: &Value, proven: Option<Proven>, binding: KeyBinding) -> Result {
+    let input = input("", "", "", body.to_string().as_bytes());
+    let mut context = AttestedContext::new(0, [0; 32], Arc::default());
+    let request = AttestedRequest::read(&Caller::anonymous(), &input).unwrap();
+    let Err(HandlerError::Needs(Dependency::Evidence(document, nonce))) =
+        request.verify_binding(tx, &context, "c", None, binding)
+    else {
+        panic!("the handler needs the evidence verified")
+    };
+    let proven = proven.map_or_else(|| document.verify(&mut Verifier::new(1), &mut Trail::default()), Ok);
+    context.supply(Resolved::Evidence(Ok(VerifiedEvidence {
+        outcome: proven.map(Arc::new),
+        nonce,
+    })));
+    match request.verify_binding(tx, &context, "c", None, binding) {
+        Ok(_) => Ok(()),
+        Err(HandlerError::Refused(why)) => Err(why),
+        Err(HandlerError::Needs(dependency)) => panic!("{dependency:?}"),
+    }
+}
+
+#[test]
+fn d28_evidence_must_bind_the_nonce_of_the_request() {
+    let mut tx = with_policy();
+    let mut body = container().request();
+    body["nonce"] = STANDARD.encode([5; 32]).into();
+    for binding in [KeyBinding::Encryption, KeyBinding::None] {
+        assert_eq!(verify_with(&mut tx, &body, Some(bound_to([5; 32])), binding), Ok(()));
+        for other in [Some(bound_to([6; 32])), None] {
+            let result = verify_with(&mut tx, &body, other, binding);
+            assert_eq!(refused(result), (400, "ReportDataMismatch"), "{binding:?}");
+        }
+    }
+    let without = container().request();
+    let result = verify_with(&mut tx, &without, Some(bound_to([5; 32])), KeyBinding::Encryption);
+    assert_eq!(
+        refused(result),
+        (400, "ReportDataMismatch"),
+        "a bound nonce must be in the request"
+    );
+}
+
+#[test]
+fn d28_a_policy_may_demand_a_nonce() {
+    let mut tx = with_policy();
+    tx.put("public:ccf.gov.policies.cleanroom-c", "container-nonce-bound", "[true]");
+    let mut body = container().request();
+    let result = verify_with(&mut tx, &json!(body.clone()), None, KeyBinding::Encryption);
+    assert_eq!(
+        refused(result),
+        (400, "NonceMissing"),
+        "the code tells the client to retry with a nonce"
+    );
+    body["nonce"] = STANDARD.encode([5; 32]).into();
+    assert_eq!(
+        verify_with(&mut tx, &body, Some(bound_to([5; 32])), KeyBinding::Encryption),
+        Ok(())
+    );
+}
+
+#[test]
+fn d54_unendorsed_evidence_needs_a_pinned_launch_measurement() {
+    let mut body = container().request();
+    body["attestation"].as_object_mut().unwrap().remove("uvm_endorsements");
+    let mut tx = with_policy();
+    let result = verify_with(&mut tx, &body, None, KeyBinding::Encryption);
+    assert_eq!(refused(result), (400, "VerifySnpAttestationFailed"));
+    let claim = "x-ms-sevsnpvm-launchmeasurement";
+    let pinned = json!([bound_to([0; 32]).claims[claim]]);
+    tx.put("public:ccf.gov.policies.cleanroom-c", claim, pinned.to_string());
+    assert_eq!(verify_with(&mut tx, &body, None, KeyBinding::Encryption), Ok(()));
+}
+
+#[test]
+fn d27_a_policy_may_demand_an_endorsed_utility_vm() {
+    let mut body = container().request();
+    body["attestation"].as_object_mut().unwrap().remove("uvm_endorsements");
+    let mut tx = with_policy();
+    tx.put(
+        "public:ccf.gov.policies.cleanroom-c",
+        "uvm_endorsements-svn",
+        r#"["100"]"#,
+    );
+    let result = verify_with(&mut tx, &body, None, KeyBinding::Encryption);
+    assert_eq!(refused(result), (400, "VerifySnpAttestationFailed"));
+    assert_eq!(
+        verify_with(&mut tx, &container().request(), None, KeyBinding::Encryption),
+        Ok(())
+    );
+}

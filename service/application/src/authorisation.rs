@@ -1,0 +1,281 @@
+//! Who may call an endpoint, and the principals in records: members and users.
+
+use handler::{ApiError, Caller, CallerPolicy, Result};
+use kv::Tx;
+pub(crate) use protocol::{Principal, PrincipalKind};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::records::{self, MEMBERS_INFO, USER_IDENTITIES, USERS_CERTS, invalid};
+
+/// Authorises a caller to read: members in any status (D17), users with a certificate, and users with a token who are
+/// registered with the tenant of the token or, if its issuer has no tenants, with the issuer.
+///
+/// # Errors
+/// 400 `OidClaimMissing` (D4), 403 `CallerNotAuthorized` or `CallerTenantNotAuthorized`, 400
+/// `UnknownAuthenticationPolicy`.
+pub fn authorise(tx: &mut Tx, caller: &Caller) -> Result {
+    match caller.policy {
+        CallerPolicy::MemberCert | CallerPolicy::UserCert => Ok(()),
+        CallerPolicy::Jwt => authorise_token(tx, caller),
+        other => {
+            let message = format!("Validation for {} is not supported.", name(other));
+            Err(ApiError::bad_request("UnknownAuthenticationPolicy", message))
+        }
+    }
+}
+
+/// The part of a member's record that decides whether it may write.
+#[derive(Deserialize)]
+struct MemberInfo {
+    #[serde(default)]
+    status: Value,
+}
+
+/// Requires that the caller is an Active member, as for all writes by members (D17).
+///
+/// # Errors
+/// 403 `CallerNotAuthorized` that names the status of the member.
+pub fn require_active_member(tx: &mut Tx, caller: &Caller) -> Result {
+    let info = tx.get(MEMBERS_INFO, caller.id.as_bytes());
+    let info: Option<MemberInfo> = info
+        .map(|info| serde_json::from_slice(&info).map_err(|why| records::invalid_record(MEMBERS_INFO, why)))
+        .transpose()?;
+    let status = info.as_ref().and_then(|info| info.status.as_str());
+    if caller.policy == CallerPolicy::MemberCert && status == Some("Active") {
+        return Ok(());
+    }
+    let message = match status {
+        Some(status) if caller.policy == CallerPolicy::MemberCert => format!(
+            "Member {} has status {status} and read-only access. To make changes, the member must become Active by \
+             acknowledging the service state.",
+            caller.id
+        ),
+        _ => format!("{} is not a member of the consortium.", caller.id),
+    };
+    Err(ApiError::forbidden("CallerNotAuthorized", message))
+}
+
+/// Authorises a caller to write: as [`authorise`], but members must be Active (D17).
+///
+/// # Errors
+/// As [`authorise`] and [`require_active_member`].
+pub fn authorise_write(tx: &mut Tx, caller: &Caller) -> Result {
+    match caller.policy {
+        CallerPolicy::MemberCert => require_active_member(tx, caller),
+        _ => authorise(tx, caller),
+    }
+}
+
+fn authorise_token(tx: &mut Tx, caller: &Caller) -> Result {
+    if caller.id.is_empty() {
+        let message = "OID claim is not present in the JWT token. Cannot get caller ID.";
+        return Err(ApiError::bad_request("OidClaimMissing", message));
+    }
+    let Some(identity) = records::get(tx, USER_IDENTITIES, caller.id.as_bytes())? else {
+        let message = format!("User {} is not authorized to invoke this endpoint.", caller.id);
+        return Err(ApiError::forbidden("CallerNotAuthorized", message));
+    };
+    let expected = identity.get("data").and_then(|data| data.get("tenantId")).map(text);
+    let tenant = caller.tenant().as_ref().map(text);
+    if tenant == expected {
+        return Ok(());
+    }
+    let shown = |value: Option<String>| value.unwrap_or_else(|| "undefined".into());
+    let message = format!(
+        "Tenant {} is not authorized to invoke this endpoint. Expected tenant ID is {}.",
+        shown(tenant),
+        shown(expected)
+    );
+    Err(ApiError::forbidden("CallerTenantNotAuthorized", message))
+}
+
+/// Converts a claim to text, so that a number equals its digits.
+fn text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+fn name(policy: CallerPolicy) -> &'static str {
+    match policy {
+        CallerPolicy::MemberCert => "member_cert",
+        CallerPolicy::UserCert => "user_cert",
+        CallerPolicy::Jwt => "jwt",
+        CallerPolicy::MemberCoseSign1 => "member_cose_sign1",
+        CallerPolicy::NoAuth => "no_auth",
+    }
+}
+
+// Principals.
+
+/// Returns whether this is still a member or user. Removed principals have no vote (D14).
+pub(crate) fn is_registered(tx: &mut Tx, principal: &Principal) -> bool {
+    let id = principal.id.as_bytes();
+    match principal.kind {
+        PrincipalKind::Member => tx.has(MEMBERS_INFO, id),
+        PrincipalKind::User => tx.has(USERS_CERTS, id) || tx.has(USER_IDENTITIES, id),
+    }
+}
+
+/// Parses a list of approvers, `[{approverId, approverIdType}]`.
+///
+/// # Errors
+/// 400 `InvalidInput` that names the entry. An approver of an unknown kind could never agree (D15).
+pub(crate) fn approvers(list: &Value) -> Result<Vec<Principal>> {
+    let Some(list) = list.as_array() else {
+        return Err(invalid("approvers must be a list."));
+    };
+    let approver = |(at, entry): (usize, &Value)| {
+        let approver = Principal::from_record(entry, "approverId", "approverIdType");
+        approver.filter(|approver| !approver.id.is_empty()).ok_or_else(|| {
+            invalid(format!(
+                "approvers[{at}] must have an approverId and an approverIdType of 'member' or 'user'."
+            ))
+        })
+    };
+    list.iter().enumerate().map(approver).collect()
+}
+
+/// Returns the approvers in a stored record.
+///
+/// # Errors
+/// 500 if the list is invalid.
+pub(crate) fn stored_approvers(record: &Value) -> Result<Vec<Principal>> {
+    match record.get("approvers") {
+        None | Some(Value::Null) => Ok(Vec::new()),
+        Some(list) => approvers(list).map_err(|why| records::invalid_record("approvers", why)),
+    }
+}
+
+/// Returns whether the vote of a member counts: it exists and is no operator.
+pub(crate) fn is_counted(tx: &mut Tx, member: &str) -> Result<bool> {
+    let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?;
+    Ok(info.is_some_and(|info| info.get("member_data").is_none_or(protocol::is_counted)))
+}
+
+#[cfg(test)]
+mod tests {
+    use handler::Token;
+    use kv::State;
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{member, token, world};
+
+    #[test]
+    fn d17_accepted_members_read_and_active_ones_write() {
+        let mut tx = world();
+        for id in ["active", "accepted"] {
+            assert_eq!(authorise(&mut tx, &member(id)), Ok(()));
+        }
+        assert_eq!(require_active_member(&mut tx, &member("active")), Ok(()));
+        let error = require_active_member(&mut tx, &member("accepted")).unwrap_err();
+        assert_eq!((error.status, error.code), (403, "CallerNotAuthorized"));
+        assert!(error.message.contains("status Accepted"), "{error}");
+        assert_eq!(
+            require_active_member(&mut tx, &member("removed")).unwrap_err().status,
+            403
+        );
+        let user = Caller::identified(CallerPolicy::UserCert, "active");
+        assert_eq!(require_active_member(&mut tx, &user).unwrap_err().status, 403);
+        assert_eq!(authorise(&mut tx, &user), Ok(()));
+        assert_eq!(authorise_write(&mut tx, &user), Ok(()));
+        assert_eq!(authorise_write(&mut tx, &member("active")), Ok(()));
+        assert_eq!(authorise_write(&mut tx, &member("accepted")).unwrap_err().status, 403);
+    }
+
+    #[test]
+    fn tokens_must_be_of_registered_users_of_their_tenant() {
+        let mut tx = Tx::new(State::default());
+        tx.put(
+            USER_IDENTITIES,
+            "u1",
+            r#"{"accountType":"microsoft","data":{"tenantId":"t1"}}"#,
+        );
+        assert_eq!(authorise(&mut tx, &token(&json!({"oid": "u1", "tid": "t1"}))), Ok(()));
+        for (claims, status, message) in [
+            (
+                json!({"oid": 1}),
+                400,
+                "OID claim is not present in the JWT token. Cannot get caller ID.",
+            ),
+            (
+                json!({}),
+                400,
+                "OID claim is not present in the JWT token. Cannot get caller ID.",
+            ),
+            (
+                json!({"oid": "u2"}),
+                403,
+                "User u2 is not authorized to invoke this endpoint.",
+            ),
+            (
+                json!({"oid": "u1", "tid": "t2"}),
+                403,
+                "Tenant t2 is not authorized to invoke this endpoint. Expected tenant ID is t1.",
+            ),
+            (
+                json!({"oid": "u1"}),
+                403,
+                "Tenant undefined is not authorized to invoke this endpoint. Expected tenant ID is t1.",
+            ),
+        ] {
+            let error = authorise(&mut tx, &token(&claims)).unwrap_err();
+            assert_eq!((error.status, error.message.as_str()), (status, message));
+        }
+    }
+
+    #[test]
+    fn users_of_issuers_without_oid_are_identified_by_sub() {
+        let mut tx = Tx::new(State::default());
+        let github = "https://token.actions.githubusercontent.com";
+        tx.put(
+            USER_IDENTITIES,
+            "repo:a/b:ref:refs/heads/main",
+            json!({"data": {"tenantId": github}}).to_string(),
+        );
+        tx.put(USER_IDENTITIES, "u1", r#"{"data":{"tenantId":"t1"}}"#);
+        let of = |key_issuer: &str, claims: Value| {
+            let payload = claims.as_object().cloned().unwrap();
+            let key_issuer = key_issuer.into();
+            Caller::with_token(Token {
+                key_issuer,
+                of_entra: false,
+                header: serde_json::Map::new(),
+                payload,
+            })
+        };
+        let run = json!({"sub": "repo:a/b:ref:refs/heads/main", "iss": github});
+        assert_eq!(authorise(&mut tx, &of(github, run.clone())), Ok(()));
+        let refused = |tx: &mut Tx, caller: &Caller| authorise(tx, caller).unwrap_err().code;
+        let elsewhere = of("https://other.example", run);
+        assert_eq!(
+            refused(&mut tx, &elsewhere),
+            "CallerTenantNotAuthorized",
+            "a subject belongs to its issuer"
+        );
+        let forged = of(github, json!({"sub": "u1", "tid": "t1"}));
+        assert_eq!(
+            refused(&mut tx, &forged),
+            "CallerTenantNotAuthorized",
+            "the tenant is not the token's to choose"
+        );
+        for nobody in [
+            json!({}),
+            json!({"sub": ""}),
+            json!({"sub": 5}),
+            json!({"sub": "u1", "oid": ""}),
+        ] {
+            assert_eq!(
+                refused(&mut tx, &of(github, nobody.clone())),
+                "OidClaimMissing",
+                "{nobody}"
+            );
+        }
+    }
+
+    #[test]
+    fn unauthenticated_callers_are_refused() {
+        let error = authorise(&mut Tx::new(State::default()), &Caller::anonymous()).unwrap_err();
+        assert_eq!(error.message, "Validation for no_auth is not supported.");
+    }
+}

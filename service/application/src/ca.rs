@@ -1,0 +1,281 @@
+//! Certificate authorities of contracts: the consortium enables them by vote, and clean rooms get certificates from them.
+
+mod authority;
+
+use authority::Authority;
+use crypto::{
+    Certificate, SigningKey, Zeroizing,
+    issue::{self, Leaf, Period, serial_from},
+};
+use handler::{ApiError, Caller, Input, Output, Request, Result, to_js_text};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::{
+    attested::{
+        AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithSignedData, matching::DelegateName,
+        release,
+    },
+    authorisation::{authorise, require_active_member},
+    proposals::proposals_for,
+    records::{self, JsonFields, invalid},
+};
+
+/// Contract id to `{enabled, requestId, compromisedBefore}`, all strings. The last one is the id of the request whose authority replaces
+/// those with a compromised key.
+const SETTINGS: &str = "public:ccf.gov.ca";
+/// Common name of every authority.
+const NAME: &str = "Azure Clean Room CA";
+const DAY: i64 = 86_400;
+/// Validity of an authority in days (D25).
+const AUTHORITY_DAYS: i64 = 5 * 365;
+/// Default validity of a leaf in days: the most that web browsers accept.
+const DEFAULT_LEAF_DAYS: i64 = 398;
+/// Longest validity that a request can have, in days. A leaf never outlives its authority.
+const MAX_LEAF_DAYS: u64 = 10 * 365;
+/// Subject alternative names of a leaf.
+const MAX_NAMES: usize = 64;
+
+/// The generated key of a certificate authority.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct AuthorityKey {
+    /// The approved request for which the key was generated.
+    request_id: String,
+}
+
+/// `POST /app/contracts/{contractId}/ca/generateSigningKey`: generates the voted key and its certificate, once.
+///
+/// # Errors
+/// 403 `CallerNotAuthorized` (D17), 405 `CANotEnabled`.
+pub fn generate_key(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    context: &mut AttestedContext,
+) -> AttestedResult<AuthorityKey> {
+    require_active_member(tx, caller)?;
+    let contract = input.param("contractId");
+    let Some(request) = voted_request(tx, contract)? else {
+        let message = "CA support has not been enabled for this contract.";
+        return Err(ApiError::new(405, "CANotEnabled", message).into());
+    };
+    let response = Output::of(&AuthorityKey {
+        request_id: request.clone(),
+    })?;
+    let replaced = Authority::read(tx, contract)?;
+    if replaced.as_ref().is_some_and(|authority| authority.request == request) {
+        return Ok(response.into());
+    }
+    let key = context.ec_key()?;
+    let certificate = new_certificate(&key, context);
+    let authority = certificate
+        .and_then(|certificate| Authority::new(&key, &certificate, &request, replaced, seconds(context)))
+        .map_err(ApiError::internal)?;
+    authority.write(tx, contract);
+    Ok(response.into())
+}
+
+/// A contract's certificate authority.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Authority")]
+pub struct AuthorityStatus {
+    enabled: bool,
+    /// Open proposals that would enable the certificate authority or rotate its key.
+    proposal_ids: Vec<String>,
+    /// The PEM-encoded CA certificates that identify the contract's clean rooms. The current certificate comes first,
+    /// followed by previous CA certificates for as long as certificates that they issued remain valid.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ca_cert: Option<String>,
+    /// The PEM-encoded public key of the current CA certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    public_key: Option<String>,
+}
+
+/// `POST /app/contracts/{contractId}/ca/status`: whether the authority is enabled, and its certificate (D11).
+///
+/// # Errors
+/// As [`authorise`].
+pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<AuthorityStatus>> {
+    authorise(tx, caller)?;
+    let contract = input.param("contractId");
+    let enabled = voted_request(tx, contract)?.is_some();
+    let proposal_ids = proposals_for(tx, "enable_ca", contract)?;
+    let mut status = AuthorityStatus {
+        enabled,
+        proposal_ids,
+        ca_cert: None,
+        public_key: None,
+    };
+    if let Some(authority) = Authority::read(tx, contract)?.filter(|_| enabled) {
+        status.ca_cert = Some(authority.bundle(to_seconds(input.now)));
+        status.public_key = Some(authority.public_pem);
+    }
+    Output::of(&status)
+}
+
+/// `POST /app/contracts/{contractId}/ca/generateEndorsedCert`: issues a certificate to a clean room that meets the policy of
+/// the contract or that of the delegate `ca/endorsed-cert`. `caCert` in the answer recognises the others.
+///
+/// # Errors
+/// Those of evidence and of the signature; 400 `EncryptionMissing`, `InvalidInput` that names the field (D4), 404
+/// `NoCASigningKey`, 405 `CACertificateExpired` (D25), 403 `ContractDisabled`.
+pub fn endorse(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, WithSignedData>,
+    context: &mut AttestedContext,
+) -> AttestedResult {
+    let request = AttestedRequest::read(caller, &input)?;
+    request.require_encryption_key()?;
+    let contract = input.param("contractId");
+    let delegate = DelegateName {
+        kind: "ca",
+        id: "endorsed-cert",
+    };
+    let verified = request.verify(tx, context, contract, Some(delegate))?;
+    let data = request.signed_data()?;
+    let Some(mut authority) = Authority::read(tx, contract)? else {
+        let message = "Cannot generate endorsed certificate as there is no CA signing key for this contract.";
+        return Err(ApiError::not_found("NoCASigningKey", message).into());
+    };
+    let LeafRequest {
+        subject,
+        names,
+        leaf,
+        days,
+    } = LeafRequest::parse(&data)?;
+    let issuer = authority.certificate()?;
+    let period = leaf_period(context, days, &issuer)?;
+    authority.note_issued(tx, contract, period.until)?;
+    let bundle = authority.bundle(seconds(context));
+    let serial = serial_from(&context.random("serial of a leaf"));
+    let statements = [("subject", subject), ("names", &names)];
+    let statements = if names.is_empty() {
+        &statements[..1]
+    } else {
+        &statements
+    };
+    let content = to_js_text(&data);
+    let item = ReleasedItem {
+        kind: "certificate",
+        id: &hex::encode(serial),
+        statements,
+        content: &content,
+    };
+    release(tx, context, &verified, item, move || {
+        let certificate = leaf.endorse(period, &serial, &authority.key()?, &issuer);
+        let certificate = certificate.map_err(ApiError::internal)?;
+        Ok(Zeroizing::new(
+            to_js_text(&json!({ "cert": certificate.to_pem(), "caCert": bundle })).into_bytes(),
+        ))
+    })
+}
+
+/// Returns the id of the voted request for a key; `None` if the authority is not enabled.
+fn voted_request(tx: &mut Tx, contract: &str) -> Result<Option<String>> {
+    let Some(record) = records::get(tx, SETTINGS, contract.as_bytes())? else {
+        return Ok(None);
+    };
+    let text = |name: &str| record.text(name);
+    Ok(text("requestId")
+        .filter(|_| text("enabled") == Some("true"))
+        .map(str::to_owned))
+}
+
+/// Issues the certificate of a new authority.
+fn new_certificate(key: &SigningKey, context: &AttestedContext) -> crypto::Result<Certificate> {
+    let from = seconds(context) - DAY;
+    let period = Period {
+        from,
+        until: from + (AUTHORITY_DAYS + 1) * DAY - 1,
+    };
+    let serial = serial_from(&context.random("serial of an authority"));
+    issue::authority(key, NAME, period, &serial)
+}
+
+/// A request for a certificate.
+struct LeafRequest<'a> {
+    subject: &'a str,
+    /// Subject alternative names, separated by commas.
+    names: String,
+    leaf: Leaf,
+    days: i64,
+}
+
+impl<'a> LeafRequest<'a> {
+    fn parse(data: &'a Value) -> Result<Self> {
+        let text = |name: &str| {
+            let value = data
+                .get(name)
+                .ok_or_else(|| invalid(format!("data is missing the field {name}.")))?;
+            records::text(value, name)
+        };
+        let names = match data.get("subjectAlternateNames") {
+            None | Some(Value::Null) => Vec::new(),
+            Some(names) => names
+                .as_array()
+                .and_then(|names| names.iter().map(|name| name.as_str().map(str::to_owned)).collect())
+                .filter(|names: &Vec<String>| names.len() <= MAX_NAMES)
+                .ok_or_else(|| {
+                    invalid(format!(
+                        "subjectAlternateNames must be a list of at most {MAX_NAMES} strings."
+                    ))
+                })?,
+        };
+        let days = match data.get("validityPeriodDays") {
+            None | Some(Value::Null) => Some(DEFAULT_LEAF_DAYS),
+            Some(days) => {
+                let days = days.as_u64().filter(|days| (1..=MAX_LEAF_DAYS).contains(days));
+                days.and_then(|days| i64::try_from(days).ok())
+            }
+        };
+        let days = days.ok_or_else(|| {
+            invalid(format!(
+                "validityPeriodDays must be a number from 1 to {MAX_LEAF_DAYS}."
+            ))
+        })?;
+        let subject = text("subjectName")?;
+        let leaf = Leaf::new(text("publicKey")?, subject, &names);
+        let leaf = leaf.map_err(|why| {
+            invalid(format!(
+                "Cannot issue a certificate for this publicKey, subjectName and subjectAlternateNames: {why}."
+            ))
+        })?;
+        Ok(Self {
+            subject,
+            names: names.join(", "),
+            leaf,
+            days,
+        })
+    }
+}
+
+/// Returns the validity period of a leaf, which ends with that of its authority at the latest (D25).
+fn leaf_period(context: &AttestedContext, days: i64, authority: &Certificate) -> Result<Period> {
+    let now = seconds(context);
+    if now > authority.not_after() {
+        let message = "The CA certificate has expired. Propose ca_enable_rotate_signing_key, then generate a new key.";
+        return Err(ApiError::new(405, "CACertificateExpired", message));
+    }
+    let from = now - DAY;
+    let until = from.saturating_add((days + 1) * DAY - 1).min(authority.not_after());
+    Ok(Period {
+        from: from.max(authority.not_before()),
+        until,
+    })
+}
+
+fn seconds(context: &AttestedContext) -> i64 {
+    to_seconds(context.now())
+}
+
+fn to_seconds(milliseconds: u64) -> i64 {
+    i64::try_from(milliseconds / 1000).unwrap_or(i64::MAX / 2)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,170 @@
+//! The stored authority of a contract, and the earlier ones, which are trusted until their last certificate has expired.
+
+use crypto::{Certificate, SigningKey, Zeroizing};
+use handler::{Result, to_js_text};
+use kv::Tx;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::{DAY, DEFAULT_LEAF_DAYS, SETTINGS};
+use crate::{
+    records::{self, JsonFields},
+    terms,
+};
+
+/// Contract id to `{requestId, publicKey, privateKey, caCert, issuedUntil, earlier}`.
+const KEYS: &str = "ca.signing_keys";
+
+/// The recorded end of the last certificate is later than the true one by up to this number of days, so that few certificates
+/// have to change the record.
+const MARGIN_DAYS: i64 = 30;
+
+/// Key and certificate of an authority.
+pub(super) struct Authority {
+    /// Id of the voted request that they were generated for.
+    pub(super) request: String,
+    pub(super) public_pem: String,
+    certificate_pem: String,
+    private_pem: Zeroizing<String>,
+    /// No certificate of it is valid after this time, in seconds since 1970. Earlier releases have not recorded it.
+    issued_until: Option<i64>,
+    earlier: Vec<EarlierAuthority>,
+}
+
+/// An authority that was replaced. Its private key is deleted.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct EarlierAuthority {
+    ca_cert: String,
+    /// No certificate of it is valid after this time, in seconds since 1970.
+    until: i64,
+}
+
+impl Authority {
+    /// Returns a new authority, which replaces another one.
+    pub(super) fn new(
+        key: &SigningKey,
+        certificate: &Certificate,
+        request: &str,
+        replaced: Option<Self>,
+        now: i64,
+    ) -> crypto::Result<Self> {
+        Ok(Self {
+            request: request.to_owned(),
+            public_pem: key.public().to_pem(),
+            certificate_pem: certificate.to_pem(),
+            private_pem: key.to_pem()?,
+            issued_until: Some(now + (DEFAULT_LEAF_DAYS + MARGIN_DAYS) * DAY),
+            earlier: match replaced {
+                Some(replaced) => replaced.into_earlier(now)?,
+                None => Vec::new(),
+            },
+        })
+    }
+
+    /// Reads the authority of a contract, which it may have taken over from one that it replaced; `None` if there is none, or the members
+    /// have voted to replace it because its key is compromised.
+    pub(super) fn read(tx: &mut Tx, contract: &str) -> Result<Option<Self>> {
+        for contract in terms::lineage(tx, contract)? {
+            let compromised = compromised_before(tx, &contract)?;
+            let record = records::get(tx, KEYS, contract.as_bytes())?;
+            let authority = record.map(Self::parse).transpose()?;
+            if authority.is_some() || compromised > 0 {
+                return Ok(authority.filter(|authority| number(&authority.request) >= compromised));
+            }
+        }
+        Ok(None)
+    }
+
+    fn parse(mut record: Value) -> Result<Self> {
+        let earlier = record.get_mut("earlier").map(Value::take).unwrap_or_default();
+        let earlier: Option<_> = serde_json::from_value(earlier).map_err(|why| records::invalid_record(KEYS, why))?;
+        let issued_until = record.get("issuedUntil").and_then(Value::as_i64);
+        let mut text = |name: &str| records::take_text(&mut record, KEYS, name);
+        Ok(Self {
+            request: text("requestId")?,
+            public_pem: text("publicKey")?,
+            certificate_pem: text("caCert")?,
+            private_pem: text("privateKey")?.into(),
+            issued_until,
+            earlier: earlier.unwrap_or_default(),
+        })
+    }
+
+    /// Stores the authority of a contract.
+    pub(super) fn write(&self, tx: &mut Tx, contract: &str) {
+        let mut record = json!({
+            "requestId": self.request,
+            "publicKey": self.public_pem,
+            "privateKey": *self.private_pem,
+            "caCert": self.certificate_pem,
+        });
+        if let Some(members) = record.as_object_mut() {
+            let issued_until = self.issued_until.map(|until| ("issuedUntil".to_owned(), until.into()));
+            members.extend(issued_until);
+            members.insert("earlier".into(), json!(self.earlier));
+        }
+        tx.put(KEYS, contract.to_owned(), to_js_text(&record));
+    }
+
+    /// Records that a certificate is valid until this time, in the record of the contract that the authority was generated for.
+    pub(super) fn note_issued(&mut self, tx: &mut Tx, contract: &str, until: i64) -> Result {
+        if self.issued_until.is_none_or(|known| until <= known) {
+            return Ok(());
+        }
+        self.issued_until = Some(until + MARGIN_DAYS * DAY);
+        for contract in terms::lineage(tx, contract)? {
+            if tx.has(KEYS, contract.as_bytes()) {
+                self.write(tx, &contract);
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the certificates by which verifiers recognise clean rooms, PEM: its own, then those of earlier authorities.
+    pub(super) fn bundle(&self, now: i64) -> String {
+        let earlier = self.earlier.iter().filter(|earlier| earlier.until >= now);
+        let mut bundle = self.certificate_pem.clone();
+        for earlier in earlier {
+            if !bundle.ends_with('\n') {
+                bundle.push('\n');
+            }
+            bundle.push_str(&earlier.ca_cert);
+        }
+        bundle
+    }
+
+    pub(super) fn certificate(&self) -> Result<Certificate> {
+        Certificate::from_pem(&self.certificate_pem).map_err(|why| records::invalid_record(KEYS, why))
+    }
+
+    pub(super) fn key(&self) -> Result<SigningKey> {
+        SigningKey::from_pem(&self.private_pem).map_err(|why| records::invalid_record(KEYS, why))
+    }
+
+    /// Returns this authority and those before it, as far as certificates of them can be valid.
+    fn into_earlier(self, now: i64) -> crypto::Result<Vec<EarlierAuthority>> {
+        let end = Certificate::from_pem(&self.certificate_pem)?.not_after();
+        let own = EarlierAuthority {
+            ca_cert: self.certificate_pem,
+            until: self.issued_until.map_or(end, |until| until.min(end)),
+        };
+        let mut all = vec![own];
+        all.extend(self.earlier);
+        all.retain(|earlier| earlier.until >= now);
+        Ok(all)
+    }
+}
+
+/// Returns the number of the voted request whose authority replaces compromised ones; 0 if there is none.
+fn compromised_before(tx: &mut Tx, contract: &str) -> Result<u64> {
+    let settings = records::get(tx, SETTINGS, contract.as_bytes())?;
+    let request = settings.as_ref().and_then(|record| record.text("compromisedBefore"));
+    Ok(request.map_or(0, number))
+}
+
+/// Parses the id of a request, which counts from 1.
+fn number(request: &str) -> u64 {
+    request.parse().unwrap_or_default()
+}

@@ -1,0 +1,433 @@
+//! Last changes of records, so that lists have dates and authors.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use handler::{ApiError, Caller, Described, Input, Output, Result};
+use kv::{State, Tx, TxId};
+use protocol::tables::POLICIES;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    authorisation::{Principal, authorise},
+    drafts::{CONTRACT, DraftKind, MEMBER_DOCUMENT, USER_DOCUMENT},
+    history::{
+        HistoryEndpoint, HistoryError, HistoryPage, LedgerHistory, Transaction, Write, WriteHistory, encode, number,
+        respond_page, wrong,
+    },
+    option_status::EXECUTION_STATUS,
+    records::{
+        self, ACCEPTANCES, FINALIZED, INVITATIONS, JsonFields, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, RELEASES,
+        RESULTS, USER_IDENTITIES, USERS_CERTS, add_some,
+    },
+    terms::Terms,
+};
+
+/// Most changes on a page, except for more of one transaction.
+const MAX_PER_PAGE: usize = 1000;
+
+/// Values of the parameter `kind`.
+const KINDS: &str = "contracts, acceptedContracts, proposals, decisions, documents, acceptedDocuments, userDocuments, \
+    acceptedUserDocuments, members, users, identities, invitations, policies, consent, releases, secrets or results";
+
+/// The last change of a record.
+struct Change {
+    id: String,
+    written: TxId,
+}
+
+/// The most recent change to a record.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+struct DatedChange {
+    id: String,
+    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
+    transaction_id: String,
+    /// The time in Unix seconds, according to the node's clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<i64>,
+    /// The ID of the member or user who made the change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    by: Option<String>,
+}
+
+/// The most recent change to each record, newest first.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Changes {
+    value: Vec<DatedChange>,
+    /// The path of the next page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_link: Option<String>,
+}
+
+/// `GET /app/changes?kind=&contract=&to_seqno=`: the last changes of all records of a kind, newest first, each with its
+/// transaction, time and author. `contract` is required for secrets and results.
+///
+/// Times and authors are missing while the ledger is being indexed, since a list without them is better than none.
+///
+/// # Errors
+/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter; an error of the ledger.
+pub fn list_changes(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    ledger: &dyn LedgerHistory,
+) -> Result<Output<Changes>, HistoryError> {
+    authorise(tx, caller)?;
+    let query = |name: &str| input.query.get(name).filter(|value| !value.is_empty());
+    let kind = query("kind").unwrap_or_default();
+    let contract = query("contract");
+    let listed = Listed::new(kind, contract)?;
+    let to = number(input, "to_seqno")?.unwrap_or(u64::MAX);
+    let (mut changes, mut next) = listed.newest(tx.base(), to);
+    let authors = authors(tx, kind, &changes, ledger)?;
+    if let Some(unread) = authors.unread {
+        changes.retain(|change| change.written.seqno > unread);
+        next = Some(unread);
+    }
+    let contract = contract.map(|contract| format!("&contract={}", encode(contract)));
+    let contract = contract.unwrap_or_default();
+    let body = Changes {
+        value: changes
+            .into_iter()
+            .map(|change| dated(change, &authors, ledger))
+            .collect(),
+        next_link: next.map(|next| format!("/app/changes?kind={kind}{contract}&to_seqno={next}")),
+    };
+    Ok(Output::of(&body)?)
+}
+
+/// Records whose last changes are listed.
+enum Listed {
+    /// The records of tables that share their keys.
+    Tables(Vec<String>),
+    /// The policies, each of which is a table.
+    Policies,
+}
+
+impl Listed {
+    /// Returns the records of a kind.
+    ///
+    /// # Errors
+    /// 400 `InvalidQueryParameterValue`
+    fn new(kind: &str, contract: Option<&str>) -> Result<Self> {
+        let of_contract = |prefix: &str| {
+            let missing = || wrong(&format!("contract is required when kind is {kind}"));
+            contract
+                .map(|contract| format!("{prefix}{contract}"))
+                .ok_or_else(missing)
+        };
+        let tables: &[&str] = match kind {
+            "contracts" => &[CONTRACT.drafts],
+            "acceptedContracts" => &[CONTRACT.accepted],
+            "documents" => &[MEMBER_DOCUMENT.drafts],
+            "acceptedDocuments" => &[MEMBER_DOCUMENT.accepted],
+            "userDocuments" => &[USER_DOCUMENT.drafts],
+            "acceptedUserDocuments" => &[USER_DOCUMENT.accepted],
+            "proposals" => &[PROPOSALS],
+            "decisions" => &[PROPOSALS_INFO],
+            "members" => &[MEMBERS_INFO],
+            "users" => &[USERS_CERTS],
+            "identities" => &[USER_IDENTITIES],
+            "invitations" => &[INVITATIONS, ACCEPTANCES, FINALIZED],
+            "consent" => &[EXECUTION_STATUS.table],
+            "releases" => &[RELEASES],
+            "secrets" => &[&of_contract("secrets-")?],
+            "results" => &[&of_contract(RESULTS)?],
+            "policies" => return Ok(Self::Policies),
+            _ => return Err(wrong(&format!("kind must be {KINDS}"))),
+        };
+        Ok(Self::Tables(tables.iter().map(|&table| table.to_owned()).collect()))
+    }
+
+    /// Calls `visit` with the id and the last change of each record.
+    fn visit(&self, state: &State, mut visit: impl FnMut(&[u8], TxId)) {
+        let Self::Tables(tables) = self else {
+            let policies = state.maps().filter(|(_, table)| !table.is_empty());
+            return policies
+                .filter_map(|(name, table)| Some((name.strip_prefix(POLICIES)?, table.changed())))
+                .for_each(|(contract, changed)| visit(contract.as_bytes(), changed));
+        };
+        for (at, table) in tables.iter().enumerate() {
+            let (earlier, later) = tables.split_at(at);
+            for (key, stored) in state.iter(table) {
+                if earlier.iter().any(|table| state.get(table, key).is_some()) {
+                    continue;
+                }
+                let others = later.iter().skip(1).filter_map(|table| state.get(table, key));
+                visit(key, others.fold(stored.written, |last, other| last.max(other.written)));
+            }
+        }
+    }
+
+    /// Returns the newest changes up to transaction `to`: a page of them, and the transaction from which the next page goes on.
+    ///
+    /// Each page reads all records again, so it compares their transactions alone. It collects only its own records.
+    fn newest(&self, state: &State, to: u64) -> (Vec<Change>, Option<u64>) {
+        let mut seqnos = Vec::new();
+        self.visit(state, |_, written| {
+            seqnos.extend(Some(written.seqno).filter(|seqno| *seqno <= to))
+        });
+        let first = if seqnos.len() > MAX_PER_PAGE {
+            let (_, last_of_page, _) = seqnos.select_nth_unstable_by_key(MAX_PER_PAGE - 1, |seqno| Reverse(*seqno));
+            *last_of_page
+        } else {
+            0
+        };
+        let mut changes = Vec::new();
+        self.visit(state, |key, written| {
+            if (first..=to).contains(&written.seqno) {
+                changes.push(Change {
+                    id: records::lossy(key),
+                    written,
+                });
+            }
+        });
+        changes.sort_by(|one, other| (other.written.seqno, &one.id).cmp(&(one.written.seqno, &other.id)));
+        (changes, seqnos.into_iter().filter(|seqno| *seqno < first).max())
+    }
+}
+
+/// Authors by transaction, or by record where the state names them.
+#[derive(Default)]
+struct Authors {
+    by_seqno: BTreeMap<u64, String>,
+    by_id: BTreeMap<String, String>,
+    /// First transaction that the page has no room for.
+    unread: Option<u64>,
+}
+
+fn authors(tx: &mut Tx, kind: &str, changes: &[Change], ledger: &dyn LedgerHistory) -> Result<Authors, HistoryError> {
+    let mut authors = Authors::default();
+    match kind {
+        // The transactions of new proposals are as large as their texts.
+        "proposals" => {
+            for Change { id, .. } in changes {
+                let record = records::get(tx, PROPOSALS_INFO, id.as_bytes())?.unwrap_or_default();
+                let proposer = record.text("proposer_id");
+                authors
+                    .by_id
+                    .extend(proposer.map(|proposer| (id.clone(), proposer.to_owned())));
+            }
+        }
+        // The id of a secret begins with that of its owner; secrets of clean rooms have no author.
+        "secrets" => {
+            let owner = |id: &str| id.split_once('_').map(|(owner, _)| owner.to_owned());
+            let owners = changes
+                .iter()
+                .filter_map(|Change { id, .. }| Some((id.clone(), owner(id)?)));
+            authors.by_id.extend(owners.filter(|(_, owner)| owner != "cleanroom"));
+        }
+        "releases" => {}
+        _ => {
+            let seqnos: BTreeSet<u64> = changes.iter().map(|change| change.written.seqno).collect();
+            let seqnos: Vec<u64> = seqnos.into_iter().rev().collect();
+            let found = match ledger.transactions(&seqnos) {
+                Err(HistoryError::NotIndexed { .. }) => return Ok(authors),
+                found => found?,
+            };
+            authors.unread = seqnos.get(found.len()).copied();
+            let author = |found: &Transaction| Some((found.tx_id.seqno, found.author()?.id));
+            authors.by_seqno = found.iter().filter_map(author).collect();
+        }
+    }
+    Ok(authors)
+}
+
+fn dated(Change { id, written }: Change, authors: &Authors, ledger: &dyn LedgerHistory) -> DatedChange {
+    let author = authors.by_id.get(&id).or_else(|| authors.by_seqno.get(&written.seqno));
+    DatedChange {
+        by: author.cloned(),
+        id,
+        transaction_id: written.to_string(),
+        time: ledger.time(written.seqno),
+    }
+}
+
+// Earlier versions of drafts, read from the ledger. The version of a draft is the id of the transaction that wrote it.
+
+/// `GET /app/contracts/{contractId}/versions?from_seqno=&to_seqno=&max_seqno_per_page=`
+pub const CONTRACT_VERSIONS: HistoryEndpoint = list::<Contracts>();
+
+/// `GET /app/contracts/{contractId}/versions/{version}`
+pub const CONTRACT_VERSION: HistoryEndpoint = one::<Contracts>();
+
+/// `GET /app/contracts/{contractId}/memberdocuments/{documentId}/versions`
+pub const MEMBER_DOCUMENT_VERSIONS: HistoryEndpoint = list::<MemberDocuments>();
+
+/// `GET /app/contracts/{contractId}/memberdocuments/{documentId}/versions/{version}`
+pub const MEMBER_DOCUMENT_VERSION: HistoryEndpoint = one::<MemberDocuments>();
+
+/// `GET /app/contracts/{contractId}/userdocuments/{documentId}/versions`
+pub const USER_DOCUMENT_VERSIONS: HistoryEndpoint = list::<UserDocuments>();
+
+/// `GET /app/contracts/{contractId}/userdocuments/{documentId}/versions/{version}`
+pub const USER_DOCUMENT_VERSION: HistoryEndpoint = one::<UserDocuments>();
+
+/// A version of a draft.
+#[derive(JsonSchema)]
+pub struct DraftVersion {
+    /// The transaction that wrote this version, as `<view>.<seqno>`.
+    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
+    pub version: String,
+    /// The time in Unix seconds, according to the node's clock.
+    pub time: Option<i64>,
+    /// The member or user who wrote this version.
+    pub by: Option<Principal>,
+}
+
+/// A version of a draft, including its content.
+#[derive(JsonSchema)]
+#[schemars(rename_all = "camelCase")]
+pub struct WholeDraftVersion {
+    /// The contract or document ID.
+    pub id: String,
+    /// The version's transaction, time and author.
+    #[schemars(flatten)]
+    pub version: DraftVersion,
+    /// The contract that a document belongs to.
+    pub contract_id: Option<String>,
+    /// The draft's content.
+    pub data: Value,
+    /// The terms, if the draft is a contract.
+    pub terms: Option<Terms>,
+    /// The labels, if the draft is a user document.
+    pub labels: Option<Value>,
+    /// The approvers, if the draft is a user document.
+    pub approvers: Option<Value>,
+}
+
+/// A kind of drafts with a history.
+trait Drafts {
+    const KIND: DraftKind;
+    /// Path parameter with the id.
+    const ID: &'static str;
+    /// Path segment after the contract; empty for contracts.
+    const COLLECTION: &'static str;
+}
+
+struct Contracts;
+
+struct MemberDocuments;
+
+struct UserDocuments;
+
+impl Drafts for Contracts {
+    const KIND: DraftKind = CONTRACT;
+    const ID: &'static str = "contractId";
+    const COLLECTION: &'static str = "";
+}
+
+impl Drafts for MemberDocuments {
+    const KIND: DraftKind = MEMBER_DOCUMENT;
+    const ID: &'static str = "documentId";
+    const COLLECTION: &'static str = "memberdocuments";
+}
+
+impl Drafts for UserDocuments {
+    const KIND: DraftKind = USER_DOCUMENT;
+    const ID: &'static str = "documentId";
+    const COLLECTION: &'static str = "userdocuments";
+}
+
+const fn list<D: Drafts>() -> HistoryEndpoint {
+    HistoryEndpoint {
+        location: location::<D>,
+        respond: respond_list::<D>,
+        entry: version_entry,
+        body: HistoryPage::<DraftVersion>::schema,
+    }
+}
+
+const fn one<D: Drafts>() -> HistoryEndpoint {
+    HistoryEndpoint {
+        location: location::<D>,
+        respond: respond_one::<D>,
+        entry: version_entry,
+        body: WholeDraftVersion::schema,
+    }
+}
+
+fn location<D: Drafts>(input: &Input) -> (String, Vec<u8>) {
+    (D::KIND.drafts.to_owned(), input.param(D::ID).into())
+}
+
+/// Returns a page of versions with their times and authors, without their texts.
+///
+/// # Errors
+/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter; an error of the ledger.
+fn respond_list<D: Drafts>(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    writes: &dyn WriteHistory,
+) -> Result<Output, HistoryError> {
+    authorise(tx, caller)?;
+    let contract = encode(input.param("contractId"));
+    let path = match D::COLLECTION {
+        "" => format!("/app/contracts/{contract}/versions"),
+        documents => format!(
+            "/app/contracts/{contract}/{documents}/{}/versions",
+            encode(input.param(D::ID))
+        ),
+    };
+    let entry = |write: &Write| Ok(Value::Object(summary(write)));
+    respond_page(input, writes, entry, &path, "")
+}
+
+/// Returns the text of one version.
+///
+/// # Errors
+/// As [`authorise`]; 404 `VersionNotFound`; an error of the ledger.
+fn respond_one<D: Drafts>(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    writes: &dyn WriteHistory,
+) -> Result<Output, HistoryError> {
+    authorise(tx, caller)?;
+    let id = input.param(D::ID);
+    let version = input.param("version");
+    let wanted = version.parse::<TxId>().ok().filter(|wanted| wanted.seqno > 0);
+    let found = wanted
+        .map(|wanted| writes.page(wanted.seqno, wanted.seqno, 1))
+        .transpose()?;
+    // A removal has no value.
+    let found = found
+        .and_then(|page| page.writes.into_iter().next())
+        .filter(|write| !write.value.is_empty());
+    let Some(write) = found.filter(|write| wanted.is_some_and(|wanted| wanted.view == write.view)) else {
+        let message = format!("No draft of {} '{id}' exists at version {version}.", D::KIND.noun);
+        return Err(ApiError::not_found("VersionNotFound", message).into());
+    };
+    let mut whole = Map::from_iter([("id".to_owned(), id.into())]);
+    whole.extend(summary(&write));
+    if let Value::Object(record) = records::parse(D::KIND.drafts, &write.value)? {
+        for (name, value) in record {
+            whole.entry(name).or_insert(value);
+        }
+    }
+    Ok(Output::json(&whole.into()))
+}
+
+/// Returns version, time and author of a draft.
+fn summary(write: &Write) -> Map<String, Value> {
+    let mut summary = Map::new();
+    summary.insert("version".into(), format!("{}.{}", write.view, write.seqno).into());
+    add_some(&mut summary, "time", write.time);
+    add_some(&mut summary, "by", write.author().map(|by| json!(by)));
+    summary
+}
+
+fn version_entry(_: &mut Tx, _: &Caller, _: &Input, write: &Write) -> Result<Value> {
+    Ok(summary(write).into())
+}
+
+#[cfg(test)]
+mod tests;

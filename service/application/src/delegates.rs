@@ -1,0 +1,296 @@
+//! Delegates of a contract: a clean room allows other clean rooms to have a secret, a subject of tokens or a certificate.
+
+use attestation::EvidenceKind;
+use handler::{Caller, Input, Output, Request, Result, Stored};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use crate::{
+    attested::{
+        AttestedContext, AttestedRequest, AttestedResult,
+        bodies::WithSignedData,
+        delegation::{self, DelegatedPolicy, DelegatorStanding},
+        matching::{self, DelegateName},
+    },
+    authorisation::authorise,
+    oidc,
+    option_status::require_consent,
+    records::{self, invalid},
+    schemas::AcceptedClaims,
+};
+
+/// Values of one claim.
+const MAX_VALUES: usize = 256;
+
+/// A contract's delegates.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Delegates {
+    value: Vec<DelegateId>,
+    /// The stored delegates that grant no access under the current policy. Only returned with `inactive=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    inactive: Option<Vec<InactiveDelegate>>,
+}
+
+/// A stored delegate that grants no access.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct InactiveDelegate {
+    delegate_type: String,
+    delegate_id: String,
+    /// The affected kind of evidence. Omitted if all kinds are affected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy_type: Option<String>,
+    reason: String,
+}
+
+/// A delegate's type and ID.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DelegateId {
+    delegate_type: String,
+    delegate_id: String,
+}
+
+/// A delegate's attestation policy.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Delegate")]
+pub struct DelegateClaims {
+    claims: Stored<AcceptedClaims>,
+}
+
+/// `GET /app/contracts/{contractId}/cleanroompolicy/delegates[?inactive=true]`: the delegates that have not lapsed, and on request
+/// those that grant no access, with the reason.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn list_delegates(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Delegates>> {
+    authorise(tx, caller)?;
+    let contract = input.param("contractId");
+    let voted = matching::of_contract(tx, contract, input.now)?;
+    let mut delegates = Delegates {
+        value: Vec::new(),
+        inactive: (input.query.get("inactive") == Some("true")).then(Vec::new),
+    };
+    for stored in delegation::list(tx, contract, input.now)? {
+        if let Some(inactive) = &mut delegates.inactive {
+            let obstacles = stored.policy.obstacles(&voted).into_iter();
+            inactive.extend(obstacles.map(|(kind, reason)| InactiveDelegate {
+                delegate_type: stored.kind.clone(),
+                delegate_id: stored.id.clone(),
+                policy_type: kind.map(str::to_owned),
+                reason,
+            }));
+        }
+        if stored.policy.standing != DelegatorStanding::Lapsed {
+            delegates.value.push(DelegateId {
+                delegate_type: stored.kind,
+                delegate_id: stored.id,
+            });
+        }
+    }
+    Output::of(&delegates)
+}
+
+/// `POST /app/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}`: the claims of a delegate's policy,
+/// without the inherited ones.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn get_delegate(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<DelegateClaims>> {
+    authorise(tx, caller)?;
+    let delegate = delegation::find(tx, input.param("contractId"), delegate(input), input.now)?;
+    Output::of(&DelegateClaims {
+        claims: Stored::from(&Value::from(delegate.claims)),
+    })
+}
+
+/// `PUT /app/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}`: a clean room that meets the policy
+/// of the contract adds claims to the policy of a delegate, or removes some. The policy is in force while that clean room would
+/// still meet the policy of the contract.
+///
+/// # Errors
+/// Those of evidence and of the signature; 400 `InvalidInput` for an invalid change (D4), or one that the voted policy
+/// rules out (D55); 403 `ContractDisabled` without
+/// consent to the execution, `SubjectNotAllowed` for subjects of another contract (D36).
+pub fn put_delegate(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, WithSignedData>,
+    context: &mut AttestedContext,
+) -> AttestedResult {
+    let request = AttestedRequest::read(caller, &input)?;
+    let contract = input.param("contractId");
+    let delegate = delegate(&input);
+    let verified = request.verify(tx, context, contract, None)?;
+    let data = request.signed_data()?;
+    let (change, kind, claims) = parse_change(&data)?;
+    require_consent(tx, contract, context.now())?;
+    let policy = matching::of_contract(tx, contract, context.now())?;
+    let mut delegated = delegation::find(tx, contract, delegate, context.now())?;
+    if change == PolicyChange::Add && delegated.standing != DelegatorStanding::Admitted {
+        // The new delegator must not vouch for claims that an unendorsed machine may have set.
+        delegated = DelegatedPolicy::default();
+    }
+    change.apply(&mut delegated.claims, claims, "clean room policy")?;
+    if change == PolicyChange::Add
+        && let Err(why) = kind.delegated_policy(&policy, &delegated.claims)
+    {
+        let advice = "A delegate can only specify a different workload. To allow other machines, propose a change to \
+             the contract's policy.";
+        return Err(invalid(format!("The delegation was rejected: {why}. {advice}")).into());
+    }
+    oidc::update_subject_index(tx, contract, delegate, !delegated.claims.is_empty())?;
+    if !delegated.claims.is_empty() {
+        delegated.add_delegator(matching::named_claims(&policy, verified.kind(), verified.claims()))?;
+    }
+    delegated.write(tx, contract, delegate);
+    Ok(Output::empty().into())
+}
+
+/// Returns the delegate in the path. Deprecated paths (D29) imply its kind.
+fn delegate(input: &Input) -> DelegateName<'_> {
+    let deprecated = [("secrets", "secretId"), (oidc::FEDERATION, "subjectName")];
+    let mut deprecated = deprecated.into_iter().map(|(kind, param)| DelegateName {
+        kind,
+        id: input.param(param),
+    });
+    let current = DelegateName {
+        kind: input.param("delegateType"),
+        id: input.param("delegateId"),
+    };
+    deprecated.find(|delegate| !delegate.id.is_empty()).unwrap_or(current)
+}
+
+/// Parses the signed data of a change, `{type, policyType?, claims}`.
+fn parse_change(data: &Value) -> Result<(PolicyChange, &'static EvidenceKind, &Map<String, Value>)> {
+    let text = |name: &str| data.get(name).map(|value| records::text(value, name)).transpose();
+    let Some(change) = text("type")?.and_then(PolicyChange::from_name) else {
+        return Err(records::invalid("type must be 'add' or 'remove'."));
+    };
+    let name = text("policyType")?.unwrap_or(EvidenceKind::of_unnamed().name);
+    let kind = EvidenceKind::of_clean_rooms().find(|kind| kind.name == name);
+    let kind = kind.ok_or_else(|| {
+        let names: Vec<String> = EvidenceKind::of_clean_rooms()
+            .map(|kind| format!("'{}'", kind.name))
+            .collect();
+        records::invalid(format!("policyType must be {}.", names.join(" or ")))
+    })?;
+    let claims = data.get("claims").and_then(Value::as_object);
+    let claims = claims.ok_or_else(|| records::invalid("claims must be an object."))?;
+    match claims.keys().find(|name| !kind.has(name)) {
+        None => Ok((change, kind, claims)),
+        Some(name) => Err(records::invalid(format!(
+            "The claim '{name}' is not an allowed {} claim",
+            kind.name
+        ))),
+    }
+}
+
+// Changes of claims.
+
+/// Change of the claims of a policy. The constitution changes voted policies by the same rules (`constitution/claims.js`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PolicyChange {
+    Add,
+    Remove,
+}
+
+impl PolicyChange {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        match name {
+            "add" => Some(Self::Add),
+            "remove" => Some(Self::Remove),
+            _ => None,
+        }
+    }
+
+    /// Applies the change `requested` to `claims`. Errors name the policy by `policy_name`.
+    ///
+    /// # Errors
+    /// 400 `InvalidInput` that names the claim.
+    pub(crate) fn apply(
+        self,
+        claims: &mut Map<String, Value>,
+        requested: &Map<String, Value>,
+        policy_name: &str,
+    ) -> Result {
+        for (name, values) in requested {
+            let values = parse_values(name, values)?;
+            match self {
+                Self::Add => add(claims, name, values)?,
+                Self::Remove => remove(claims, name, &values, policy_name)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Parses the values of a claim: at least one, and only types that occur in evidence.
+fn parse_values(name: &str, values: &Value) -> Result<Vec<Value>> {
+    let values = values.as_array().cloned().unwrap_or_else(|| vec![values.clone()]);
+    let plain = values
+        .iter()
+        .all(|value| value.is_string() || value.is_number() || value.is_boolean());
+    if plain && !values.is_empty() {
+        return Ok(values);
+    }
+    Err(invalid(format!(
+        "The claim '{name}' must have at least one value, and each value must be a string, number or boolean."
+    )))
+}
+
+fn add(claims: &mut Map<String, Value>, name: &str, values: Vec<Value>) -> Result {
+    let replaces = values.first().is_some_and(Value::is_boolean);
+    let stored = claims.get(name).and_then(Value::as_array).filter(|_| !replaces);
+    let mut all = stored.cloned().unwrap_or_default();
+    for value in values {
+        if !all.contains(&value) {
+            all.push(value);
+        }
+    }
+    if all.len() > MAX_VALUES {
+        return Err(invalid(format!(
+            "The claim '{name}' would have more than {MAX_VALUES} values."
+        )));
+    }
+    claims.insert(name.to_owned(), all.into());
+    Ok(())
+}
+
+fn remove(claims: &mut Map<String, Value>, name: &str, values: &[Value], policy_name: &str) -> Result {
+    let Some(mut stored) = claims.get(name).and_then(Value::as_array).cloned() else {
+        return Err(invalid(format!(
+            "Cannot remove values of {name} because the key does not exist in the {policy_name} claims"
+        )));
+    };
+    if values.first().is_some_and(Value::is_boolean) {
+        stored.clear();
+    }
+    for value in values.iter().filter(|value| !value.is_boolean()) {
+        let Some(at) = stored.iter().position(|one| one == value) else {
+            return Err(invalid(missing_value(value, &stored)));
+        };
+        stored.remove(at);
+    }
+    if stored.is_empty() {
+        claims.remove(name);
+    } else {
+        claims.insert(name.to_owned(), stored.into());
+    }
+    Ok(())
+}
+
+fn missing_value(value: &Value, stored: &[Value]) -> String {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let all: Vec<String> = stored.iter().map(text).collect();
+    format!(
+        "Trying to remove value '{}' from {} and it does not exist",
+        text(value),
+        all.join(",")
+    )
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,495 @@
+//! Documents of members and of users, which belong to contracts.
+
+use handler::{ApiError, Caller, Input, Nullable, Output, Request, Result, Sent, Stored, to_js_text, typed_to_js_text};
+use kv::Tx;
+use protocol::Approver;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use crate::{
+    analyses,
+    attested::{AttestedContext, AttestedRequest, AttestedResult, release_public},
+    authorisation::{approvers, authorise, authorise_write, require_active_member},
+    drafts::{CONTRACT, DraftState, MEMBER_DOCUMENT, USER_DOCUMENT, Voted, VotedKind},
+    proposals,
+    records::{self, JsonFields, RawObject, invalid},
+    schemas::{ApproverBallot, Labels},
+    user_proposals::open_proposal_for,
+};
+
+// Documents of members: drafts like contracts, accepted by a vote of the consortium.
+//
+// A document belongs to a contract, and its id is unique in the service. So the contract id in the path is ignored, except for
+// clean rooms.
+
+const VOTED: VotedKind<MemberDocument> = VotedKind {
+    kind: MEMBER_DOCUMENT,
+    action: proposals::MEMBER_DOCUMENT,
+    content: |record| MemberDocument {
+        contract_id: record.stored("contractId"),
+        data: record.stored("data"),
+    },
+};
+
+/// A member document.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct MemberDocument {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    contract_id: Option<Stored<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<Stored>,
+}
+
+/// A new or updated draft of a member document.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct MemberDocumentDraft {
+    contract_id: Sent<String>,
+    /// Any JSON value except null, false, 0 or an empty string.
+    data: Sent,
+    /// The version that you last read, as `<view>.<seqno>`. Required when updating an existing draft.
+    version: Option<Sent<String>>,
+}
+
+/// A document ID.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct DocumentId {
+    id: String,
+}
+
+/// `PUT /app/contracts/{contractId}/memberdocuments/{documentId}`: writes a draft.
+///
+/// # Errors
+/// 403 `CallerNotAuthorized` (D17), 405 `DocumentAlreadyAccepted`, 400 `InvalidInput` (D4), `ContractIdMissing` or
+/// `DataMissing`, 404 `ContractNotFound`, 409 `DocumentAlreadyExists`, 412 `PreconditionFailed`.
+pub fn put_member_document(tx: &mut Tx, caller: &Caller, request: Request<'_, MemberDocumentDraft>) -> Result<Output> {
+    require_active_member(tx, caller)?;
+    let id = request.param("documentId");
+    MEMBER_DOCUMENT.check_changeable(tx, id)?;
+    let body = request.read()?;
+    let contract = check_content(tx, &body.contract_id, &body.data, "document")?;
+    let draft = json!({ "contractId": contract, "data": body.data.into_value() });
+    MEMBER_DOCUMENT.put(tx, caller, id, body.version.as_deref(), &draft)
+}
+
+/// `POST /app/contracts/{contractId}/memberdocuments/{documentId}`: returns a document as accepted, proposed or draft.
+///
+/// # Errors
+/// As [`authorise`]; 404 `DocumentNotFound`.
+pub fn get_member_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Voted<MemberDocument>>> {
+    authorise(tx, caller)?;
+    VOTED.get(tx, input.param("documentId"))
+}
+
+/// `POST /app/contracts/{contractId}/memberdocuments/accepted/{documentId}`: an accepted document of the contract,
+/// wrapped for a clean room that meets its policy.
+///
+/// # Errors
+/// As [`accepted_document`].
+pub fn get_accepted_member_document(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    context: &mut AttestedContext,
+) -> AttestedResult {
+    accepted_document(
+        tx,
+        (caller, input, context),
+        MEMBER_DOCUMENT.unknown.0,
+        "document",
+        |tx, id| VOTED.accepted(tx, id),
+    )
+}
+
+/// `GET /app/contracts/{contractId}/memberdocuments`: the ids of all documents, of every contract.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn list_member_documents(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Vec<DocumentId>>> {
+    authorise(tx, caller)?;
+    let ids = MEMBER_DOCUMENT.ids(tx).into_iter().map(|id| DocumentId { id });
+    Output::of(&ids.collect())
+}
+
+// Documents of users: drafts of members and users, accepted by the approvers of each document.
+//
+// If a draft names its approvers, a proposal must name the same (D13). As for documents of members, the contract id in the
+// path is ignored, except for clean rooms.
+
+/// A new or updated draft of a user document.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct UserDocumentDraft {
+    contract_id: Sent<String>,
+    /// Any JSON value except null, false, 0 or an empty string.
+    data: Sent,
+    /// The version that you last read, as `<view>.<seqno>`. Required when updating an existing draft.
+    version: Option<Sent<String>>,
+    #[serde(default, deserialize_with = "Sent::or_null")]
+    labels: Option<Sent<Nullable<Labels>>>,
+    /// The document's approvers. If omitted, the proposer specifies them.
+    #[serde(default, deserialize_with = "Sent::or_null")]
+    approvers: Option<Sent<Nullable<Vec<Approver>>>>,
+}
+
+/// A user document.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub enum UserDocument {
+    /// The accepted document.
+    Accepted(AcceptedUserDocument),
+    /// The proposed document.
+    Proposed(ProposedUserDocument),
+    /// The draft.
+    Draft(DraftedUserDocument),
+}
+
+/// An accepted user document.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct AcceptedUserDocument {
+    id: String,
+    /// The transaction that accepted the document, as `<view>.<seqno>`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    state: DraftState,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    contract_id: Option<Stored<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    approvers: Option<Stored<Nullable<Vec<Approver>>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<Stored>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    labels: Option<Stored<Nullable<Labels>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proposal_id: Option<Stored<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proposer_id: Option<Stored<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    final_votes: Option<Stored<Vec<ApproverBallot>>>,
+}
+
+/// A proposed user document.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ProposedUserDocument {
+    id: String,
+    state: DraftState,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    contract_id: Option<Stored<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<Stored>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    labels: Option<Stored<Nullable<Labels>>>,
+    /// The version of the proposed draft.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<Stored<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    approvers: Option<Stored<Vec<Approver>>>,
+    proposal_id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proposer_id: Option<Stored<String>>,
+}
+
+/// A draft.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct DraftedUserDocument {
+    id: String,
+    state: DraftState,
+    /// The transaction that wrote the draft, as `<view>.<seqno>`. Updates must specify this version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    contract_id: Option<Stored<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<Stored>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    labels: Option<Stored<Nullable<Labels>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    approvers: Option<Stored<Nullable<Vec<Approver>>>>,
+    /// Always empty.
+    proposal_id: String,
+    /// Always empty.
+    proposer_id: String,
+}
+
+/// A list of document IDs and labels.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct UserDocuments {
+    value: Vec<LabelledDocument>,
+}
+
+/// A document's ID and labels.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct LabelledDocument {
+    id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    labels: Option<Stored<Nullable<Labels>>>,
+}
+
+/// `PUT /app/contracts/{contractId}/userdocuments/{documentId}`: writes a draft.
+///
+/// # Errors
+/// As [`authorise_write`]; 405 `UserDocumentAlreadyAccepted`, 400 `InvalidInput` (D4), `ContractIdMissing` or
+/// `DataMissing`, 404 `ContractNotFound`, 409 `UserDocumentAlreadyExists`, 412 `PreconditionFailed`.
+pub fn put_user_document(tx: &mut Tx, caller: &Caller, request: Request<'_, UserDocumentDraft>) -> Result<Output> {
+    authorise_write(tx, caller)?;
+    let id = request.param("documentId");
+    USER_DOCUMENT.check_changeable(tx, id)?;
+    let body = request.read()?;
+    let contract = check_content(tx, &body.contract_id, &body.data, "UserDocument")?;
+    let named = match &body.approvers {
+        Some(list) if !list.is_null() => approvers(list)?,
+        _ => Vec::new(),
+    };
+    analyses::check_document(tx, contract, &body.data, &named)?;
+    let mut draft = Map::from_iter([
+        ("contractId".to_owned(), contract.into()),
+        ("data".to_owned(), body.data.into_value()),
+    ]);
+    if let Some(labels) = body.labels {
+        check_labels(&labels)?;
+        draft.insert("labels".into(), labels.into_value());
+    }
+    if let Some(list) = body.approvers {
+        draft.insert("approvers".into(), list.into_value());
+    }
+    USER_DOCUMENT.put(tx, caller, id, body.version.as_deref(), &draft.into())
+}
+
+/// `POST /app/contracts/{contractId}/userdocuments/{documentId}`: returns a document as accepted, proposed or draft.
+///
+/// # Errors
+/// As [`authorise`]; 404 `UserDocumentNotFound`.
+pub fn get_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserDocument>> {
+    authorise(tx, caller)?;
+    let id = input.param("documentId");
+    if let Some(accepted) = accepted(tx, id)? {
+        return Output::of(&UserDocument::Accepted(accepted));
+    }
+    if let Some(proposed) = proposed(tx, id)? {
+        return Output::of(&UserDocument::Proposed(proposed));
+    }
+    let draft = draft(tx, id)?.ok_or_else(|| USER_DOCUMENT.not_found())?;
+    Output::of(&UserDocument::Draft(draft))
+}
+
+/// `POST /app/contracts/{contractId}/userdocuments/accepted/{documentId}`: an accepted document of the contract,
+/// wrapped for a clean room that meets its policy.
+///
+/// # Errors
+/// As for a document of members, with 404 `UserDocumentNotFound`.
+pub fn get_accepted_user_document(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    context: &mut AttestedContext,
+) -> AttestedResult {
+    accepted_document(
+        tx,
+        (caller, input, context),
+        USER_DOCUMENT.unknown.0,
+        "UserDocument",
+        accepted,
+    )
+}
+
+/// `GET /app/contracts/{contractId}/userdocuments?labelSelector=a:b,c:d`: the documents of all contracts that have all of
+/// these labels.
+///
+/// # Errors
+/// As [`authorise`]; 400 `InvalidParameter`.
+pub fn list_user_documents(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserDocuments>> {
+    authorise(tx, caller)?;
+    let selector = input.query.get("labelSelector").map(LabelSelector::parse).transpose()?;
+    let mut value = Vec::new();
+    for id in USER_DOCUMENT.ids(tx) {
+        let record = [USER_DOCUMENT.accepted, USER_DOCUMENT.drafts]
+            .iter()
+            .find_map(|table| Some((*table, tx.get(table, id.as_bytes())?)));
+        let Some((table, record)) = record else { continue };
+        let record = RawObject::read(table, &record)?;
+        if selector
+            .as_ref()
+            .is_none_or(|selector| selector.matches(record.get("labels").as_ref()))
+        {
+            let labels = record.stored("labels");
+            value.push(LabelledDocument { id, labels });
+        }
+    }
+    Output::of(&UserDocuments { value })
+}
+
+fn accepted(tx: &mut Tx, id: &str) -> Result<Option<AcceptedUserDocument>> {
+    let Some(record) = tx.get(USER_DOCUMENT.accepted, id.as_bytes()) else {
+        return Ok(None);
+    };
+    let record = RawObject::read(USER_DOCUMENT.accepted, &record)?;
+    Ok(Some(AcceptedUserDocument {
+        id: id.to_owned(),
+        version: records::version(tx, USER_DOCUMENT.accepted, id),
+        state: DraftState::Accepted,
+        contract_id: record.stored("contractId"),
+        approvers: record.stored("approvers"),
+        data: record.stored("data"),
+        labels: record.stored("labels"),
+        proposal_id: record.stored("proposalId"),
+        proposer_id: record.stored("proposerId"),
+        final_votes: record.stored("finalVotes"),
+    }))
+}
+
+fn proposed(tx: &mut Tx, id: &str) -> Result<Option<ProposedUserDocument>> {
+    let Some(proposal) = open_proposal_for(tx, id)? else {
+        return Ok(None);
+    };
+    let document = RawObject::from(proposal.document());
+    Ok(Some(ProposedUserDocument {
+        id: id.to_owned(),
+        state: DraftState::Proposed,
+        contract_id: document.stored("contractId"),
+        data: document.stored("data"),
+        labels: document.stored("labels"),
+        version: document.stored("version"),
+        approvers: proposal.action.get("approvers").map(Stored::from),
+        proposer_id: proposal.info.get("proposerId").map(Stored::from),
+        proposal_id: proposal.id,
+    }))
+}
+
+fn draft(tx: &mut Tx, id: &str) -> Result<Option<DraftedUserDocument>> {
+    let Some(record) = tx.get(USER_DOCUMENT.drafts, id.as_bytes()) else {
+        return Ok(None);
+    };
+    let record = RawObject::read(USER_DOCUMENT.drafts, &record)?;
+    Ok(Some(DraftedUserDocument {
+        id: id.to_owned(),
+        state: DraftState::Draft,
+        version: records::version(tx, USER_DOCUMENT.drafts, id),
+        contract_id: record.stored("contractId"),
+        data: record.stored("data"),
+        labels: record.stored("labels"),
+        approvers: record.stored("approvers"),
+        proposal_id: String::new(),
+        proposer_id: String::new(),
+    }))
+}
+
+// Shared by both kinds.
+
+/// Returns an accepted document, wrapped for a clean room of its contract. There is no release record, since documents are
+/// public in the ledger. `noun` names the document in errors.
+///
+/// # Errors
+/// Those of evidence; 400 `EncryptionMissing`, 404 with `unknown` as code, 400 `ContractIdMismatch`.
+fn accepted_document<D: Serialize>(
+    tx: &mut Tx,
+    (caller, input, context): (&Caller, &Input, &AttestedContext),
+    unknown: &'static str,
+    noun: &str,
+    lookup: impl Fn(&mut Tx, &str) -> Result<Option<D>>,
+) -> AttestedResult {
+    let request = AttestedRequest::read(caller, input)?;
+    request.require_encryption_key()?;
+    let contract = input.param("contractId");
+    let id = input.param("documentId");
+    let verified = request.verify(tx, context, contract, None)?;
+    let Some(document) = lookup(tx, id)? else {
+        let message = "A document with the specified id was not found or has not been accepted.";
+        return Err(ApiError::not_found(unknown, message).into());
+    };
+    let document = typed_to_js_text(&document)?;
+    let fields: Value = serde_json::from_str(&document).map_err(|why| records::invalid_record(noun, why))?;
+    let owner = fields.text("contractId").unwrap_or_default();
+    if owner != contract {
+        let message =
+            format!("The contractId value specified in the URL {contract} and that in the {noun} {owner} don't match.");
+        return Err(ApiError::bad_request("ContractIdMismatch", message).into());
+    }
+    release_public(tx, context, &verified, document)
+}
+
+/// Checks the contract and the data of a draft, and returns the id of the contract, which must have a draft. `noun` names the
+/// document in errors.
+///
+/// # Errors
+/// 400 `ContractIdMissing`, `DataMissing` or `InvalidInput`, 404 `ContractNotFound`.
+fn check_content<'a>(tx: &mut Tx, contract: &'a Sent<String>, data: &Sent, noun: &str) -> Result<&'a str> {
+    let Some(contract) = contract.truthy() else {
+        let message = format!("ContractId must be specified in {noun} payload.");
+        return Err(ApiError::bad_request("ContractIdMissing", message));
+    };
+    if data.truthy().is_none() {
+        let message = format!("data key must be present in {noun} payload.");
+        return Err(ApiError::bad_request("DataMissing", message));
+    }
+    let contract = records::text(contract, "contractId")?;
+    if !tx.has(CONTRACT.drafts, contract.as_bytes()) {
+        return Err(CONTRACT.not_found());
+    }
+    Ok(contract)
+}
+
+// Labels of user documents.
+
+/// Refuses labels that are not an object of strings, numbers and booleans. Null means no labels.
+///
+/// # Errors
+/// 400 `InvalidInput` that names the label.
+fn check_labels(labels: &Value) -> Result {
+    let Some(labels) = labels.as_object() else {
+        return if labels.is_null() {
+            Ok(())
+        } else {
+            Err(invalid("labels must be an object that maps names to values."))
+        };
+    };
+    let plain = |value: &Value| value.is_string() || value.is_number() || value.is_boolean();
+    match labels.iter().find(|(_, value)| !plain(value)) {
+        Some((name, _)) => Err(invalid(format!(
+            "The label {name} must be a string, a number or a boolean."
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Required labels, as `name:value` separated by commas.
+struct LabelSelector(Vec<(String, String)>);
+
+impl LabelSelector {
+    /// Parses a selector.
+    ///
+    /// # Errors
+    /// 400 `InvalidParameter`.
+    fn parse(text: &str) -> Result<Self> {
+        let labels: Option<Vec<_>> = text.split(',').map(label).collect();
+        labels.map(Self).ok_or_else(|| {
+            let message = "labelSelector query parameter must be of the form labelName:labelValue.";
+            ApiError::bad_request("InvalidParameter", message)
+        })
+    }
+
+    /// Returns whether `labels` has all required labels.
+    fn matches(&self, labels: Option<&Value>) -> bool {
+        let has = |(name, value): &(String, String)| match labels.and_then(|labels| labels.get(name)) {
+            Some(Value::String(label)) => label == value,
+            Some(label) => to_js_text(label) == *value,
+            None => false,
+        };
+        self.0.iter().all(has)
+    }
+}
+
+fn label(part: &str) -> Option<(String, String)> {
+    let (name, value) = part.split_once(':')?;
+    let name = name.trim();
+    let value = value.trim();
+    let whole = !name.is_empty() && !value.is_empty() && !value.contains(':');
+    whole.then(|| (name.to_owned(), value.to_owned()))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,346 @@
+//! Drafts of contracts and documents: several authors edit them until a proposal accepts the content. The draft stays beside
+//! the accepted text.
+
+mod removal;
+
+use std::collections::BTreeSet;
+
+use handler::{ApiError, Caller, Output, Result, Sent, Stored, is_truthy, to_js_text};
+use kv::{Tx, UNIT_KEY};
+use protocol::tables::{ACCEPTED_MEMBER_DOCUMENTS, ACCEPTED_USER_DOCUMENTS};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::{
+    authorisation::Principal,
+    proposals::{AcceptAction, proposed},
+    records::{self, ACCEPTED_CONTRACTS, CONTRACTS, RawObject},
+    terms::Terms,
+};
+pub use removal::{delete_contract, delete_member_document, delete_user_document};
+
+const PRECONDITION_FAILED: &str = "The operation specified a version that is different from the version available at the \
+    server, that is, an optimistic concurrency error. Retry the request after reading the latest version of the resource \
+    and updating the version on the request.";
+
+/// A kind of resources with drafts: its tables, and the codes and texts of its errors.
+pub(crate) struct DraftKind {
+    pub(crate) noun: &'static str,
+    /// Table from id to draft.
+    pub(crate) drafts: &'static str,
+    /// Table from id to accepted content.
+    pub(crate) accepted: &'static str,
+    /// Table with the author of the last draft. The ledger has the author of every draft in the transaction that wrote it
+    /// (D13), so the state need not keep them all.
+    pub(crate) authors: &'static str,
+    /// Code for a change without a version.
+    pub(crate) exists: &'static str,
+    /// Code and text for a change after the acceptance.
+    is_accepted: (&'static str, &'static str),
+    /// Code and text for an unknown id.
+    pub(crate) unknown: (&'static str, &'static str),
+}
+
+pub(crate) const CONTRACT: DraftKind = DraftKind {
+    noun: "contract",
+    drafts: CONTRACTS,
+    accepted: ACCEPTED_CONTRACTS,
+    authors: "public:cgs.authors.contracts",
+    exists: "ContractAlreadyExists",
+    is_accepted: ("ContractAlreadyAccepted", "An accepted contract cannot be changed."),
+    unknown: ("ContractNotFound", "A contract with the specified id was not found."),
+};
+
+pub(crate) const MEMBER_DOCUMENT: DraftKind = DraftKind {
+    noun: "document",
+    drafts: "public:documents",
+    accepted: ACCEPTED_MEMBER_DOCUMENTS,
+    authors: "public:cgs.authors.documents",
+    exists: "DocumentAlreadyExists",
+    is_accepted: ("DocumentAlreadyAccepted", "An accepted document cannot be changed."),
+    unknown: ("DocumentNotFound", "A document with the specified id was not found."),
+};
+
+pub(crate) const USER_DOCUMENT: DraftKind = DraftKind {
+    noun: "document",
+    drafts: "public:user_documents",
+    accepted: ACCEPTED_USER_DOCUMENTS,
+    authors: "public:cgs.authors.user_documents",
+    exists: "UserDocumentAlreadyExists",
+    is_accepted: (
+        "UserDocumentAlreadyAccepted",
+        "The specified document has already been accepted.",
+    ),
+    unknown: (
+        "UserDocumentNotFound",
+        "A document with the specified id was not found.",
+    ),
+};
+
+impl DraftKind {
+    /// Refuses a change after the acceptance.
+    ///
+    /// # Errors
+    /// 405 with the code of the kind.
+    pub(crate) fn check_changeable(&self, tx: &mut Tx, id: &str) -> Result {
+        let (code, message) = self.is_accepted;
+        if tx.has(self.accepted, id.as_bytes()) {
+            Err(ApiError::new(405, code, message))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Writes a draft and its author. Fails unless an existing draft is still at the version `read`.
+    ///
+    /// # Errors
+    /// 409 with the code of the kind, 412 `PreconditionFailed`.
+    pub(crate) fn put(
+        &self,
+        tx: &mut Tx,
+        caller: &Caller,
+        id: &str,
+        read: Option<&Value>,
+        draft: &Value,
+    ) -> Result<Output> {
+        if let Some(current) = records::version(tx, self.drafts, id) {
+            let Some(read) = read.filter(|version| is_truthy(version)) else {
+                return Err(self.already_exists());
+            };
+            check_version(read, &current)?;
+        }
+        tx.put(self.drafts, id.to_owned(), to_js_text(draft));
+        self.note_author(tx, caller, id);
+        Ok(Output::empty())
+    }
+
+    /// Records who has changed a draft.
+    fn note_author(&self, tx: &mut Tx, caller: &Caller, draft: &str) {
+        let Principal { id, kind } = caller.principal();
+        let author = json!({ "draftId": draft, "id": id, "idType": kind });
+        tx.put(self.authors, UNIT_KEY.as_slice(), to_js_text(&author));
+    }
+
+    /// Returns the ids of all drafts and accepted resources.
+    pub(crate) fn ids(&self, tx: &mut Tx) -> BTreeSet<String> {
+        let mut all = ids(tx, self.drafts);
+        all.extend(ids(tx, self.accepted));
+        all
+    }
+
+    /// 404 with the code of the kind.
+    pub(crate) fn not_found(&self) -> ApiError {
+        ApiError::not_found(self.unknown.0, self.unknown.1)
+    }
+
+    fn already_exists(&self) -> ApiError {
+        let noun = self.noun;
+        let message = format!(
+            "The specified {noun} already exists. If the intent was to update the existing {noun} then retry the request \
+             after reading the latest version of the resource and setting the version on the request."
+        );
+        ApiError::new(409, self.exists, message)
+    }
+}
+
+/// A new or updated draft of a contract.
+#[derive(Deserialize, JsonSchema)]
+pub struct ContractDraft {
+    /// Any JSON value except null, false, 0 or an empty string.
+    pub(crate) data: Sent,
+    pub(crate) terms: Option<Sent<Terms>>,
+    /// The version that you last read, as `<view>.<seqno>`. Required when updating an existing draft.
+    pub(crate) version: Option<Sent<String>>,
+}
+
+/// The state of a contract or document.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "State")]
+pub enum DraftState {
+    /// Can be edited by members.
+    Draft,
+    /// Has an open proposal.
+    Proposed,
+    /// Has been accepted and can no longer change.
+    Accepted,
+}
+
+// `C` has the members that only contracts or only documents have.
+/// A contract or document that the consortium accepts by vote.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(rename = "{C}")]
+pub enum Voted<C> {
+    /// The accepted version.
+    Accepted(Accepted<C>),
+    /// The proposed version.
+    Proposed(Proposed<C>),
+    /// The draft.
+    Draft(Draft<C>),
+}
+
+/// An accepted contract or document.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Accepted{C}")]
+pub struct Accepted<C> {
+    id: String,
+    /// The transaction that accepted it, as `<view>.<seqno>`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    state: DraftState,
+    #[serde(flatten)]
+    content: C,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proposal_id: Option<Stored<String>>,
+    /// The votes, sorted by member ID.
+    final_votes: Vec<FinalVote>,
+}
+
+/// A proposed contract or document.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Proposed{C}")]
+pub struct Proposed<C> {
+    id: String,
+    state: DraftState,
+    #[serde(flatten)]
+    content: C,
+    /// The version of the proposed draft.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<Stored<String>>,
+    proposal_id: String,
+}
+
+/// A draft.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Drafted{C}")]
+pub struct Draft<C> {
+    id: String,
+    state: DraftState,
+    /// The transaction that wrote the draft, as `<view>.<seqno>`. Updates must specify this version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
+    #[serde(flatten)]
+    content: C,
+    /// Always empty.
+    proposal_id: String,
+}
+
+/// A member's vote on an accepted proposal.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct FinalVote {
+    member_id: String,
+    vote: Stored<bool>,
+}
+
+/// A kind of resources that the consortium accepts by a proposal.
+pub(crate) struct VotedKind<C> {
+    pub(crate) kind: DraftKind,
+    pub(crate) action: AcceptAction,
+    /// Returns the members that only this kind has.
+    pub(crate) content: fn(&RawObject<'_>) -> C,
+}
+
+impl<C: Serialize> VotedKind<C> {
+    /// Returns the resource as accepted, else as proposed, else as draft.
+    ///
+    /// # Errors
+    /// 404 with the code of the kind.
+    pub(crate) fn get(&self, tx: &mut Tx, id: &str) -> Result<Output<Voted<C>>> {
+        if let Some(accepted) = self.accepted(tx, id)? {
+            return Output::of(&Voted::Accepted(accepted));
+        }
+        if let Some(proposed) = self.proposed(tx, id)? {
+            return Output::of(&Voted::Proposed(proposed));
+        }
+        let draft = self.draft(tx, id)?.ok_or_else(|| self.kind.not_found())?;
+        Output::of(&Voted::Draft(draft))
+    }
+
+    /// Returns the accepted resource, if it is accepted.
+    ///
+    /// # Errors
+    /// 500 if the record is invalid.
+    pub(crate) fn accepted(&self, tx: &mut Tx, id: &str) -> Result<Option<Accepted<C>>> {
+        let Some(record) = tx.get(self.kind.accepted, id.as_bytes()) else {
+            return Ok(None);
+        };
+        let record = RawObject::read(self.kind.accepted, &record)?;
+        Ok(Some(Accepted {
+            id: id.to_owned(),
+            version: records::version(tx, self.kind.accepted, id),
+            state: DraftState::Accepted,
+            content: (self.content)(&record),
+            proposal_id: record.stored("proposalId"),
+            final_votes: final_votes(&record),
+        }))
+    }
+
+    fn proposed(&self, tx: &mut Tx, id: &str) -> Result<Option<Proposed<C>>> {
+        let Some(proposed) = proposed(tx, self.action)?.remove(id) else {
+            return Ok(None);
+        };
+        let content = RawObject::from(&proposed.content);
+        Ok(Some(Proposed {
+            id: id.to_owned(),
+            state: DraftState::Proposed,
+            content: (self.content)(&content),
+            version: content.stored("version"),
+            proposal_id: proposed.proposal_id,
+        }))
+    }
+
+    fn draft(&self, tx: &mut Tx, id: &str) -> Result<Option<Draft<C>>> {
+        let Some(record) = tx.get(self.kind.drafts, id.as_bytes()) else {
+            return Ok(None);
+        };
+        let record = RawObject::read(self.kind.drafts, &record)?;
+        Ok(Some(Draft {
+            id: id.to_owned(),
+            state: DraftState::Draft,
+            version: records::version(tx, self.kind.drafts, id),
+            content: (self.content)(&record),
+            proposal_id: String::new(),
+        }))
+    }
+}
+
+/// Refuses a version that is not the current one. A number is compared as the text that JavaScript makes of it.
+///
+/// # Errors
+/// 412 `PreconditionFailed`.
+pub(crate) fn check_version(read: &Value, current: &str) -> Result {
+    let matches = match read {
+        Value::String(read) => read == current,
+        Value::Number(read) => read.to_string() == current,
+        _ => false,
+    };
+    if matches {
+        Ok(())
+    } else {
+        Err(ApiError::new(412, "PreconditionFailed", PRECONDITION_FAILED))
+    }
+}
+
+/// Returns the keys of a table.
+pub(crate) fn ids(tx: &mut Tx, table: &str) -> BTreeSet<String> {
+    tx.entries(table).iter().map(|(key, _)| records::lossy(key)).collect()
+}
+
+/// Returns the votes that accepted a resource, in the order of member ids.
+fn final_votes(record: &RawObject<'_>) -> Vec<FinalVote> {
+    let votes = record.get("finalVotes").unwrap_or_default();
+    let mut votes: Vec<(&String, &Value)> = votes.as_object().into_iter().flatten().collect();
+    votes.sort_by_key(|(member, _)| *member);
+    votes
+        .into_iter()
+        .map(|(member, vote)| FinalVote {
+            member_id: member.clone(),
+            vote: vote.into(),
+        })
+        .collect()
+}

@@ -1,0 +1,162 @@
+//! Removal of drafts. What was accepted stays for good, so its id is never free again.
+
+use std::collections::BTreeSet;
+
+use handler::{ApiError, Caller, Input, Output, Result};
+use kv::Tx;
+use serde_json::Value;
+
+use super::{CONTRACT, DraftKind, MEMBER_DOCUMENT, USER_DOCUMENT, check_version};
+use crate::{
+    authorisation::{authorise_write, require_active_member},
+    proposals::{self, AcceptAction, proposed},
+    records::{self, RawObject},
+    sealed_text, secrets, terms,
+    user_proposals::open_proposal_for,
+};
+
+/// Longest list of items in an error.
+const MAX_NAMED: usize = 5;
+
+/// `POST /app/contracts/{contractId}/delete?version=&documents=`: removes a draft. The parties may do so, or each member if it has none,
+/// as they may change it. Fails unless the draft is still at `version`, if that is given.
+///
+/// A draft that has secrets or documents stays: they would belong to the next contract of the same id, with other terms. The drafts of
+/// member documents whose ids begin with `documents` go with it.
+///
+/// # Errors
+/// 403 `CallerNotAuthorized` or `NotParty`, 405 `ContractAlreadyAccepted`, 404 `ContractNotFound`, 412 `PreconditionFailed`, 409
+/// `ContractProposed` or `ContractInUse`.
+pub fn delete_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
+    require_active_member(tx, caller)?;
+    let id = input.param("contractId");
+    check_draft(tx, &CONTRACT, id, input)?;
+    terms::check_author(tx, caller, id, None)?;
+    check_not_proposed(tx, proposals::CONTRACT, id, ("ContractProposed", "Contract"))?;
+    let documents = documents_with(tx, id, input)?;
+    check_unused(tx, id, &documents)?;
+    sealed_text::remove(tx, id);
+    for document in &documents {
+        remove(tx, &MEMBER_DOCUMENT, caller, document);
+    }
+    Ok(remove(tx, &CONTRACT, caller, id))
+}
+
+/// Returns the member documents that a request removes with their contract: drafts whose ids begin with `documents`.
+fn documents_with(tx: &mut Tx, contract: &str, input: &Input) -> Result<BTreeSet<String>> {
+    let Some(beginning) = input.query.get("documents").filter(|beginning| !beginning.is_empty()) else {
+        return Ok(BTreeSet::new());
+    };
+    let proposed = proposed(tx, proposals::MEMBER_DOCUMENT)?;
+    let mut documents = BTreeSet::new();
+    for (id, record) in tx.entries(MEMBER_DOCUMENT.drafts) {
+        let owner = RawObject::read(MEMBER_DOCUMENT.drafts, &record)?.get("contractId");
+        let is_accepted = tx.has(MEMBER_DOCUMENT.accepted, &id);
+        let id = records::lossy(&id);
+        let is_meant = id.starts_with(beginning) && owner.is_some_and(|owner| owner == contract);
+        if is_meant && !is_accepted && !proposed.contains_key(&id) {
+            documents.insert(id);
+        }
+    }
+    Ok(documents)
+}
+
+/// `POST /app/contracts/{contractId}/memberdocuments/{documentId}/delete?version=`: removes the draft of a document.
+///
+/// # Errors
+/// 403 `CallerNotAuthorized`, 405 `DocumentAlreadyAccepted`, 404 `DocumentNotFound`, 412 `PreconditionFailed`, 409
+/// `DocumentProposed`.
+pub fn delete_member_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
+    require_active_member(tx, caller)?;
+    let id = input.param("documentId");
+    check_draft(tx, &MEMBER_DOCUMENT, id, input)?;
+    check_not_proposed(tx, proposals::MEMBER_DOCUMENT, id, ("DocumentProposed", "Document"))?;
+    Ok(remove(tx, &MEMBER_DOCUMENT, caller, id))
+}
+
+/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/delete?version=`: removes the draft of a document.
+///
+/// # Errors
+/// As [`authorise_write`]; 405 `UserDocumentAlreadyAccepted`, 404 `UserDocumentNotFound`, 412 `PreconditionFailed`, 409
+/// `UserDocumentAlreadyProposed`.
+pub fn delete_user_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
+    authorise_write(tx, caller)?;
+    let id = input.param("documentId");
+    check_draft(tx, &USER_DOCUMENT, id, input)?;
+    if let Some(proposal) = open_proposal_for(tx, id)? {
+        return Err(is_proposed("UserDocumentAlreadyProposed", "Document", id, &proposal.id));
+    }
+    Ok(remove(tx, &USER_DOCUMENT, caller, id))
+}
+
+/// Requires a draft that was not accepted, at the version in the query if there is one.
+fn check_draft(tx: &mut Tx, kind: &DraftKind, id: &str, input: &Input) -> Result {
+    kind.check_changeable(tx, id)?;
+    let current = records::version(tx, kind.drafts, id).ok_or_else(|| kind.not_found())?;
+    match input.query.get("version").filter(|version| !version.is_empty()) {
+        Some(read) => check_version(&Value::from(read), &current),
+        None => Ok(()),
+    }
+}
+
+fn check_not_proposed(tx: &mut Tx, accept: AcceptAction, id: &str, (code, noun): (&'static str, &str)) -> Result {
+    match proposed(tx, accept)?.remove(id) {
+        Some(open) => Err(is_proposed(code, noun, id, &open.proposal_id)),
+        None => Ok(()),
+    }
+}
+
+fn is_proposed(code: &'static str, noun: &str, id: &str, proposal: &str) -> ApiError {
+    let message =
+        format!("{noun} '{id}' cannot be removed while proposal {proposal} is open. Withdraw the proposal first.");
+    ApiError::new(409, code, message)
+}
+
+/// Refuses to remove a contract that secrets belong to, or documents which do not go with it.
+fn check_unused(tx: &mut Tx, contract: &str, documents: &BTreeSet<String>) -> Result {
+    let mut found: Vec<String> = secrets::ids(tx, contract)
+        .into_iter()
+        .map(|id| format!("secret '{id}'"))
+        .collect();
+    for table in [&MEMBER_DOCUMENT, &USER_DOCUMENT]
+        .into_iter()
+        .flat_map(|kind| [kind.drafts, kind.accepted])
+    {
+        for (id, record) in tx.entries(table) {
+            let owner = RawObject::read(table, &record)?.get("contractId");
+            let goes = table == MEMBER_DOCUMENT.drafts && documents.contains(&records::lossy(&id));
+            if !goes && owner.is_some_and(|owner| owner == contract) {
+                found.push(format!("document '{}'", records::lossy(&id)));
+            }
+        }
+    }
+    // An accepted document also has its draft.
+    found.sort();
+    found.dedup();
+    if found.is_empty() {
+        return Ok(());
+    }
+    let more = found.len().saturating_sub(MAX_NAMED);
+    found.truncate(MAX_NAMED);
+    let more = if more > 0 {
+        format!(" and {more} more")
+    } else {
+        String::new()
+    };
+    let message = format!(
+        "Contract '{contract}' cannot be removed because it is still in use. A new contract with the same ID would \
+         inherit {}{more}. Remove these first.",
+        found.join(", ")
+    );
+    Err(ApiError::new(409, "ContractInUse", message))
+}
+
+/// Removes a draft, and records the caller as the author of this change.
+fn remove(tx: &mut Tx, kind: &DraftKind, caller: &Caller, id: &str) -> Output {
+    tx.remove(kind.drafts, id.to_owned());
+    kind.note_author(tx, caller, id);
+    Output::empty()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,473 @@
+//! Audit events: signed reports of clean rooms about themselves, in the order of the ledger.
+
+use std::{borrow::Cow, fmt::Display};
+
+use attestation::{Claims, policy::Kind};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::{AesKey, Zeroizing, hmac_sha256, sha256};
+use handler::{ApiError, Caller, CallerPolicy, Described, Input, Output, Request, Result, Stored, to_js_text};
+use kv::{Tx, TxId};
+use schemars::JsonSchema;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::{Value, json, value::RawValue};
+use time::OffsetDateTime;
+
+use crate::{
+    attested::{
+        AttestedContext, AttestedRequest, AttestedResult, HandlerError, KeyBinding,
+        admission::find_match,
+        bodies::RequestSignature,
+        matching::{DelegateName, PolicyMismatch},
+    },
+    authorisation::{PrincipalKind, authorise},
+    history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode, read_page},
+    records,
+    repeats::{self, Effect},
+    terms,
+};
+
+/// Latest accepted time in milliseconds since 1970: thirteen digits, in the year 2286.
+const MAX_TIMESTAMP: u64 = 9_999_999_999_999;
+
+/// Delegate that may write events.
+const WRITER: DelegateName<'_> = DelegateName {
+    kind: "events",
+    id: "writer",
+};
+
+/// `GET /app/contracts/{contractId}/events?id=&scope=[&from_seqno=][&to_seqno=][&max_seqno_per_page=]`: the last event of an
+/// id, or all of a range, oldest first.
+pub const HISTORY: HistoryEndpoint = HistoryEndpoint {
+    location,
+    respond,
+    entry,
+    body: HistoryPage::<Event<'static>>::schema,
+};
+
+/// An audit event written by a clean room.
+#[derive(Serialize, JsonSchema)]
+pub struct Event<'a> {
+    /// The event's scope, or an empty string if it has none.
+    pub scope: &'a str,
+    /// The event ID.
+    pub id: &'a str,
+    /// The sequence number of the transaction.
+    pub seqno: u64,
+    /// The time in Unix milliseconds.
+    pub timestamp: Cow<'a, str>,
+    /// The time in ISO 8601 format.
+    #[schemars(with = "String")]
+    pub timestamp_iso: IsoTime,
+    /// The time in ISO 8601 format, repeated under a camel-case name.
+    #[serde(rename = "timestampIso")]
+    #[schemars(with = "String")]
+    pub camel_case_timestamp_iso: IsoTime,
+    /// The data that the clean room reported, or `{"sealed": true}` if only the parties can read it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Value")]
+    pub data: Option<Cow<'a, RawValue>>,
+}
+
+/// A time as `YYYY-MM-DDTHH:MM:SS.mmmZ`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct IsoTime([u8; 24]);
+
+/// An event in its table. Its data are copied to responses unchanged.
+#[derive(Deserialize)]
+struct StoredEvent<'a> {
+    #[serde(borrow)]
+    timestamp: Cow<'a, str>,
+    #[serde(borrow, default, deserialize_with = "present")]
+    data: Option<&'a RawValue>,
+    /// Encrypted data.
+    sealed: Option<String>,
+}
+
+/// Reads a field that can be `null`.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
+    Deserialize::deserialize(deserializer).map(Some)
+}
+
+/// Private table of the keys: contract id to a random key of 32 bytes.
+const KEYS: &str = "event-keys";
+
+/// By how many bytes an event in a response is longer than in its table, without its id and scope.
+const EVENT_FIELDS: usize = 128;
+
+/// Field of encrypted data.
+const SEALED: &str = "sealed";
+
+/// A new event. The caller authenticates either with evidence, as in other signed requests, or with a token that
+/// satisfies the contract's policy.
+#[derive(JsonSchema)]
+pub struct NewEvent {
+    /// The time in Unix milliseconds.
+    #[schemars(extend("pattern" = "^[0-9]{1,13}$"))]
+    pub timestamp: String,
+    /// The signature over the event data.
+    pub sign: RequestSignature,
+    /// Base64-encoded JSON.
+    #[schemars(extend("format" = "byte"))]
+    pub data: String,
+    /// A random ID. If an event is sent again with the same ID and content within ten minutes, it is only recorded
+    /// once.
+    #[schemars(extend("pattern" = "^[0-9a-fA-F]{32,64}$"))]
+    pub request_id: Option<String>,
+}
+
+/// The response to a submitted event.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct RecordedEvent {
+    /// The transaction that recorded the event, if an earlier attempt at this request succeeded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
+    pub transaction_id: Option<String>,
+}
+
+/// `POST /app/contracts/{contractId}/events?id=&scope=`: records an event as [`put_event`], and tells whether an earlier attempt of
+/// the request has done so. Earlier versions of the service do not recognise these, and refuse this method.
+///
+/// # Errors
+/// As [`put_event`].
+pub fn post_event(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, NewEvent>,
+    context: &mut AttestedContext,
+) -> AttestedResult<RecordedEvent> {
+    let earlier = record(tx, caller, &input, context)?;
+    let transaction_id = earlier.map(|earlier| earlier.to_string());
+    Ok(Output::of(&RecordedEvent { transaction_id })?.into())
+}
+
+/// `PUT /app/contracts/{contractId}/events?id=&scope=`: records an event of a clean room that meets the policy of the contract
+/// or that of the delegate `events/writer`, either with evidence that binds the signing key of the event, or with a token whose
+/// claims meet the policy. Events are accepted without consent to the execution too, so that the audit trail is complete.
+///
+/// # Errors
+/// Those of evidence and of the signature; 400 `SignatureMissing`, `TimestampMissing`, `TimestampInvalid` (D21),
+/// `TimestampTooLarge`, `VerifyJwtAttestationFailed`.
+pub fn put_event(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, NewEvent>,
+    context: &mut AttestedContext,
+) -> AttestedResult {
+    record(tx, caller, &input, context)?;
+    Ok(Output::no_content().into())
+}
+
+/// Records an event, unless an earlier attempt of the request has done so: then returns the transaction of that.
+fn record(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    context: &AttestedContext,
+) -> Result<Option<TxId>, HandlerError> {
+    let by_token = caller.policy == CallerPolicy::Jwt;
+    let request = if by_token {
+        AttestedRequest::read_without_evidence(input)?
+    } else {
+        AttestedRequest::read(caller, input)?
+    };
+    let missing = |code, message| ApiError::bad_request(code, message);
+    request
+        .field("sign")
+        .ok_or_else(|| missing("SignatureMissing", "Signature payload must be supplied."))?;
+    let timestamp = request.field("timestamp");
+    let timestamp = timestamp.ok_or_else(|| missing("TimestampMissing", "Timestamp must be supplied."))?;
+    let timestamp = parse_timestamp(timestamp)?;
+    let contract = input.param("contractId");
+    if by_token {
+        verify_token(tx, caller, contract, context.now())?;
+    } else {
+        request.verify_binding(tx, context, contract, Some(WRITER), KeyBinding::Signing)?;
+    }
+    let data = request.signed_data()?;
+    let (table, key) = location(input);
+    let sealing = sealing_key(tx, context, contract)?;
+    if let Some(id) = request.id()? {
+        let now = context.instant(terms::of_clock(context.now()));
+        let digest = request_digest([id.as_bytes(), table.as_bytes(), &key], &data, sealing.as_ref());
+        if let Some(earlier) = repeats::find_earlier(tx, Effect::Event, contract, &digest, &now)? {
+            return Ok(Some(earlier));
+        }
+        repeats::remember(tx, Effect::Event, contract, &digest, &now);
+    }
+    let (field, data) = match sealing {
+        Some(key) => (SEALED, seal(context, contract, &key, &data)?),
+        None => ("data", data),
+    };
+    tx.put(
+        &table,
+        key,
+        to_js_text(&json!({ "timestamp": format!("{timestamp:013}"), field: data })),
+    );
+    Ok(None)
+}
+
+/// Returns what identifies an event when it is repeated. The ledger has it, and a program can choose an id that others guess, so of
+/// encrypted data it tells nothing without their key.
+fn request_digest(place: [&[u8]; 3], data: &Value, sealing: Option<&SealingKey>) -> String {
+    let [id, table, key] = place.map(sha256);
+    let data = sha256(to_js_text(data).as_bytes());
+    let secret = sealing.map(|key| key.as_slice()).unwrap_or_default();
+    hex::encode(hmac_sha256(secret, &[id, table, key, data].concat()))
+}
+
+/// Returns table and key of the events of an id. Events with a scope have a separate table, so that keys cannot collide (D9).
+fn location(input: &Input) -> (String, Vec<u8>) {
+    let contract = input.param("contractId");
+    let id = id(input);
+    let scope = scope(input);
+    if scope.is_empty() {
+        (format!("public:events-{contract}"), id.into())
+    } else {
+        (
+            format!("public:scoped_events-{contract}"),
+            records::composite_key(scope, id),
+        )
+    }
+}
+
+/// Returns the last event, or a page of a range.
+///
+/// # Errors
+/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter; an error of the ledger.
+fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
+    authorise(tx, caller)?;
+    let reader = EventReader::new(tx, caller, input)?;
+    let given = |name: &str| input.query.get(name).is_some_and(|value| !value.is_empty());
+    if !given("from_seqno") && !given("to_seqno") {
+        return reader.respond(HistoryPage {
+            value: latest(tx, input).into_iter().collect(),
+            next_link: None,
+        });
+    }
+    let path = format!("/app/contracts/{}/events", encode(input.param("contractId")));
+    let id = input
+        .query
+        .get("id")
+        .map(|id| format!("&id={}", encode(id)))
+        .unwrap_or_default();
+    let more = format!("{id}&scope={}", encode(scope(input)));
+    reader.respond(read_page(input, writes, &path, &more)?)
+}
+
+fn latest(tx: &mut Tx, input: &Input) -> Option<Write> {
+    let (table, key) = location(input);
+    let value = tx.get(&table, &key)?;
+    let written = tx.written(&table, &key)?;
+    Some(Write {
+        view: written.view,
+        seqno: written.seqno,
+        value,
+        ..Write::default()
+    })
+}
+
+fn entry(tx: &mut Tx, caller: &Caller, input: &Input, write: &Write) -> Result<Value> {
+    Ok(json!(EventReader::new(tx, caller, input)?.event(write)?))
+}
+
+/// Returns the parameter `id`, by default the id of the contract. A parameter without `=` is ignored.
+fn id(input: &Input) -> &str {
+    input.query.get("id").unwrap_or_else(|| input.param("contractId"))
+}
+
+fn scope(input: &Input) -> &str {
+    input.query.get("scope").unwrap_or_default()
+}
+
+/// Parses a timestamp, which must consist of digits (D21).
+fn parse_timestamp(value: &Value) -> Result<u64> {
+    let text = records::text(value, "timestamp")?;
+    if text.is_empty() || !text.bytes().all(|digit| digit.is_ascii_digit()) {
+        let message = "Timestamp must contain only digits and give the time in Unix milliseconds.";
+        return Err(ApiError::bad_request("TimestampInvalid", message));
+    }
+    let time = text.parse().ok().filter(|time| *time <= MAX_TIMESTAMP);
+    time.ok_or_else(|| ApiError::bad_request("TimestampTooLarge", "Timestamp value is too large."))
+}
+
+impl IsoTime {
+    /// Converts the text of a number of milliseconds since 1970.
+    fn from_millis(millis: &str) -> Option<Self> {
+        let millis = millis.parse::<i64>().ok()?;
+        let time = OffsetDateTime::from_unix_timestamp(millis.div_euclid(1000)).ok()?;
+        let (year, month, day) = time.to_calendar_date();
+        let (hour, minute, second) = time.to_hms();
+        let mut text = *b"0000-00-00T00:00:00.000Z";
+        // With `format!`, this took a tenth of the processor time of a page.
+        for (number, digits) in [
+            (u32::try_from(year).ok()?, 0..4),
+            (u8::from(month).into(), 5..7),
+            (day.into(), 8..10),
+            (hour.into(), 11..13),
+            (minute.into(), 14..16),
+            (second.into(), 17..19),
+            (u32::try_from(millis.rem_euclid(1000)).ok()?, 20..23),
+        ] {
+            let mut rest = number;
+            for digit in text.get_mut(digits)?.iter_mut().rev() {
+                *digit += u8::try_from(rest % 10).ok()?;
+                rest /= 10;
+            }
+        }
+        Some(Self(text))
+    }
+
+    fn as_str(&self) -> &str {
+        std::str::from_utf8(&self.0).unwrap_or_default()
+    }
+}
+
+impl Serialize for IsoTime {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+/// Verifies that the claims of the caller's token meet a policy. The user need not be registered.
+fn verify_token(tx: &mut Tx, caller: &Caller, contract: &str, clock: u64) -> Result {
+    let claims: Claims = caller.token.iter().flat_map(|token| token.payload.clone()).collect();
+    let policy = find_match(tx, contract, Some(WRITER), (Kind::Jwt.into(), &claims), clock)?;
+    let refused = |why: PolicyMismatch| ApiError::bad_request("VerifyJwtAttestationFailed", why.message(true));
+    policy.map(drop).map_err(refused)
+}
+
+// Encrypted events, for contracts whose results leave only by approval. A clean room could report a result as an event, so
+// the data are encrypted in the ledger, and the service decrypts them for the parties.
+
+/// Key of the events of a contract.
+type SealingKey = Zeroizing<Vec<u8>>;
+
+/// Returns the key of the events of a contract, and draws it for the first one; `None` if its events are in the clear, since the terms
+/// do not demand approval of its results.
+///
+/// # Errors
+/// 500 if a record is invalid.
+fn sealing_key(tx: &mut Tx, context: &AttestedContext, contract: &str) -> Result<Option<SealingKey>> {
+    if terms::of_contract(tx, contract)?.results.is_none() {
+        return Ok(None);
+    }
+    if let Some(key) = tx.get(KEYS, contract.as_bytes()) {
+        return Ok(Some(Zeroizing::new(key.to_vec())));
+    }
+    let key = context.random("key of events");
+    tx.put(KEYS, contract.to_owned(), key.to_vec());
+    Ok(Some(Zeroizing::new(key.to_vec())))
+}
+
+/// Encrypts the data of an event for its public record.
+///
+/// # Errors
+/// 500 if the key is invalid.
+fn seal(context: &AttestedContext, contract: &str, key: &SealingKey, data: &Value) -> Result<Value> {
+    // Each request has its own random bytes, so no IV is used twice.
+    let iv = context
+        .random("IV of an event")
+        .first_chunk()
+        .copied()
+        .unwrap_or_default();
+    let text = Zeroizing::new(to_js_text(data));
+    let sealed = parse_key(key)?.seal_blob(iv, contract.as_bytes(), text.as_bytes());
+    let sealed = sealed.map_err(|why| ApiError::internal(format!("failed to encrypt the event: {why}")))?;
+    Ok(STANDARD.encode(sealed).into())
+}
+
+/// Reads the events of an id for one caller.
+struct EventReader<'a> {
+    contract: &'a str,
+    id: &'a str,
+    scope: &'a str,
+    /// Decrypts the data; `None` if the caller is no party, or no event is encrypted.
+    key: Option<AesKey>,
+}
+
+impl<'a> EventReader<'a> {
+    /// # Errors
+    /// 500 if a record is invalid.
+    fn new(tx: &mut Tx, caller: &Caller, input: &'a Input) -> Result<Self> {
+        let contract = input.param("contractId");
+        let key = if is_party(tx, caller, contract)? {
+            tx.get(KEYS, contract.as_bytes())
+        } else {
+            None
+        };
+        Ok(Self {
+            contract,
+            id: id(input),
+            scope: scope(input),
+            key: key.map(|key| parse_key(&key)).transpose()?,
+        })
+    }
+
+    /// Responds with a page of events.
+    ///
+    /// # Errors
+    /// As [`Self::event`].
+    fn respond(&self, page: HistoryPage<Write>) -> Result<Output, HistoryError> {
+        let events: Result<Vec<Event<'_>>> = page.value.iter().map(|write| self.event(write)).collect();
+        let length = |write: &Write| write.value.len() + EVENT_FIELDS + self.id.len() + self.scope.len();
+        let length: usize = page.value.iter().map(length).sum();
+        let page = HistoryPage {
+            value: events?,
+            next_link: page.next_link,
+        };
+        Ok(Output::of_length(&page, length)?.untyped())
+    }
+
+    /// Returns an event for a response.
+    ///
+    /// # Errors
+    /// 500 if the record is invalid, or cannot be decrypted.
+    fn event<'w>(&self, write: &'w Write) -> Result<Event<'w>>
+    where
+        'a: 'w,
+    {
+        let invalid = |why: &dyn Display| records::invalid_record("events", why);
+        let stored: StoredEvent<'w> = serde_json::from_slice(&write.value).map_err(|why| invalid(&why))?;
+        let time = IsoTime::from_millis(&stored.timestamp).ok_or_else(|| invalid(&"timestamp is not a valid time"))?;
+        let data = match stored.sealed {
+            Some(sealed) => Some(Cow::Owned(self.open(&sealed)?)),
+            None => stored.data.map(Cow::Borrowed),
+        };
+        Ok(Event {
+            scope: self.scope,
+            id: self.id,
+            seqno: write.seqno,
+            timestamp: stored.timestamp,
+            timestamp_iso: time,
+            camel_case_timestamp_iso: time,
+            data,
+        })
+    }
+
+    /// Decrypts the data of an event for a party; others get `{"sealed": true}`.
+    fn open(&self, sealed: &str) -> Result<Box<RawValue>> {
+        let Some(key) = &self.key else {
+            return Ok(Stored::<Value>::from(&json!({ SEALED: true })).into());
+        };
+        let invalid = || records::invalid_record("events", "the data cannot be decrypted");
+        let sealed = STANDARD.decode(sealed).map_err(|_| invalid())?;
+        let data = key.open_blob(self.contract.as_bytes(), &sealed);
+        serde_json::from_slice(&data.map_err(|_| invalid())?).map_err(|_| invalid())
+    }
+}
+
+/// Returns whether the caller is a member whom the terms in force name as a party.
+fn is_party(tx: &mut Tx, caller: &Caller, contract: &str) -> Result<bool> {
+    let is_named = terms::of_contract(tx, contract)?.has_party(&caller.id) == Some(true);
+    Ok(is_named && caller.principal().kind == PrincipalKind::Member)
+}
+
+fn parse_key(key: &[u8]) -> Result<AesKey> {
+    let key = key.first_chunk::<32>().map(|key| AesKey::from_bytes(*key));
+    key.and_then(Result::ok)
+        .ok_or_else(|| records::invalid_record(KEYS, "it has no AES key"))
+}
+
+#[cfg(test)]
+mod tests;

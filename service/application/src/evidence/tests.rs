@@ -1,0 +1,68 @@
+use serde_json::json;
+
+use super::*;
+use crate::testing::{commit, input, member, refused, with_policy};
+
+fn digest(number: usize) -> Digest {
+    sha256(&number.to_be_bytes())
+}
+
+fn evidence(signed: &str) -> Evidence {
+    let attestation = json!({"evidence": signed, "endorsements": "c".repeat(5000), "more": {"a": 1}});
+    Evidence {
+        kind: "snp-caci".into(),
+        attestation,
+    }
+}
+
+fn keep_one(tx: &mut Tx, caches: &Caches, number: usize, signed: &str) {
+    let of = digest(number);
+    caches.documents.insert(of, Arc::new(evidence(signed)), signed.len());
+    keep(tx, "c", &of, caches).unwrap();
+}
+
+fn read(tx: &mut Tx, who: &str, number: usize) -> Result<Value> {
+    let mut asked = input("contractId", "c", "", b"");
+    asked.params.push(("digest", hex::encode(digest(number))));
+    let found = get_evidence(tx, &member(who), &asked)?;
+    let handler::Body::Json(text) = found.body else {
+        panic!("no JSON")
+    };
+    Ok(serde_json::from_str(&text).unwrap())
+}
+
+#[test]
+fn d48_parties_read_the_evidence_and_nobody_else_does() {
+    let mut tx = with_policy();
+    let caches = Caches::default();
+    keep_one(&mut tx, &caches, 1, "report 1");
+    keep_one(&mut tx, &caches, 2, "report 2");
+    let mut tx = commit(tx);
+    assert_eq!(read(&mut tx, "active", 1).unwrap(), json!(evidence("report 1")));
+    assert_eq!(tx.entries(&parts_table("c")).len(), 1, "certificates are kept once");
+    tx.put(
+        "public:ccf.gov.members.info",
+        "operator",
+        r#"{"status":"Active","member_data":{"isOperator":true}}"#,
+    );
+    assert_eq!(refused(read(&mut tx, "operator", 1)), (403, "NotParty"));
+    assert_eq!(refused(read(&mut tx, "active", 3)), (404, "EvidenceNotFound"));
+    let public = tx
+        .writes()
+        .maps()
+        .find(|(table, _)| kv::is_public(table) && table.contains("evidence"));
+    assert!(public.is_none());
+}
+
+#[test]
+fn d48_the_earliest_evidence_goes_first() {
+    let mut tx = with_policy();
+    let caches = Caches::default();
+    let long = "r".repeat(MAX_KEPT_BYTES / 10);
+    for number in 0..12 {
+        keep_one(&mut tx, &caches, number, &long);
+        tx = commit(tx);
+    }
+    let kept = |tx: &mut Tx, number| read(tx, "active", number).is_ok();
+    assert!(!kept(&mut tx, 0) && !kept(&mut tx, 2) && kept(&mut tx, 3) && kept(&mut tx, 11));
+}

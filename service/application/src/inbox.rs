@@ -1,0 +1,551 @@
+//! The inbox of a caller: what awaits its decision.
+
+mod upkeep;
+
+use std::collections::BTreeMap;
+
+use handler::{Caller, Input, Output, Result, to_js_text};
+use kv::Tx;
+use protocol::{ActionView, Matter, parties_in};
+use schemars::JsonSchema;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    authorisation::{PrincipalKind, authorise, is_counted},
+    leaving, proposals,
+    records::{self, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, MEMBERS_INFO, RESUME_WITNESSES},
+    rehearsals, results, software,
+    terms::{self, CONTRACT_TERMS, LowLimit},
+    user_proposals,
+};
+
+/// Most actions of a proposal in an item.
+const MAX_ACTIONS: usize = 4;
+
+/// Arguments that name the subject of an action.
+const SUBJECTS: [&str; 4] = ["contractId", "documentId", "member_id", "option"];
+
+/// Decisions that are waiting for the caller.
+#[derive(Debug, JsonSchema)]
+pub struct Inbox {
+    /// The items.
+    pub value: Vec<InboxItem>,
+}
+
+/// An inbox item.
+#[derive(Debug, JsonSchema)]
+#[schemars(rename_all = "camelCase")]
+pub struct InboxItem {
+    /// The kind of item.
+    #[schemars(extend("enum" = [
+        "membership", "resume", "removal", "ownRemoval", "spareKey", "recovery", "budget", "limit", "software",
+        "proposal", "userDocument", "review", "result", "date", "rules", "tokenIssuer", "withdrawal", "rehearsal",
+        "rollback",
+    ]))]
+    pub kind: String,
+    /// Identifies the item's subject. Depending on the kind, this is a member, proposal, document or result ID; the
+    /// name of a token issuer, budget or software product line; or a restart number. For a key release limit, it is the
+    /// secret ID or the kind of item that is limited.
+    pub id: String,
+    /// The software version.
+    pub version: Option<u64>,
+    /// The hex-encoded software digest.
+    pub digest: Option<String>,
+    /// The percentage of the budget that has been spent.
+    pub share: Option<u64>,
+    /// The kind of item that the limit counts.
+    #[schemars(extend("enum" = ["secret", "token", "certificate", "signature"]))]
+    pub released: Option<String>,
+    /// The number of key releases that the limit allows, in total or per window.
+    pub most: Option<u64>,
+    /// The number of key releases remaining under the limit.
+    pub left: Option<u64>,
+    /// The length of the limit's window, in seconds.
+    pub per_seconds: Option<u64>,
+    /// The contract that the item belongs to.
+    pub contract_id: Option<String>,
+    /// The proposer.
+    pub by: Option<String>,
+    /// The result's name.
+    pub name: Option<String>,
+    /// The first few actions in the proposal.
+    #[schemars(length(max = 4))]
+    pub actions: Option<Vec<InboxAction>>,
+    /// The total number of actions in the proposal.
+    pub action_count: Option<u64>,
+    /// The member that all other members are removing.
+    pub member_id: Option<String>,
+    /// When the removal or the replacement spare key takes effect, in Unix seconds. If the caller's last signed request
+    /// is dated in the future, this is the date of that request.
+    pub until: Option<i64>,
+    /// When fetching the token issuer's keys began to fail, in Unix seconds.
+    pub since: Option<i64>,
+}
+
+/// An action in a proposal.
+#[derive(Debug, JsonSchema)]
+pub struct InboxAction {
+    /// The action's name.
+    pub name: String,
+    /// The arguments that identify the action's subject. Other arguments are omitted.
+    pub args: Map<String, Value>,
+}
+
+/// `GET /app/inbox`: what awaits the caller. Items are its membership, a restart of the service to confirm, budgets with its data that
+/// are nearly spent, limits of releases that are nearly used up, releases of software that clean rooms run since a short time, open
+/// proposals that need its vote under the shipped constitution, user documents that it approves, and results of clean rooms that it
+/// reviews or receives.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn get_inbox(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Inbox>> {
+    authorise(tx, caller)?;
+    let me = caller.principal();
+    let mut items = if me.kind == PrincipalKind::Member {
+        of_member(tx, &me.id, input.now)?
+    } else {
+        Vec::new()
+    };
+    items.extend(user_proposals::awaiting(tx, &me)?);
+    items.extend(results::awaiting(tx, &me)?);
+    for item in items.iter_mut().filter_map(Value::as_object_mut) {
+        item.retain(|_, value| !value.is_null());
+    }
+    Ok(Output::with_json(to_js_text(&json!({ "value": items }))))
+}
+
+/// Returns the membership that a member has not activated; or the restart that it has not confirmed, and the proposals that need its
+/// vote. `clock` is that of the node, in milliseconds since 1970.
+fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
+    let info = records::get(tx, MEMBERS_INFO, me.as_bytes())?.unwrap_or_default();
+    if info.get("status").is_some_and(|status| status == "Accepted") {
+        return Ok(vec![json!({ "kind": "membership", "id": me })]);
+    }
+    // Operators can have a share without a vote.
+    let is_due = rehearsals::is_due(tx, me, terms::of_clock(clock).0)?;
+    let rehearsal = is_due.then(|| json!({ "kind": "rehearsal", "id": me }));
+    if !is_counted(tx, me)? {
+        return Ok(rehearsal.into_iter().collect());
+    }
+    let mut items: Vec<Value> = restart(tx, me)?.into_iter().collect();
+    items.extend(rehearsal);
+    items.extend(removals(tx, me)?);
+    items.extend(spare_key(tx, me, clock)?);
+    items.extend(upkeep::of_member(tx, me, clock)?);
+    // One signature confirms the recovery for all contracts.
+    let is_absent = items.iter().any(|item| {
+        item.get("kind")
+            .is_some_and(|kind| kind == "recovery" || kind == "rollback")
+    });
+    let unconfirmed = terms::awaiting_confirmation(tx, me)?.into_iter().filter(|_| !is_absent);
+    items.extend(unconfirmed.map(|contract| json!({ "kind": "recovery", "id": contract, "contractId": contract })));
+    items.extend(terms::low_budgets(tx, me, clock)?.into_iter().map(|(contract, budget)| {
+        json!({ "kind": "budget", "id": budget.name, "contractId": contract, "share": budget.warn_at })
+    }));
+    items.extend(terms::low_limits(tx, me, clock)?.into_iter().map(low_limit));
+    items.extend(software::news(tx, me, clock)?.into_iter().map(|(contract, release)| {
+        json!({
+            "kind": "software",
+            "id": release.feed(),
+            "contractId": contract,
+            "version": release.svn(),
+            "digest": release.digest(),
+        })
+    }));
+    for proposal in proposals::without_ballot_of(tx, me)? {
+        if !needs_vote(tx, me, &proposal.actions)? {
+            continue;
+        }
+        let contract = proposal
+            .actions
+            .iter()
+            .find_map(|action| ActionView::of_json(action).contract());
+        items.push(json!({
+            "kind": "proposal",
+            "id": proposal.id,
+            "contractId": contract,
+            "by": proposal.proposer,
+            "actions": proposal.actions.iter().take(MAX_ACTIONS).map(summary).collect::<Value>(),
+            "actionCount": proposal.actions.len(),
+        }));
+    }
+    Ok(items)
+}
+
+/// Returns a limit under which clean rooms soon get nothing more.
+fn low_limit(low: LowLimit) -> Value {
+    let released = low.limit.kind.name();
+    json!({
+        "kind": "limit",
+        "id": low.limit.item.as_deref().unwrap_or(released),
+        "contractId": low.contract,
+        "released": released,
+        "most": low.limit.most,
+        "left": low.left,
+        "perSeconds": low.limit.per_seconds,
+    })
+}
+
+/// Returns the last restart of the service if the signature of a counted member is missing.
+fn restart(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
+    let row = records::get(tx, RESUME_WITNESSES, me.as_bytes())?.filter(|row| row.get("request").is_none());
+    let counter = row.as_ref().and_then(|row| row.get("counter"));
+    Ok(counter.map(|counter| json!({ "kind": "resume", "id": counter.to_string() })))
+}
+
+/// Returns the members whom all others have decided to remove, and who can still end that.
+fn removals(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
+    let mut items = Vec::new();
+    for (proposal, wait) in leaving::pending_removals(tx)? {
+        for member in leaving::removed_members(&wait) {
+            let kind = if member == me { "ownRemoval" } else { "removal" };
+            items.push(json!({ "kind": kind, "id": proposal, "memberId": member, "until": wait.get("until") }));
+        }
+    }
+    Ok(items)
+}
+
+/// Returns the spare key that is to take the place of the caller's, which the everyday key has declared lost.
+fn spare_key(tx: &mut Tx, me: &str, clock: u64) -> Result<Option<Value>> {
+    let Some(record) = records::get(tx, MEMBER_KEYS, me.as_bytes())? else {
+        return Ok(None);
+    };
+    let Some(from) = record.pointer("/nextSpareKey/from").and_then(Value::as_i64) else {
+        return Ok(None);
+    };
+    // A vote that sets the member again voids both keys.
+    let is_void = tx.written(MEMBERS_CERTS, me.as_bytes()) > tx.written(MEMBER_KEYS, me.as_bytes());
+    let is_waiting = terms::of_clock(clock).0 < from && !is_void;
+    Ok(is_waiting.then(|| json!({ "kind": "spareKey", "id": me, "until": from })))
+}
+
+/// Returns whether a counted member must agree to these actions.
+fn needs_vote(tx: &mut Tx, me: &str, actions: &[Value]) -> Result<bool> {
+    let matter = Matter::new(actions.iter().map(ActionView::of_json));
+    let mut in_force = BTreeMap::new();
+    for contract in matter.contracts() {
+        let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes())?;
+        let parties = record.as_ref().and_then(|record| parties_in(record.get("terms")?));
+        in_force.insert(contract.to_owned(), parties);
+    }
+    Ok(matter.deciders(&in_force).includes(me))
+}
+
+fn name(action: &Value) -> &str {
+    action.text("name").unwrap_or_default()
+}
+
+/// Returns an action with only those arguments that name its subject.
+fn summary(action: &Value) -> Value {
+    let args = |name: &str| action.get("args")?.text(name);
+    let mut named: Map<String, Value> = SUBJECTS
+        .into_iter()
+        .filter_map(|name| Some((name.to_owned(), args(name)?.into())))
+        .collect();
+    if let Some(identifier) = action
+        .pointer("/args/member_data/identifier")
+        .filter(|name| name.is_string())
+    {
+        named.insert("member_data".into(), json!({ "identifier": identifier }));
+    }
+    json!({ "name": name(action), "args": named })
+}
+
+#[cfg(test)]
+mod tests {
+    use handler::Caller;
+    use serde_json::json;
+
+    use super::*;
+    use crate::{
+        RELEASES,
+        attested::release::inconsistency,
+        records::{MEMBERS_INFO, WAITING_DECISIONS},
+        secrets::get_secret,
+        terms::CONTRACT_TERMS,
+        testing::{body, commit, container, input, member, propose, refused, run_attested, token, with_policy, world},
+    };
+
+    fn inbox(tx: &mut Tx, caller: &Caller) -> Vec<(String, String)> {
+        let answer = body(&get_inbox(tx, caller, &input("", "", "", b"")).unwrap());
+        let text = |item: &Value, name: &str| item[name].as_str().unwrap().to_owned();
+        answer["value"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|item| (text(item, "kind"), text(item, "id")))
+            .collect()
+    }
+
+    fn item(kind: &str, id: &str) -> (String, String) {
+        (kind.into(), id.into())
+    }
+
+    #[test]
+    fn a_member_sees_the_open_proposals_without_its_ballot() {
+        let mut tx = world();
+        let open = r#"{"actions":[{"name":"transition_service_to_open","args":{}}]}"#;
+        propose(&mut tx, "p1", "Open", open);
+        propose(&mut tx, "p2", "Accepted", open);
+        propose(&mut tx, "p3", "Open", open);
+        let voted = json!({"ballots": {"active": "export function vote…"}, "proposer_id": "active", "state": "Open"});
+        tx.put("public:ccf.gov.proposals_info", "p3", voted.to_string());
+        assert_eq!(inbox(&mut tx, &member("active")), [item("proposal", "p1")]);
+        assert_eq!(inbox(&mut tx, &member("accepted")), [item("membership", "accepted")]);
+        let operator = r#"{"status":"Active","member_data":{"isOperator":true}}"#;
+        tx.put(MEMBERS_INFO, "operator", operator);
+        assert!(inbox(&mut tx, &member("operator")).is_empty());
+        assert_eq!(
+            refused(get_inbox(
+                &mut tx,
+                &token(&json!({"oid": "x"})),
+                &input("", "", "", b"")
+            ))
+            .0,
+            403
+        );
+    }
+
+    #[test]
+    fn a_member_confirms_a_restart_once() {
+        let mut tx = world();
+        let signed = r#"{"counter":3,"request":"AA=="}"#;
+        for (row, shown) in [(r#"{"counter":3}"#, vec![item("resume", "3")]), (signed, Vec::new())] {
+            for member in ["active", "accepted"] {
+                tx.put(RESUME_WITNESSES, member, row);
+            }
+            assert_eq!(inbox(&mut tx, &member("active")), shown);
+            assert_eq!(inbox(&mut tx, &member("accepted")), [item("membership", "accepted")]);
+        }
+    }
+
+    #[test]
+    fn everybody_sees_a_removal_that_can_still_be_ended() {
+        let mut tx = world();
+        let removal = r#"{"actions":[{"name":"remove_member","args":{"member_id":"active"}}]}"#;
+        propose(&mut tx, "p", "Open", removal);
+        let voted = json!({"ballots": {"active": "…"}, "proposer_id": "x", "state": "Open"});
+        tx.put("public:ccf.gov.proposals_info", "p", voted.to_string());
+        for (wait, shown) in [
+            (
+                json!({"members": ["active"], "since": 1, "until": 2}),
+                vec![item("ownRemoval", "p")],
+            ),
+            (
+                json!({"members": ["other"], "since": 1, "until": 2}),
+                vec![item("removal", "p")],
+            ),
+            (
+                json!({"members": ["active"], "since": 1, "until": 2, "endedBy": "active"}),
+                Vec::new(),
+            ),
+            (
+                json!({"members": ["active"], "since": 1, "until": 2, "over": 3}),
+                Vec::new(),
+            ),
+        ] {
+            tx.put(WAITING_DECISIONS, "p", wait.to_string());
+            assert_eq!(inbox(&mut tx, &member("active")), shown, "{wait}");
+        }
+    }
+
+    #[test]
+    fn d43_the_owner_of_a_spare_key_sees_that_it_is_being_replaced() {
+        let mut tx = world();
+        let mut shown = |record: Value| {
+            tx.put(MEMBER_KEYS, "active", record.to_string());
+            inbox(&mut tx, &member("active"))
+        };
+        assert_eq!(shown(json!({"change": 1, "spareKey": "…"})), []);
+        let next = |from: i64| json!({"change": 2, "spareKey": "…", "nextSpareKey": {"from": from, "spareKey": "…"}});
+        assert_eq!(shown(next(9)), [item("spareKey", "active")]);
+        assert_eq!(shown(next(0)), [], "it has taken its place");
+    }
+
+    #[test]
+    fn a_contract_that_waits_since_a_recovery_awaits_its_parties() {
+        let mut tx = world();
+        tx.put("public:ccf.gov.accepted_contracts", "limited", "{}");
+        let terms = json!({"terms": {"parties": ["active"], "validUntil": "2030-01-01T00:00:00Z",
+        "limits": [{"kind": "secret", "most": 3}]}});
+        tx.put(CONTRACT_TERMS, "limited", terms.to_string());
+        assert!(inbox(&mut tx, &member("active")).is_empty());
+        let recovery = json!({"createTransactionId": "4.90", "lastTransactionId": "2.80"});
+        tx.put(terms::RECOVERIES, "1", recovery.to_string());
+        assert_eq!(inbox(&mut tx, &member("active")), [item("recovery", "limited")]);
+        tx.put(terms::CONFIRMATIONS, "active", r#"{"createTransactionId":"4.90"}"#);
+        assert!(inbox(&mut tx, &member("active")).is_empty());
+    }
+
+    #[test]
+    fn parties_hear_of_a_limit_before_it_is_reached() {
+        let mut tx = world();
+        let secret = json!({"kind": "secret", "item": "active_key", "most": 10});
+        let tokens = json!({"kind": "token", "most": 1, "perSeconds": 3600});
+        let terms = json!({"parties": ["active"], "validUntil": "2100-01-01T00:00:00Z", "limits": [secret, tokens]});
+        let count = |tx: &mut Tx, limit: &Value, total: u64| {
+            let identity = json!([limit["kind"], limit["item"], limit["perSeconds"]]).to_string();
+            let spent = json!({"total": total, "since": 0, "window": 0, "inWindow": total});
+            tx.put(
+                terms::BUDGETS,
+                records::composite_key("c", &identity),
+                spent.to_string(),
+            );
+        };
+        tx.put(CONTRACT_TERMS, "c", json!({ "terms": terms }).to_string());
+        tx.put(RELEASES, "c", r#"{"kind":"secret","time":"1970-01-01T00:00:00Z"}"#);
+        count(&mut tx, &tokens, 1);
+        for (used, shown) in [
+            (7, vec![]),
+            (8, vec![item("limit", "active_key")]),
+            (10, vec![item("limit", "active_key")]),
+        ] {
+            count(&mut tx, &secret, used);
+            assert_eq!(inbox(&mut tx, &member("active")), shown, "{used} of 10");
+        }
+        let answer = body(&get_inbox(&mut tx, &member("active"), &input("", "", "", b"")).unwrap());
+        let expected = json!({
+            "kind": "limit", "id": "active_key", "contractId": "c", "released": "secret", "most": 10, "left": 0,
+        });
+        assert_eq!(answer["value"][0], expected);
+        tx.put(RELEASES, "c", r#"{"kind":"secret"}"#);
+        assert!(
+            inbox(&mut tx, &member("active")).is_empty(),
+            "nothing was released for long"
+        );
+    }
+
+    #[test]
+    fn a_contract_that_cannot_be_read_hides_nothing_else() {
+        let mut tx = world();
+        let budgets = json!([{"name": "a", "most": 5, "warnAt": 1}]);
+        let terms = json!({"terms": {"moon": "full", "budgets": budgets, "results": {}}});
+        tx.put(CONTRACT_TERMS, "broken", terms.to_string());
+        tx.put(software::CURRENT, "broken", "[]");
+        tx.put(
+            terms::RECOVERIES,
+            "1",
+            r#"{"createTransactionId":"4.90","lastTransactionId":"2.80"}"#,
+        );
+        let open = r#"{"actions":[{"name":"transition_service_to_open","args":{}}]}"#;
+        propose(&mut tx, "p", "Open", open);
+        assert_eq!(inbox(&mut tx, &member("active")), [item("proposal", "p")]);
+    }
+
+    #[test]
+    fn only_parties_are_asked_about_their_contract() {
+        let mut tx = world();
+        tx.put(CONTRACT_TERMS, "live", r#"{"terms":{"parties":["other"]}}"#);
+        let mut ask = |id: &str, actions: Value| {
+            propose(&mut tx, id, "Open", &json!({ "actions": actions }).to_string());
+            inbox(&mut tx, &member("active")).iter().any(|(_, shown)| shown == id)
+        };
+        let new =
+            |terms: Value| json!({"name": "set_contract", "args": {"contractId": "c", "contract": {"terms": terms}}});
+        let policy = json!({"name": "set_clean_room_policy", "args": {"contractId": "c"}});
+        let others = new(json!({"parties": ["other"]}));
+        assert!(ask(
+            "mine",
+            json!([new(json!({"parties": ["active", "other"]})), policy])
+        ));
+        assert!(
+            !ask("theirs", json!([others, policy])),
+            "the policy is voted with its contract"
+        );
+        assert!(ask("no terms", json!([new(Value::Null)])));
+        assert!(ask(
+            "more",
+            json!([others, {"name": "set_constitution", "args": {"contractId": "c"}}])
+        ));
+        let extension = |id: &str| json!([{"name": "extend_contract", "args": {"contractId": "live", "parties": [{"id": "other", "newId": id}]}}]);
+        assert!(ask("successor", extension("active")) && !ask("another successor", extension("new")));
+        assert!(ask(
+            "renewal",
+            json!([new(json!({"parties": ["other"], "replaces": "of all"}))])
+        ));
+    }
+
+    #[test]
+    fn texts_of_proposals_are_left_out() {
+        let mut tx = world();
+        let set = json!({"name": "set_contract", "args": {"contractId": "c", "contract": {"data": "long"}}});
+        propose(&mut tx, "p", "Open", &json!({ "actions": vec![set; 9] }).to_string());
+        let answer = body(&get_inbox(&mut tx, &member("active"), &input("", "", "", b"")).unwrap());
+        let item = &answer["value"][0];
+        assert_eq!(
+            (&item["actionCount"], &item["contractId"], &item["by"]),
+            (&json!(9), &json!("c"), &json!("active"))
+        );
+        assert_eq!(
+            item["actions"],
+            json!(vec![json!({"name": "set_contract", "args": {"contractId": "c"}}); 4])
+        );
+    }
+
+    /// A service after a restart that `active` has not confirmed, and all others remove it.
+    fn restarted() -> Tx {
+        let mut tx = with_policy();
+        tx.put(MEMBERS_INFO, "other", r#"{"status":"Active"}"#);
+        for owner in ["active", "other"] {
+            tx.put("secrets-c", format!("{owner}_s"), r#"{"value":"hidden"}"#);
+        }
+        propose(
+            &mut tx,
+            "p",
+            "Open",
+            r#"{"actions":[{"name":"remove_member","args":{"member_id":"active"}}]}"#,
+        );
+        tx.put(
+            WAITING_DECISIONS,
+            "p",
+            json!({ "members": ["active"], "since": 1, "until": 2 }).to_string(),
+        );
+        tx.put(RESUME_WITNESSES, "other", r#"{"counter":1,"request":"AA=="}"#);
+        tx.put(RESUME_WITNESSES, "active", r#"{"counter":1}"#);
+        commit(tx)
+    }
+
+    fn release(tx: &mut Tx, secret: &str) -> Result<(), (u16, &'static str)> {
+        let body = container().request().to_string();
+        let params = vec![("contractId", "c".to_owned()), ("secretName", secret.to_owned())];
+        let request = handler::Input {
+            params,
+            ..input("", "", "", body.as_bytes())
+        };
+        let released = run_attested(tx, |tx, context| {
+            get_secret(tx, &Caller::anonymous(), &request, context)
+        });
+        released.map(drop).map_err(|error| refused::<()>(Err(error)))
+    }
+
+    #[test]
+    fn d43_nothing_of_a_leaving_member_is_released_before_it_has_confirmed_the_restart() {
+        let resuming = Err((503, "ServiceResuming"));
+        let mut tx = restarted();
+        assert_eq!(
+            release(&mut tx, "other_s"),
+            resuming,
+            "a contract of all is also that of the leaving member"
+        );
+        tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["active","other"]}}"#);
+        assert_eq!(release(&mut tx, "other_s"), resuming);
+        tx.put(CONTRACT_TERMS, "c", r#"{"terms":{"parties":["other"]}}"#);
+        assert_eq!(release(&mut tx, "other_s"), Ok(()), "the contract of others goes on");
+        assert_eq!(
+            release(&mut tx, "active_s"),
+            resuming,
+            "the member could have deleted its secret"
+        );
+        tx.put(RESUME_WITNESSES, "active", r#"{"counter":1,"request":"AA=="}"#);
+        tx = commit(tx);
+        assert_eq!(release(&mut tx, "active_s"), Ok(()));
+
+        // Audits repeat it.
+        let record = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
+        let mut before = Tx::new(tx.base().clone());
+        assert_eq!(inconsistency(&mut before, "c", &record).unwrap(), None);
+        before.put(RESUME_WITNESSES, "active", r#"{"counter":1}"#);
+        let why = inconsistency(&mut before, "c", &record).unwrap().unwrap();
+        assert!(why.contains("has not confirmed the last service restart"), "{why}");
+    }
+}

@@ -1,0 +1,145 @@
+//! What keeps clean rooms, members or users out, or soon will, and takes a member to change.
+
+use handler::Result;
+use kv::{Tx, UNIT_KEY};
+use protocol::tables::ISSUER_FAILURES;
+use serde_json::{Value, json};
+
+use crate::{
+    leaving, proposals,
+    records::{self, CONSTITUTION},
+    software,
+    terms::{self, Terms},
+};
+
+/// Seconds by which the date of a request may be ahead of the node's clock.
+const TOLERANCE: i64 = 300;
+
+/// Returns these items for a member with a vote. `clock` is that of the node, in milliseconds since 1970.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(super) fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>> {
+    let mut items: Vec<Value> = absence(tx, me).into_iter().collect();
+    items.extend(wrong_date(tx, me, clock));
+    items.extend(failing_issuers(tx)?);
+    for stop in software::stops(tx, me, clock)? {
+        items.push(json!({
+            "kind": "withdrawal",
+            "id": stop.subject,
+            "version": stop.version,
+            "contractId": stop.contract,
+            "by": stop.by,
+        }));
+    }
+    items.extend(earlier_rules(tx)?);
+    Ok(items)
+}
+
+/// Returns an item if the member's data is held back until it confirms: it has accepted a rollback, or a recovered service was opened
+/// without it.
+fn absence(tx: &mut Tx, me: &str) -> Option<Value> {
+    if leaving::accepted_rollback(tx).iter().any(|member| member == me) {
+        return Some(json!({ "kind": "rollback", "id": me }));
+    }
+    let is_absent = leaving::absent_since_recovery(tx).iter().any(|member| member == me);
+    is_absent.then(|| json!({ "kind": "recovery", "id": me }))
+}
+
+/// Returns an item if the last request of the member is dated in the future: its contracts are judged by that date.
+fn wrong_date(tx: &mut Tx, me: &str, clock: u64) -> Option<Value> {
+    let date = terms::last_date_of(tx, me)?;
+    let is_ahead = clock > 0 && date.0 > terms::of_clock(clock).0.saturating_add(TOLERANCE);
+    is_ahead.then(|| json!({ "kind": "date", "id": me, "until": date.0 }))
+}
+
+fn failing_issuers(tx: &mut Tx) -> Result<Vec<Value>> {
+    let mut items = Vec::new();
+    for (issuer, record) in tx.entries(ISSUER_FAILURES) {
+        let record = records::parse(ISSUER_FAILURES, &record)?;
+        items.push(json!({ "kind": "tokenIssuer", "id": records::lossy(&issuer), "since": record.get("since") }));
+    }
+    Ok(items)
+}
+
+/// Returns an item if the service has the rules of an earlier release, by which it takes the vote of every member to open it after the
+/// loss of all nodes. Others than shipped rules are up to those who have written them.
+fn earlier_rules(tx: &mut Tx) -> Result<Option<Value>> {
+    let rules = records::get(tx, CONSTITUTION, &UNIT_KEY)?;
+    let is_earlier = rules
+        .as_ref()
+        .and_then(Value::as_str)
+        .is_some_and(sandbox::is_earlier_constitution);
+    if !is_earlier || terms::deciders(tx, &Terms::default())?.len() < 2 {
+        return Ok(None);
+    }
+    let proposed = proposals::open_actions(tx, "set_constitution")?;
+    Ok(proposed
+        .is_empty()
+        .then(|| json!({ "kind": "rules", "id": "constitution" })))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        records::UNCONFIRMED_RECOVERY,
+        testing::{sign_at, world},
+    };
+
+    fn kinds(tx: &mut Tx, now: i64) -> Vec<String> {
+        let items = of_member(tx, "active", u64::try_from(now * 1000).unwrap()).unwrap();
+        items
+            .iter()
+            .map(|item| item["kind"].as_str().unwrap().to_owned())
+            .collect()
+    }
+
+    #[test]
+    fn a_date_that_is_ahead_is_told_until_it_has_come() {
+        let mut tx = world();
+        sign_at(&mut tx, "active", 9_000_000);
+        assert_eq!(kinds(&mut tx, 8_699), ["date"]);
+        assert_eq!(kinds(&mut tx, 8_700), [""; 0]);
+    }
+
+    #[test]
+    fn members_hear_of_issuers_and_recoveries() {
+        let mut tx = world();
+        tx.put(ISSUER_FAILURES, "https://login.example", r#"{"since":5}"#);
+        tx.put(UNCONFIRMED_RECOVERY, "other", r#"{"recovery":1}"#);
+        assert_eq!(kinds(&mut tx, 9), ["tokenIssuer"]);
+        tx.put(UNCONFIRMED_RECOVERY, "active", r#"{"recovery":1}"#);
+        assert_eq!(kinds(&mut tx, 9), ["recovery", "tokenIssuer"]);
+    }
+
+    #[test]
+    fn d57_an_accepted_rollback_holds_back_the_data_of_current_members_only() {
+        let mut tx = world();
+        let refusal = |tx: &mut Tx, owner: &str| {
+            let obstacle = leaving::obstacle(tx, "Secret 'key'", |member| member == owner).unwrap();
+            obstacle.map(|why| why.code)
+        };
+        for member in ["active", "removed"] {
+            tx.put(protocol::tables::ACCEPTED_ROLLBACKS, member, "{}");
+        }
+        assert_eq!(refusal(&mut tx, "active"), Some("RecoveryNotConfirmed"));
+        for member in ["active", "removed"] {
+            tx.put(UNCONFIRMED_RECOVERY, member, r#"{"recovery":1}"#);
+        }
+        assert_eq!(kinds(&mut tx, 9), ["rollback"]);
+        assert_eq!(refusal(&mut tx, "removed"), None);
+    }
+
+    #[test]
+    fn nobody_is_asked_to_replace_rules_of_their_own() {
+        let mut tx = world();
+        tx.put("public:ccf.gov.members.info", "other", r#"{"status":"Active"}"#);
+        tx.put(
+            CONSTITUTION,
+            UNIT_KEY.to_vec(),
+            json!("export function resolve() {}").to_string(),
+        );
+        assert_eq!(kinds(&mut tx, 9), [""; 0]);
+    }
+}

@@ -1,0 +1,352 @@
+//! Users with tokens: how the consortium registers and invites them.
+//!
+//! An invitation describes a new user by claims, and a caller whose token has these claims may accept it. Members and users
+//! can read all invitations. Other callers can read and accept those that their token satisfies, and learn nothing about
+//! others (D11).
+
+use handler::{ApiError, Caller, Input, Output, Result, Stored, Token, to_js_text};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    authorisation::authorise,
+    drafts::ids,
+    people::{self, Field, PersonalRecord, has_digest, reveal},
+    records::{
+        self, ACCEPTANCES, FINALIZED, INVITATIONS, JsonFields, RawObject, USER_IDENTITIES, add_some, invitation_claims,
+    },
+    schemas::{AcceptedClaims, IdentityData, InvitedUser},
+};
+
+/// An invitation with its required claims.
+struct Invitation {
+    id: String,
+    account_type: Value,
+    /// Claim to its allowed values. Those that were deleted are missing, so nobody satisfies them.
+    claims: Map<String, Value>,
+    /// Record of the acceptance.
+    acceptance: Option<Value>,
+    finalized: bool,
+}
+
+/// An invitation and its status.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Invitation")]
+pub struct InvitationStatus {
+    invitation_id: String,
+    account_type: Stored<String>,
+    claims: Stored<AcceptedClaims>,
+    /// The user who accepted the invitation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    user_info: Option<Stored<InvitedUser>>,
+    #[schemars(extend("enum" = ["Open", "Accepted", "Finalized"]))]
+    status: String,
+}
+
+/// Invitations and their status.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Invitations {
+    value: Vec<InvitationStatus>,
+}
+
+/// `GET /app/users/invitations`: all invitations, or those that the caller's token satisfies.
+///
+/// # Errors
+/// As [`authorise`], except errors with status 403.
+pub fn list_invitations(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Invitations>> {
+    let is_authorised = refusal(tx, caller)?.is_none();
+    let mut value = Vec::new();
+    for id in ids(tx, INVITATIONS) {
+        let Some(invitation) = Invitation::find(tx, &id)? else {
+            continue;
+        };
+        if is_authorised || check_token(caller, &invitation).is_ok() {
+            value.push(invitation.summary());
+        }
+    }
+    Output::of(&Invitations { value })
+}
+
+/// `POST /app/users/invitations/{invitationId}`: an invitation.
+///
+/// # Errors
+/// 404 `InvitationNotFound`; for a caller that is not authorised and does not satisfy the invitation, as [`authorise`].
+pub fn get_invitation(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<InvitationStatus>> {
+    let refusal = refusal(tx, caller)?;
+    let id = input.param("invitationId");
+    let found = Invitation::find(tx, id)?;
+    match (found, refusal) {
+        (Some(invitation), None) => Output::of(&invitation.summary()),
+        (None, None) => Err(not_found(id)),
+        (Some(invitation), Some(_)) if check_token(caller, &invitation).is_ok() => Output::of(&invitation.summary()),
+        (_, Some(refusal)) => Err(refusal),
+    }
+}
+
+/// `POST /app/users/invitations/{invitationId}/accept`: accepts an invitation with the caller's token.
+///
+/// # Errors
+/// 404 `InvitationNotFound`, 409 `InvitationNotOpen`, 400 `OidClaimMissing` or `InvitationClaimsMissing` (D4), 403
+/// `TokenClaimMissing` or `TokenClaimMismatch`.
+pub fn accept_invitation(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
+    let id = input.param("invitationId");
+    let invitation = Invitation::find(tx, id)?.ok_or_else(|| not_found(id))?;
+    let status = invitation.status();
+    if status != "Open" {
+        let message = format!("Invitation with ID {id} is not open. Status is: {status}");
+        return Err(ApiError::new(409, "InvitationNotOpen", message));
+    }
+    if caller.id.is_empty() {
+        return Err(ApiError::bad_request(
+            "OidClaimMissing",
+            "Incoming token must have oid claim.",
+        ));
+    }
+    check_token(caller, &invitation)?;
+    let mut data = Map::new();
+    add_some(&mut data, "tenantId", caller.tenant());
+    let acceptance = json!({ "status": "Accepted", "userInfo": { "userId": caller.id, "data": data } });
+    tx.put(ACCEPTANCES, id.to_owned(), to_js_text(&acceptance));
+    Ok(Output::empty())
+}
+
+/// Returns why the caller is not authorised, if it is not.
+fn refusal(tx: &mut Tx, caller: &Caller) -> Result<Option<ApiError>> {
+    match authorise(tx, caller) {
+        Ok(()) => Ok(None),
+        Err(refusal) if refusal.status == 403 => Ok(Some(refusal)),
+        Err(other) => Err(other),
+    }
+}
+
+fn not_found(id: &str) -> ApiError {
+    ApiError::not_found("InvitationNotFound", format!("Invitation with ID {id} not found."))
+}
+
+impl Invitation {
+    fn find(tx: &mut Tx, id: &str) -> Result<Option<Self>> {
+        let Some(record) = records::get(tx, INVITATIONS, id.as_bytes())? else {
+            return Ok(None);
+        };
+        let table = invitation_claims(id);
+        let mut claims = Map::new();
+        for (name, values) in tx.entries(&table) {
+            let name = records::lossy(&name);
+            let values = records::parse(&table, &values)?;
+            let values = people::reveal(
+                tx,
+                &Field {
+                    kind: PersonalRecord::Invitation,
+                    id,
+                    name: &name,
+                },
+                values,
+            )?;
+            claims.insert(name, values.unwrap_or_else(|| json!([])));
+        }
+        let account_type = record.get("accountType").cloned().unwrap_or_default();
+        let acceptance = records::get(tx, ACCEPTANCES, id.as_bytes())?;
+        let finalized = tx.has(FINALIZED, id.as_bytes());
+        Ok(Some(Self {
+            id: id.to_owned(),
+            account_type,
+            claims,
+            acceptance,
+            finalized,
+        }))
+    }
+
+    fn status(&self) -> &str {
+        let accepted = || self.acceptance.as_ref()?.text("status");
+        if self.finalized {
+            "Finalized"
+        } else {
+            accepted().unwrap_or("Open")
+        }
+    }
+
+    fn summary(&self) -> InvitationStatus {
+        let user = self
+            .acceptance
+            .as_ref()
+            .and_then(|acceptance| acceptance.get("userInfo"));
+        InvitationStatus {
+            invitation_id: self.id.clone(),
+            account_type: Stored::from(&self.account_type),
+            claims: Stored::from(&Value::from(self.claims.clone())),
+            user_info: user.map(Stored::from),
+            status: self.status().to_owned(),
+        }
+    }
+}
+
+// Comparison of a token with an invitation.
+
+/// Checks that the caller's token has the invited type of account, and an allowed value for every claim.
+///
+/// # Errors
+/// 400 `InvitationClaimsMissing`, 403 `TokenClaimMissing` or `TokenClaimMismatch`. The texts do not reveal allowed values
+/// (D11).
+fn check_token(caller: &Caller, invitation: &Invitation) -> Result {
+    if invitation.claims.is_empty() {
+        let message = "The invitation claims is missing. Please update the invitation with a few claims.";
+        return Err(ApiError::bad_request("InvitationClaimsMissing", message));
+    }
+    let Some(token) = &caller.token else {
+        return Err(missing("iss"));
+    };
+    check_account(token, &invitation.account_type)?;
+    invitation
+        .claims
+        .iter()
+        .try_for_each(|(name, values)| check_claim(token, name, values))
+}
+
+/// Checks the type of account, which follows from the issuer. Both the claim `iss` and the key of the token must be of that
+/// issuer.
+fn check_account(token: &Token, account_type: &Value) -> Result {
+    if account_type == "microsoft" && token.of_entra {
+        return Ok(());
+    }
+    Err(mismatch("iss", token.payload.get("iss").unwrap_or(&Value::Null)))
+}
+
+fn check_claim(token: &Token, name: &str, values: &Value) -> Result {
+    let name = name_in_token(token, name);
+    let claim = token.payload.get(name).ok_or_else(|| missing(name))?;
+    let values = values.as_array().map_or(&[][..], Vec::as_slice);
+    if values.iter().any(|value| is_strictly_equal(value, claim)) {
+        Ok(())
+    } else {
+        Err(mismatch(name, claim))
+    }
+}
+
+/// Returns the name of a claim in the token: version 1.0 of Entra's tokens has `upn` for `preferred_username`.
+fn name_in_token<'a>(token: &Token, name: &'a str) -> &'a str {
+    let first_version = token.payload.get("ver").is_some_and(|version| version == "1.0");
+    if name == "preferred_username" && token.of_entra && first_version {
+        "upn"
+    } else {
+        name
+    }
+}
+
+/// Compares like `===` in JavaScript: 1 equals 1.0, and arrays and objects equal nothing.
+fn is_strictly_equal(value: &Value, claim: &Value) -> bool {
+    match (value, claim) {
+        (Value::Number(_), Value::Number(_)) => to_js_text(value) == to_js_text(claim),
+        (Value::Array(_) | Value::Object(_), _) => false,
+        _ => value == claim,
+    }
+}
+
+fn missing(name: &str) -> ApiError {
+    ApiError::forbidden("TokenClaimMissing", format!("Missing claim in incoming token: {name}"))
+}
+
+fn mismatch(name: &str, claim: &Value) -> ApiError {
+    let value = claim.as_str().map_or_else(|| to_js_text(claim), str::to_owned);
+    let message = format!("Incoming claim {name}, value {value} does not match what the invitation expects.");
+    ApiError::forbidden("TokenClaimMismatch", message)
+}
+
+// Registered identities.
+
+/// A user who authenticates with tokens.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Identity {
+    /// The `oid` claim in the user's tokens, or `sub` if the issuer does not provide `oid`.
+    id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(required)]
+    account_type: Option<Stored<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    invitation_id: Option<Stored<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(required)]
+    data: Option<Stored<IdentityData>>,
+}
+
+/// The users who authenticate with tokens.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Identities {
+    value: Vec<Identity>,
+}
+
+/// Whether the caller is an active user.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct OwnStatus {
+    active: bool,
+}
+
+/// `GET /app/users/identities`: all identities.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn list_identities(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<Identities>> {
+    authorise(tx, caller)?;
+    let mut value = Vec::new();
+    for (id, record) in tx.entries(USER_IDENTITIES) {
+        value.push(identity(tx, &records::lossy(&id), &record)?);
+    }
+    Output::of(&Identities { value })
+}
+
+/// `POST /app/users/identities/{identityId}`: one identity.
+///
+/// # Errors
+/// As [`authorise`]; 404 `UserIdentityNotFound`.
+pub fn get_identity(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Identity>> {
+    authorise(tx, caller)?;
+    let id = input.param("identityId");
+    let unknown = || ApiError::not_found("UserIdentityNotFound", format!("User identity with ID {id} not found."));
+    let record = tx.get(USER_IDENTITIES, id.as_bytes()).ok_or_else(unknown)?;
+    Output::of(&identity(tx, id, &record)?)
+}
+
+/// `POST /app/users/identities/self/status`: succeeds if the caller is a registered user.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn get_own_status(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<OwnStatus>> {
+    authorise(tx, caller)?;
+    Output::of(&OwnStatus { active: true })
+}
+
+fn identity(tx: &mut Tx, id: &str, record: &[u8]) -> Result<Identity> {
+    let has_digest = has_digest(record);
+    let record = RawObject::read(USER_IDENTITIES, record)?;
+    let data = match record.get("data").filter(|_| has_digest) {
+        Some(Value::Object(data)) => Some(Stored::from(&reveal_data(tx, id, data)?)),
+        _ => record.stored("data"),
+    };
+    Ok(Identity {
+        id: id.to_owned(),
+        account_type: record.stored("accountType"),
+        invitation_id: record.stored("invitationId"),
+        data,
+    })
+}
+
+/// Replaces digests of personal data by the values, and leaves out those that were deleted.
+fn reveal_data(tx: &mut Tx, id: &str, data: Map<String, Value>) -> Result<Value> {
+    let mut revealed = Map::new();
+    for (name, content) in data {
+        let field = Field {
+            kind: PersonalRecord::Identity,
+            id,
+            name: &name,
+        };
+        let content = reveal(tx, &field, content)?;
+        revealed.extend(content.map(|content| (name, content)));
+    }
+    Ok(revealed.into())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,241 @@
+//! The key broker protocol of Confidential Containers, version 0.4.0: pods get what their contract grants without a program
+//! that knows this service.
+//!
+//! 1. `POST /kbs/v0/auth` gives out a nonce.
+//! 2. `POST /kbs/v0/attest` verifies evidence that binds this nonce and a session key, and gives out a token that says so.
+//! 3. `GET /kbs/v0/resource/{contract}/{type}/{tag}` releases a resource to the session key.
+//!
+//! Each step can reach another node than the one before. So the nonce and the token are authenticated by a key in a private
+//! table, and carry all that the next step needs; see `session`. The policy of the contract, the consent and the terms are
+//! judged when a resource is released, by [`crate::attested`] as for every other clean room.
+//!
+//! A refusal has a status that the client writes to its log at once: 403 or 404. After 401 it begins anew, which is right only
+//! where a new session helps.
+
+mod authority;
+mod evidence;
+mod resource;
+mod session;
+
+use attestation::policy::{Explained, explain};
+use crypto::JweRecipient;
+use handler::{ApiError, Caller, Input, Output, Result, from_unique_json};
+use kv::Tx;
+use serde_json::{Value, json};
+
+use crate::{
+    attested::{
+        AdmittedRequest, AttestedContext, AttestedResult, ReleasedItem, SessionProof,
+        matching::{self, PolicyMismatch},
+        release,
+    },
+    authorisation::authorise_write,
+    secrets::{self, SecretId},
+};
+pub use authority::{AUTHORITY, AuthorityOfPods, PodAuthority, create_authority, get_authority};
+use evidence::{Attested, Tee, refused};
+use resource::Located;
+use session::{Challenge, MAX_TOKEN_BYTES, SessionKeys};
+
+/// The only version of the protocol that is spoken here.
+const VERSION: &str = "0.4.0";
+
+/// Name of the cookie that holds the id of a session.
+const COOKIE: &str = "kbs-session-id";
+
+/// `POST /kbs/v0/auth`: begins a session, and returns the nonce that the evidence must bind.
+///
+/// # Errors
+/// 401 `AttestationError` for a malformed request, another version of the protocol, or a platform that is not supported.
+pub fn begin_session(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
+    let request = read(input)?;
+    let version = text(&request, "/version")?;
+    if version != VERSION {
+        return Err(refused(format!(
+            "KBS Client Protocol Version Mismatch: expect ={VERSION} while the request is {version}. Guests use \
+             {VERSION} in Kata Containers 3.19 and later"
+        ))
+        .into());
+    }
+    let tee = Tee::named(text(&request, "/tee")?).map_err(refused)?;
+    tee.check_service(tx).map_err(refused)?;
+    let keys = SessionKeys::get_or_create(tx, context);
+    let challenge = keys.challenge(tee, context);
+    let body = json!({ "nonce": challenge.nonce(), "extra-params": "" });
+    Ok(Output::json(&body)
+        .with_header("set-cookie", cookie(&keys, &challenge))
+        .into())
+}
+
+/// `POST /kbs/v0/attest`: verifies evidence that binds the nonce of the session and a key, and returns a token that certifies
+/// this key.
+///
+/// # Errors
+/// 401 `AttestationError` that names what is wrong: the session, the key, the evidence or its binding.
+pub fn attest(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
+    let request = read(input)?;
+    let nonce = text(&request, "/runtime-data/nonce")?;
+    let keys = SessionKeys::get(tx).ok_or_else(|| refused("unknown session".into()))?;
+    let challenge = keys.open(nonce, context.now()).map_err(refused)?;
+    let session = keys.session(&challenge);
+    if session_id(input) != Some(session.as_str()) {
+        return Err(refused(format!(
+            "the {COOKIE} cookie is missing or belongs to a different nonce"
+        ))
+        .into());
+    }
+    let key = request.pointer("/runtime-data/tee-pubkey").unwrap_or(&Value::Null);
+    JweRecipient::from_jwk(key).map_err(|why| refused(format!("tee-pubkey: {why}")))?;
+    let attested = Attested {
+        nonce,
+        key,
+        evidence: request
+            .pointer("/tee-evidence/primary_evidence")
+            .unwrap_or(&Value::Null),
+        further: text(&request, "/tee-evidence/additional_evidence")?,
+    };
+    let (claims, evidence) = challenge.tee.verify(tx, context, &attested)?;
+    let token = keys.token(&challenge, key, &claims, &evidence, context.now());
+    // The caller chooses the members of the key, and the token would be kept, and refused later.
+    if token.len() > MAX_TOKEN_BYTES {
+        let why = format!("tee-pubkey or the evidence is too large to fit in a token of {MAX_TOKEN_BYTES} bytes");
+        return Err(refused(why).into());
+    }
+    let output = Output::json(&json!({ "token": token }));
+    context.caches().sessions.insert(session, token, 1);
+    Ok(output.with_header("set-cookie", cookie(&keys, &challenge)).into())
+}
+
+/// `GET /kbs/v0/resource/{contractId}/{type}/{tag}`: releases a resource of a contract to the session key of a pod that meets
+/// the policy of the contract.
+///
+/// # Errors
+/// 401 `TokenNotFound` or `TokenVerifierError`, after which the client attests again; 403 `PolicyDeny` that names the claims,
+/// and those of consent and terms; 404 `ResourceNotFound`; 409 `ResourceAmbiguous`.
+pub fn get_resource(tx: &mut Tx, _: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
+    let proof = shown_session(tx, input, context)?;
+    let contract = input.param("contractId");
+    let located = Located::find(tx, contract, input.param("type"), input.param("tag"))?;
+    let delegate = located.delegate();
+    let verified = AdmittedRequest::of_session(tx, contract, delegate, proof.clone(), context.now())?;
+    let verified = match verified {
+        Ok(verified) => verified,
+        Err(why) => {
+            // The same for every name: a pod that is refused does not learn which secrets exist.
+            let reason = match why {
+                // Guests are often configured with the repositories of examples, such as `default`.
+                PolicyMismatch::NoPolicy => format!(
+                    "Contract '{contract}' does not exist or has no attestation policy. Resource URIs have the form \
+                     kbs:///CONTRACT/TYPE/TAG."
+                ),
+                PolicyMismatch::ClaimsDiffer => {
+                    why.message(false) + &differing_claims(tx, contract, ("pod", &proof), context.now())?
+                }
+                _ => why.message(false),
+            };
+            return Err(ApiError::forbidden("PolicyDeny", reason).into());
+        }
+    };
+    let found = located.read(tx, contract)?;
+    let item = ReleasedItem {
+        kind: found.kind,
+        id: &found.id,
+        statements: &[],
+        content: &found.content,
+    };
+    release(tx, context, &verified, item, move || Ok(found.bytes))
+}
+
+/// `POST /kbs/v0/resource/{contractId}/{type}/{tag}`: stores the body as a resource of the caller, which is a secret of the name
+/// `{type}.{tag}`.
+///
+/// # Errors
+/// As [`authorise_write`]; 403 `SecretOwnerNotSupported`, 400 `ValueMissing` or `ValueTooLarge`; 412 `PreconditionFailed` (D56).
+pub fn put_resource(tx: &mut Tx, caller: &Caller, input: &Input, _: &mut AttestedContext) -> AttestedResult<SecretId> {
+    authorise_write(tx, caller)?;
+    let owner = secrets::owner(caller)?;
+    let id = format!("{owner}_{}", resource::name(input.param("type"), input.param("tag")));
+    let record = resource::record(&input.body)?;
+    secrets::store(tx, input, &id, &record)?;
+    Ok(Output::of(&SecretId::new(id))?.into())
+}
+
+/// Returns what the session proves that a request shows: by its cookie, as the reference looks first, or by its token if the
+/// session of the cookie has expired.
+fn shown_session(tx: &mut Tx, input: &Input, context: &AttestedContext) -> Result<SessionProof> {
+    let of_cookie = session_id(input).and_then(|id| context.caches().sessions.get(id));
+    let of_header = input.param("authorization").strip_prefix("Bearer ").map(str::to_owned);
+    let missing = || ApiError::new(401, "TokenNotFound", "Attestation Token not found");
+    let invalid = |why: &str| {
+        ApiError::new(
+            401,
+            "TokenVerifierError",
+            format!("The token was rejected: {why}. Attest again to get a new token."),
+        )
+    };
+    let keys = SessionKeys::get(tx);
+    let verify = |token: &String| match &keys {
+        Some(keys) => keys.verify(token, context.now()).map_err(invalid),
+        None => Err(invalid("it was not issued by this service")),
+    };
+    let mut proofs = of_cookie.iter().chain(&of_header).map(verify);
+    let first = proofs.next().ok_or_else(missing)?;
+    first.or_else(|why| proofs.next().unwrap_or(Err(why)))
+}
+
+/// Names the claims by which a machine fails the policy of a contract, with the values that it has, as a sentence after another one.
+/// `who` is the machine.
+pub(crate) fn differing_claims(
+    tx: &mut Tx,
+    contract: &str,
+    (who, proof): (&str, &SessionProof),
+    clock: u64,
+) -> Result<String> {
+    let claims = matching::of_contract(tx, contract, clock)?;
+    if proof.kind.part(&claims).is_empty() {
+        return Ok(format!(" The policy does not allow any {}.", proof.kind.holders));
+    }
+    let policy = matching::for_kind(&claims, proof.kind)?;
+    let present = matching::at_present(tx, (contract, &claims), (proof.kind, &proof.claims), clock)?;
+    let explained = explain(&[(contract, &policy)], &present);
+    let claims = explained.alternatives.into_iter().flat_map(|policy| policy.claims);
+    let differing: Vec<String> = claims
+        .filter(|claim| !claim.met)
+        .map(|Explained { claim, found, .. }| match found {
+            Some(value) => format!("{claim} is {value}"),
+            None => format!("{claim} is missing"),
+        })
+        .collect();
+    Ok(format!(
+        " Claims from the {who} that do not match: {}.",
+        differing.join(", ")
+    ))
+}
+
+fn cookie(keys: &SessionKeys, challenge: &Challenge) -> String {
+    format!("{COOKIE}={}; Expires={}", keys.session(challenge), challenge.expiry())
+}
+
+/// Returns the id of the session in the cookies of a request.
+fn session_id(input: &Input) -> Option<&str> {
+    let mut cookies = input.param("cookie").split(';').map(str::trim);
+    cookies.find_map(|cookie| cookie.strip_prefix(COOKIE)?.strip_prefix('='))
+}
+
+/// Parses a body. Its numbers have up to 64 bits, which [`Input::json`] refuses.
+fn read(input: &Input) -> Result<Value> {
+    from_unique_json(&input.body).map_err(|why| refused(format!("the request body is not valid JSON: {why}")))
+}
+
+fn text<'a>(request: &'a Value, pointer: &str) -> Result<&'a str> {
+    let text = request.pointer(pointer).and_then(Value::as_str);
+    text.ok_or_else(|| {
+        refused(format!(
+            "{} is missing or is not a string",
+            pointer.trim_start_matches('/')
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests;

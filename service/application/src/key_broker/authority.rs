@@ -1,0 +1,135 @@
+//! The certificate authority that pods trust.
+//!
+//! The init data of a pod name the authority of its key broker, and the policies of contracts name the digest of the init data. The
+//! certificate of the service would be a bad choice: it ends each year, and a recovered service has another key. This authority
+//! lives longer, and its key is in a private table, which a recovery restores. The nodes send a certificate that it has issued for
+//! the present key of the service ([`PodAuthority::certify`]).
+
+use crypto::{
+    Certificate, SigningKey, Zeroizing,
+    issue::{Period, authority_of_services, certify_service, serial_from},
+};
+use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
+use kv::{Tx, UNIT_KEY};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{
+    attested::{AttestedContext, AttestedResult},
+    authorisation::{authorise, require_active_member},
+    records,
+};
+
+/// `{privateKey, caCert}`, both PEM (private).
+pub const AUTHORITY: &str = "key_broker_authority";
+
+const NAME: &str = "Clean Room Pods CA";
+
+const DAY: i64 = 86_400;
+
+/// Validity in days: longer than contracts and their pods live, since another authority needs other init data.
+const DAYS: i64 = 20 * 365;
+
+/// Key and certificate of the authority.
+pub struct PodAuthority {
+    key: SigningKey,
+    certificate: Certificate,
+}
+
+/// The certificate authority that pods trust.
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(rename = "PodAuthority")]
+pub struct AuthorityOfPods {
+    /// The PEM-encoded CA certificate.
+    certificate: String,
+}
+
+/// `GET /app/pods/authority`: the certificate that the init data of pods name.
+///
+/// # Errors
+/// As [`authorise`]; 404 `PodAuthorityMissing`.
+pub fn get_authority(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<AuthorityOfPods>> {
+    authorise(tx, caller)?;
+    match PodAuthority::read(tx)? {
+        Some(authority) => authority.shown(),
+        None => Err(ApiError::not_found(
+            "PodAuthorityMissing",
+            "The service does not have a certificate authority for pods yet. A member can create one with `cgs \
+             service pod-authority`.",
+        )),
+    }
+}
+
+/// `POST /app/pods/authority`: creates the authority, unless there is one, and returns its certificate.
+///
+/// # Errors
+/// 403 `CallerNotAuthorized` (D17).
+pub fn create_authority(
+    tx: &mut Tx,
+    caller: &Caller,
+    _: &Input,
+    context: &mut AttestedContext,
+) -> AttestedResult<AuthorityOfPods> {
+    require_active_member(tx, caller)?;
+    if let Some(authority) = PodAuthority::read(tx)? {
+        return Ok(authority.shown()?.into());
+    }
+    let key = context.ec_key()?;
+    let from = i64::try_from(context.now() / 1000).unwrap_or_default() - DAY;
+    let period = Period {
+        from,
+        until: from + (DAYS + 1) * DAY - 1,
+    };
+    let serial = serial_from(&context.random("serial of the authority of pods"));
+    let certificate = authority_of_services(&key, NAME, period, &serial).map_err(ApiError::internal)?;
+    let record = json!({ "privateKey": *key.to_pem().map_err(ApiError::internal)?, "caCert": certificate.to_pem() });
+    tx.put(AUTHORITY, UNIT_KEY.to_vec(), to_js_text(&record));
+    Ok(Output::of(&AuthorityOfPods {
+        certificate: certificate.to_pem(),
+    })?
+    .into())
+}
+
+impl PodAuthority {
+    /// Reads the authority; `None` if no member has had it created.
+    ///
+    /// # Errors
+    /// 500 if the record is invalid.
+    pub fn read(tx: &mut Tx) -> Result<Option<Self>> {
+        let Some(mut record) = records::get(tx, AUTHORITY, &UNIT_KEY)? else {
+            return Ok(None);
+        };
+        let invalid = |why: crypto::CryptoError| records::invalid_record(AUTHORITY, why);
+        let private = Zeroizing::new(records::take_text(&mut record, AUTHORITY, "privateKey")?);
+        let certificate = records::take_text(&mut record, AUTHORITY, "caCert")?;
+        Ok(Some(Self {
+            key: SigningKey::from_pem(&private).map_err(invalid)?,
+            certificate: Certificate::from_pem(&certificate).map_err(invalid)?,
+        }))
+    }
+
+    /// Returns its certificate.
+    #[must_use]
+    pub fn certificate(&self) -> &Certificate {
+        &self.certificate
+    }
+
+    /// Certifies the key of the service, for as long as `node` is valid, a certificate that this key has issued.
+    ///
+    /// # Errors
+    /// [`crypto::CryptoError::Certificate`] if the subject of the service cannot be encoded again.
+    pub fn certify(&self, service: &Certificate, node: &Certificate) -> crypto::Result<Certificate> {
+        let period = Period {
+            from: node.not_before(),
+            until: node.not_after(),
+        };
+        certify_service(service, period, &self.key, &self.certificate)
+    }
+
+    fn shown(&self) -> Result<Output<AuthorityOfPods>> {
+        Output::of(&AuthorityOfPods {
+            certificate: self.certificate.to_pem(),
+        })
+    }
+}

@@ -1,0 +1,236 @@
+//! Evidence of pods: its forms by platform, and how it binds the session key.
+
+use attestation::{Bound, Claims, EvidenceKind, ParsedEvidence, Rejection, any_from_guest_components, with_gpus};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::{Curve, Digest, sha256_parts};
+use handler::{ApiError, Result, from_unique_json, to_js_text};
+use kv::Tx;
+use ledger::tables::NODES_INFO;
+use serde_json::{Value, json};
+
+use crate::{
+    attested::{AttestedContext, HandlerError},
+    records::{self, JsonFields},
+};
+
+/// Bytes that a processor's report binds.
+const REPORT_DATA: usize = 64;
+
+/// Part of the names of claims that a token leaves out: 64 digests of each GPU are longer than a header may be.
+const OF_LENGTH: &str = "-gpu-measurement";
+
+/// A platform, as clients name it.
+#[derive(Debug)]
+pub(super) struct Tee {
+    pub(super) name: &'static str,
+    /// Its number in nonces, which stays the same.
+    pub(super) code: u8,
+    /// The kind of its evidence in policies.
+    pub(super) kind: &'static str,
+}
+
+/// A platform that proves nothing.
+const UNPROTECTED: &str = "sample";
+
+static TEES: &[Tee] = &[
+    Tee {
+        name: UNPROTECTED,
+        code: 0,
+        kind: "sample",
+    },
+    Tee {
+        name: "snp",
+        code: 1,
+        kind: "snp-caci",
+    },
+    Tee {
+        name: "tdx",
+        code: 2,
+        kind: "tdx",
+    },
+    Tee {
+        name: "az-snp-vtpm",
+        code: 3,
+        kind: "snp-cvm",
+    },
+    Tee {
+        name: "az-tdx-vtpm",
+        code: 4,
+        kind: "tdx-cvm",
+    },
+];
+
+/// The parts of a request that the evidence is about.
+pub(super) struct Attested<'a> {
+    pub(super) nonce: &'a str,
+    /// The session key, a JSON Web Key.
+    pub(super) key: &'a Value,
+    pub(super) evidence: &'a Value,
+    /// Evidence of further devices by their kind, serialized. All of it is bound, and that of GPUs judged.
+    pub(super) further: &'a str,
+}
+
+impl Attested<'_> {
+    /// Returns the digest that the evidence must bind: SHA-384 of the canonical JSON (RFC 8785) of nonce, key and further
+    /// evidence.
+    pub(super) fn digest(&self) -> Vec<u8> {
+        canonical_digest(json!({ "additional-evidence": self.further, "nonce": self.nonce, "tee-pubkey": self.key }))
+    }
+
+    /// Returns the nonce of further devices: the beginning of the same digest without their evidence.
+    fn device_nonce(&self) -> [u8; 32] {
+        let digest = canonical_digest(json!({ "nonce": self.nonce, "tee-pubkey": self.key }));
+        digest.first_chunk().copied().unwrap_or_default()
+    }
+
+    /// Returns the reports of GPUs among the further evidence, a list of NVIDIA's SDK.
+    fn gpus(&self) -> Result<Option<Value>, String> {
+        if self.further.is_empty() {
+            return Ok(None);
+        }
+        let odd = |why: &str| format!("additional_evidence {why}");
+        let further =
+            from_unique_json(self.further.as_bytes()).map_err(|why| odd(&format!("is not valid JSON: {why}")))?;
+        let Some(of_gpus) = further.get("nvidia") else {
+            return Ok(None);
+        };
+        let list = of_gpus.get("device_evidence_list").cloned();
+        list.map(Some)
+            .ok_or_else(|| odd("is missing nvidia.device_evidence_list"))
+    }
+
+    /// Parses the evidence of a protected pod, with its GPUs.
+    fn parse(&self, tee: &Tee, digest: &[u8]) -> Result<Box<dyn ParsedEvidence>> {
+        let invalid = |why: Rejection| refused(format!("the evidence was rejected: {why}"));
+        let machine = any_from_guest_components(self.evidence.clone(), Some(digest)).map_err(invalid)?;
+        let found = machine.platform().name();
+        if found != tee.kind {
+            let why = format!("received {found} evidence in a session for platform {:?}", tee.name);
+            return Err(refused(why));
+        }
+        match self.gpus().map_err(refused)? {
+            Some(list) => with_gpus(machine, list, self.device_nonce()).map_err(invalid),
+            None => Ok(machine),
+        }
+    }
+}
+
+fn canonical_digest(mut bound: Value) -> Vec<u8> {
+    bound.sort_all_objects();
+    Curve::P384.hash(to_js_text(&bound).as_bytes())
+}
+
+impl Tee {
+    /// Returns a platform by its name.
+    ///
+    /// # Errors
+    /// A reason that lists the supported ones.
+    pub(super) fn named(name: &str) -> Result<&'static Self, String> {
+        let unknown = || {
+            let names: Vec<&str> = TEES.iter().map(|tee| tee.name).collect();
+            format!(
+                "evidence from platform {name:?} is not supported. Supported platforms: {}",
+                names.join(", ")
+            )
+        };
+        // Guest components of 2025 write `azsnpvtpm`.
+        let is_it = |tee: &&Self| tee.name == name || tee.name.replace('-', "") == name;
+        TEES.iter().find(is_it).ok_or_else(unknown)
+    }
+
+    pub(super) fn of_code(code: u8) -> Option<&'static Self> {
+        TEES.iter().find(|tee| tee.code == code)
+    }
+
+    fn is_protected(&self) -> bool {
+        self.name != UNPROTECTED
+    }
+
+    /// Refuses pods that prove nothing, unless the service itself runs without protection.
+    ///
+    /// # Errors
+    /// The reason.
+    pub(super) fn check_service(&self, tx: &mut Tx) -> Result<(), String> {
+        if self.is_protected() || is_unprotected(tx) {
+            return Ok(());
+        }
+        Err(format!(
+            "evidence from platform {:?} provides no security guarantees, and this service rejects it because its \
+             nodes run in TEEs. Run the pod in a TEE",
+            self.name
+        ))
+    }
+
+    /// Verifies evidence, and that it binds the session key and the nonce. Returns the claims that policies can name, and the
+    /// identity of the evidence.
+    ///
+    /// # Errors
+    /// 401 `AttestationError` with the check that failed.
+    pub(super) fn verify(
+        &self,
+        tx: &mut Tx,
+        context: &AttestedContext,
+        attested: &Attested<'_>,
+    ) -> Result<(Claims, Digest), HandlerError> {
+        let digest = attested.digest();
+        let unbound = || refused("the evidence does not bind the session key and the nonce".into());
+        if !self.is_protected() {
+            self.check_service(tx).map_err(refused)?;
+            let text = |name: &str| attested.evidence.text(name).unwrap_or_default();
+            if text("report_data") != STANDARD.encode(&digest) {
+                return Err(unbound().into());
+            }
+            let claims = Claims::from([("sample-svn".to_owned(), text("svn").into())]);
+            return Ok((claims, sha256_parts(&[self.name.as_bytes(), &digest])));
+        }
+        let verified = context.verified_once(|| attested.parse(self, &digest))?;
+        let proven = verified
+            .outcome
+            .map_err(|why| refused(format!("the evidence was rejected: {why}")))?;
+        if !is_bound(&proven.bound, digest) {
+            return Err(unbound().into());
+        }
+        // Above level 0, something else in the machine sees the memory of the pod.
+        let level = proven.claims.number("x-ms-sevsnpvm-vmpl").unwrap_or_default();
+        if level != 0 {
+            return Err(refused(format!(
+                "the report was requested at privilege level {level}, but level 0 is required"
+            ))
+            .into());
+        }
+        let kind = EvidenceKind::named(self.kind)
+            .ok_or_else(|| ApiError::internal("no evidence kind is defined for this platform"))?;
+        let mut claims = kind.with_nonce(&proven.claims);
+        claims.retain(|name, _| kind.has(name) && !name.contains(OF_LENGTH));
+        Ok((claims, proven.identity))
+    }
+}
+
+/// Returns whether evidence binds a digest: in the report of its processor, or in the quote of its virtual TPM, which was verified to be
+/// over this digest.
+fn is_bound(bound: &Bound, mut digest: Vec<u8>) -> bool {
+    match bound {
+        Bound::ReportData(found) => {
+            digest.resize(REPORT_DATA, 0);
+            *found == hex::encode(digest)
+        }
+        Bound::UserData { .. } => true,
+    }
+}
+
+/// Returns whether all trusted nodes run without protected memory, so that the host can read all secrets anyway.
+fn is_unprotected(tx: &mut Tx) -> bool {
+    let nodes = tx.entries(NODES_INFO);
+    let mut trusted = nodes
+        .iter()
+        .filter_map(|(_, node)| records::parse(NODES_INFO, node).ok())
+        .filter(|node| node.text("status") == Some("Trusted"))
+        .peekable();
+    trusted.peek().is_some()
+        && trusted.all(|node| node.pointer("/quote_info/format").and_then(Value::as_str) == Some("Insecure_Virtual"))
+}
+
+/// 401 `AttestationError`: the handshake fails. The client tries it again, up to five times.
+pub(super) fn refused(why: String) -> ApiError {
+    ApiError::new(401, "AttestationError", format!("Attestation error: {why}."))
+}

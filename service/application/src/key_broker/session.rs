@@ -1,0 +1,210 @@
+//! Sessions of pods, without a table of them: nonce and token are authenticated by a key of the service, and carry what the next
+//! request needs, so any node can be the primary then.
+
+use attestation::{Claims, EvidenceKind};
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
+use crypto::{Digest, Zeroizing, hmac_sha256, sha256};
+use handler::{from_unique_json, to_js_text};
+use kv::{Tx, UNIT_KEY};
+use serde_json::{Value, json};
+use time::{OffsetDateTime, format_description::BorrowedFormatItem, macros::format_description};
+
+use super::evidence::Tee;
+use crate::{
+    attested::{AttestedContext, SessionProof},
+    records::JsonFields,
+};
+
+/// The key of nonces and tokens: 32 random bytes, made at the first request (private).
+const KEYS: &str = "key_broker_keys";
+
+/// Validity of a nonce, and of a token from its issue on, in milliseconds.
+const LIFE: u64 = 300_000;
+
+/// Longest token in bytes. HTTP clients and servers take headers of 8 KiB.
+pub(super) const MAX_TOKEN_BYTES: usize = 8 << 10;
+
+const HEADER: &str = r#"{"typ":"JWT","alg":"HS256"}"#;
+
+/// Date in HTTP (RFC 9110 section 5.6.7).
+const HTTP_DATE: &[BorrowedFormatItem<'_>] =
+    format_description!("[weekday repr:short], [day] [month repr:short] [year] [hour]:[minute]:[second] GMT");
+
+/// Authenticates nonces, sessions and tokens.
+pub(super) struct SessionKeys(Zeroizing<Vec<u8>>);
+
+/// A nonce, and what it says.
+#[derive(Debug)]
+pub(super) struct Challenge {
+    /// The platform, in one byte; the end of the session in seven, in milliseconds since 1970; eight random bytes; and a MAC.
+    nonce: [u8; 32],
+    pub(super) tee: &'static Tee,
+    ends: u64,
+}
+
+impl SessionKeys {
+    /// Reads the key; `None` if there was no session yet.
+    pub(super) fn get(tx: &mut Tx) -> Option<Self> {
+        tx.get(KEYS, &UNIT_KEY).map(|key| Self(Zeroizing::new(key.to_vec())))
+    }
+
+    pub(super) fn get_or_create(tx: &mut Tx, context: &AttestedContext) -> Self {
+        Self::get(tx).unwrap_or_else(|| {
+            let key = context.random("key of the sessions of pods").to_vec();
+            tx.put(KEYS, UNIT_KEY.to_vec(), key.clone());
+            Self(Zeroizing::new(key))
+        })
+    }
+
+    /// Creates the nonce of a new session.
+    pub(super) fn challenge(&self, tee: &'static Tee, context: &AttestedContext) -> Challenge {
+        let ends = context.now() + LIFE;
+        let [_, end @ ..] = ends.to_be_bytes();
+        let random = context.random("nonce of a pod");
+        let mut said = [0; 16];
+        let bytes = [tee.code].into_iter().chain(end).chain(random.iter().copied());
+        said.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
+        let nonce = self.authenticated(said);
+        Challenge { nonce, tee, ends }
+    }
+
+    /// Reads a nonce of this service that has not expired.
+    ///
+    /// # Errors
+    /// The reason.
+    pub(super) fn open(&self, nonce: &str, now: u64) -> Result<Challenge, String> {
+        let foreign = || "the nonce was not issued by this service".to_owned();
+        let nonce: [u8; 32] = STANDARD
+            .decode(nonce)
+            .ok()
+            .and_then(|nonce| nonce.try_into().ok())
+            .ok_or_else(foreign)?;
+        let (said, _) = nonce.split_first_chunk::<16>().ok_or_else(foreign)?;
+        if !is_equal(&self.authenticated(*said), &nonce) {
+            return Err(foreign());
+        }
+        let [code, a, b, c, d, e, f, g, ..] = *said;
+        let ends = u64::from_be_bytes([0, a, b, c, d, e, f, g]);
+        if ends <= now {
+            return Err("the session has expired".into());
+        }
+        let tee = Tee::of_code(code).ok_or_else(foreign)?;
+        Ok(Challenge { nonce, tee, ends })
+    }
+
+    /// Appends a MAC of 16 bytes.
+    fn authenticated(&self, said: [u8; 16]) -> [u8; 32] {
+        let mac = self.mac("nonce", &said);
+        let mut nonce = [0; 32];
+        let bytes = said.into_iter().chain(mac);
+        nonce.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
+        nonce
+    }
+
+    /// Returns the id of the session that a nonce belongs to: 32 hexadecimal digits, which do not follow from the nonce.
+    pub(super) fn session(&self, challenge: &Challenge) -> String {
+        let mut id = hex::encode(self.mac("session", &challenge.nonce));
+        id.truncate(32);
+        id
+    }
+
+    /// Issues the token that certifies a session key, as a JSON Web Token (RFC 7519). The reference finds the key under the same
+    /// name.
+    pub(super) fn token(
+        &self,
+        challenge: &Challenge,
+        key: &Value,
+        claims: &Claims,
+        evidence: &Digest,
+        now: u64,
+    ) -> String {
+        let claims = json!({
+            "iss": "cgs",
+            "iat": now / 1000,
+            "exp": (now + LIFE) / 1000,
+            "jti": self.session(challenge),
+            "tee": challenge.tee.name,
+            "evidence": hex::encode(evidence),
+            "claims": claims,
+            "tee-pubkey": key,
+        });
+        let signed = format!(
+            "{}.{}",
+            URL_SAFE_NO_PAD.encode(HEADER),
+            URL_SAFE_NO_PAD.encode(to_js_text(&claims))
+        );
+        let signature = self.mac("token", signed.as_bytes());
+        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+    }
+
+    /// Verifies a token, and returns what it certifies.
+    ///
+    /// # Errors
+    /// The reason.
+    pub(super) fn verify(&self, token: &str, now: u64) -> Result<SessionProof, &'static str> {
+        const FOREIGN: &str = "it was not issued by this service";
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err("it is too long");
+        }
+        let (signed, signature) = token.rsplit_once('.').ok_or(FOREIGN)?;
+        let signature = URL_SAFE_NO_PAD.decode(signature).map_err(|_| FOREIGN)?;
+        if !is_equal(&self.mac("token", signed.as_bytes()), &signature) {
+            return Err(FOREIGN);
+        }
+        let payload = signed
+            .split_once('.')
+            .map(|(_, payload)| URL_SAFE_NO_PAD.decode(payload));
+        let claims = payload
+            .and_then(Result::ok)
+            .and_then(|json| from_unique_json(&json).ok());
+        let claims = claims.ok_or(FOREIGN)?;
+        let end = claims.number("exp").unwrap_or_default();
+        if end <= now / 1000 {
+            return Err("it has expired");
+        }
+        proof_of(&claims).ok_or(FOREIGN)
+    }
+
+    fn mac(&self, purpose: &str, data: &[u8]) -> Digest {
+        let key = Zeroizing::new(hmac_sha256(&self.0, purpose.as_bytes()));
+        hmac_sha256(&*key, data)
+    }
+}
+
+fn proof_of(token: &Value) -> Option<SessionProof> {
+    let text = |name: &str| token.text(name);
+    let claims = token.get("claims")?.as_object()?;
+    let kind = EvidenceKind::named(Tee::named(text("tee")?).ok()?.kind)?;
+    Some(SessionProof {
+        kind,
+        claims: claims
+            .iter()
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect(),
+        evidence: hex::decode(text("evidence")?).ok()?.try_into().ok()?,
+        key: Some(to_js_text(token.get("tee-pubkey")?)),
+        id: Some(text("jti")?.to_owned()),
+    })
+}
+
+/// Compares digests, so that the time tells nothing about the bytes.
+fn is_equal(one: &[u8], other: &[u8]) -> bool {
+    sha256(one) == sha256(other)
+}
+
+impl Challenge {
+    /// Returns the nonce as clients receive it.
+    pub(super) fn nonce(&self) -> String {
+        STANDARD.encode(self.nonce)
+    }
+
+    /// Returns the end of the session as a date in HTTP.
+    pub(super) fn expiry(&self) -> String {
+        let seconds = i64::try_from(self.ends / 1000).unwrap_or_default();
+        let time = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
+        time.format(HTTP_DATE).unwrap_or_default()
+    }
+}

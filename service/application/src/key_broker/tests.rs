@@ -1,0 +1,601 @@
+use std::sync::Arc;
+
+use attestation::{
+    simulated::{self, Gpu, TdxMachine},
+    tdx::Collateral,
+};
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
+use crypto::{Curve, SigningKey};
+use handler::{Body, Caller, Input, Output, Result};
+use kv::Tx;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::{
+    attested::{AttestedOutput, Caches, HandlerError},
+    records::RELEASES,
+    testing::{NOW, body, commit, member, refused, with_policy},
+};
+
+type Handler = fn(&mut Tx, &Caller, &Input, &mut AttestedContext) -> AttestedResult;
+
+/// A pod with a session key, at a node with its own caches.
+struct Pod {
+    key: Value,
+    caches: Arc<Caches>,
+    cookie: String,
+    token: String,
+    now: u64,
+    /// What its node gets from Intel.
+    collateral: Option<Collateral>,
+}
+
+/// Reads a recording beside the repository; without it, the test is skipped with a message.
+fn recording(name: &str) -> Option<Value> {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/testdata/key-broker");
+    let file = format!("{folder}/{name}.json");
+    let Ok(text) = std::fs::read(&file) else {
+        eprintln!("skipped: there is no {file}");
+        return None;
+    };
+    Some(serde_json::from_slice(&text).unwrap())
+}
+
+/// Returns a new session key, as a client sends it.
+fn session_key() -> Value {
+    let mut key = SigningKey::generate(Curve::P256).unwrap().public().to_jwk();
+    key.insert("alg".to_owned(), "ECDH-ES+A256KW".into());
+    key.into()
+}
+
+/// Returns an unprotected service whose contract `c` admits unprotected pods.
+fn unprotected() -> Tx {
+    let mut tx = with_policy();
+    tx.put("public:ccf.gov.policies.cleanroom-c", "sample-svn", r#"["1"]"#);
+    let node = json!({ "status": "Trusted", "quote_info": { "format": "Insecure_Virtual" } });
+    tx.put("public:ccf.gov.nodes.info", "n", node.to_string());
+    commit(tx)
+}
+
+impl Pod {
+    fn new() -> Self {
+        Self {
+            key: session_key(),
+            caches: Arc::default(),
+            cookie: String::new(),
+            token: String::new(),
+            now: NOW,
+            collateral: None,
+        }
+    }
+
+    fn ask(
+        &self,
+        tx: &mut Tx,
+        handler: Handler,
+        params: &[(&'static str, &str)],
+        body: &Value,
+    ) -> Result<AttestedOutput> {
+        let mut params: Vec<_> = params
+            .iter()
+            .map(|(name, value)| (*name, (*value).to_owned()))
+            .collect();
+        params.push(("cookie", format!("a=b; {}", self.cookie)));
+        if !self.token.is_empty() {
+            params.push(("authorization", format!("Bearer {}", self.token)));
+        }
+        let input = Input {
+            params,
+            body: body.to_string().into(),
+            ..Input::default()
+        };
+        let mut context = AttestedContext::new(self.now, crypto::random_bytes().unwrap(), self.caches.clone());
+        match handler(tx, &Caller::anonymous(), &input, &mut context) {
+            Ok(outcome) => Ok(outcome),
+            Err(HandlerError::Refused(why)) => Err(why),
+            Err(HandlerError::Needs(dependency)) => {
+                let crate::Dependency::Evidence(mut evidence, None) = dependency else {
+                    panic!("{dependency:?}")
+                };
+                if let Some(collateral) = self.collateral.clone() {
+                    assert!(evidence.quote_without_collateral().is_some());
+                    evidence.add_collateral(collateral);
+                }
+                let mut verifier = attestation::Verifier::new(1);
+                let outcome = evidence
+                    .verify(&mut verifier, &mut attestation::Trail::new())
+                    .map(Arc::new);
+                context.supply(crate::Resolved::Evidence(Ok(crate::VerifiedEvidence {
+                    outcome,
+                    nonce: None,
+                })));
+                match handler(tx, &Caller::anonymous(), &input, &mut context) {
+                    Ok(outcome) => Ok(outcome),
+                    Err(HandlerError::Refused(why)) => Err(why),
+                    Err(HandlerError::Needs(dependency)) => panic!("{dependency:?} again"),
+                }
+            }
+        }
+    }
+
+    /// Begins a session, and returns the nonce.
+    fn begin(&mut self, tx: &mut Tx, tee: &str) -> Result<String> {
+        let request = json!({ "version": "0.4.0", "tee": tee, "extra-params": {} });
+        let outcome = self.ask(tx, begin_session, &[], &request)?;
+        self.keep_cookie(outcome.output());
+        Ok(body(outcome.output())["nonce"].as_str().unwrap().to_owned())
+    }
+
+    fn keep_cookie(&mut self, output: &Output) {
+        let (name, value) = &output.headers[0];
+        assert_eq!(*name, "set-cookie");
+        let (cookie, rest) = value.split_once("; ").unwrap();
+        assert!(rest.starts_with("Expires=") && rest.ends_with(" GMT"), "{rest}");
+        self.cookie = cookie.to_owned();
+    }
+
+    /// Returns a request with unprotected evidence, as the guest components make it.
+    fn request(&self, nonce: &str) -> Value {
+        let bound = format!(
+            r#"{{"additional-evidence":"","nonce":"{nonce}","tee-pubkey":{{"alg":"ECDH-ES+A256KW","crv":"P-256","kty":"EC","x":{},"y":{}}}}}"#,
+            self.key["x"], self.key["y"]
+        );
+        let report_data = STANDARD.encode(Curve::P384.hash(bound.as_bytes()));
+        json!({
+            "init-data": null,
+            "runtime-data": { "nonce": nonce, "tee-pubkey": self.key },
+            "tee-evidence": { "primary_evidence": { "svn": "1", "report_data": report_data }, "additional_evidence": "" },
+        })
+    }
+
+    fn attest(&mut self, tx: &mut Tx) -> Result {
+        let nonce = self.begin(tx, "sample")?;
+        let outcome = self.ask(tx, attest, &[], &self.request(&nonce))?;
+        self.keep_cookie(outcome.output());
+        self.token = body(outcome.output())["token"].as_str().unwrap().to_owned();
+        Ok(())
+    }
+
+    fn get(&self, tx: &mut Tx, kind: &str, tag: &str) -> Result<AttestedOutput> {
+        self.ask(
+            tx,
+            get_resource,
+            &[("contractId", "c"), ("type", kind), ("tag", tag)],
+            &Value::Null,
+        )
+    }
+}
+
+fn put(tx: &mut Tx, owner: &str, kind: &str, tag: &str, bytes: &[u8]) -> AttestedResult {
+    let params = [("contractId", "c"), ("type", kind), ("tag", tag)];
+    let input = Input {
+        params: params.map(|(name, value)| (name, value.to_owned())).into(),
+        body: bytes.to_vec().into(),
+        ..Input::default()
+    };
+    let mut context = AttestedContext::new(NOW, [1; 32], Arc::default());
+    put_resource(tx, &member(owner), &input, &mut context).map(AttestedOutput::untyped)
+}
+
+#[test]
+fn a_resource_is_released_to_the_session_key_and_recorded() {
+    let mut tx = unprotected();
+    put(&mut tx, "active", "key", "1", &[0xff; 32]).unwrap();
+    let mut pod = Pod::new();
+    pod.attest(&mut tx).unwrap();
+    let mut tx = commit(tx);
+    let outcome = pod.get(&mut tx, "key", "1").unwrap();
+    let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
+    assert_eq!(
+        (&record["kind"], &record["item"]),
+        (&json!("secret"), &json!("active_key.1"))
+    );
+    let Body::Json(jwe) = outcome.into_parts().1.unwrap().finish().unwrap() else {
+        panic!("no JSON")
+    };
+    let jwe: Value = serde_json::from_str(&jwe).unwrap();
+    let ciphertext = URL_SAFE_NO_PAD.decode(jwe["ciphertext"].as_str().unwrap()).unwrap();
+    assert_eq!(ciphertext.len(), 32, "the bytes, and not their base64");
+}
+
+#[test]
+fn the_recorded_clients_bind_the_digest_that_is_computed_here() {
+    let mut count = 0;
+    for name in [
+        "first-contact",
+        "key-rsa",
+        "init-data",
+        "resource-cookie",
+        "resource-pod",
+    ] {
+        let Some(recording) = recording(name) else { return };
+        for exchange in recording["exchanges"].as_array().unwrap() {
+            if exchange["request"]["path"] != "/kbs/v0/attest" {
+                continue;
+            }
+            let request: Value = serde_json::from_str(exchange["request"]["body"].as_str().unwrap()).unwrap();
+            let attested = Attested {
+                nonce: request["runtime-data"]["nonce"].as_str().unwrap(),
+                key: &request["runtime-data"]["tee-pubkey"],
+                evidence: &request["tee-evidence"]["primary_evidence"],
+                further: request["tee-evidence"]["additional_evidence"].as_str().unwrap(),
+            };
+            assert_eq!(
+                attested.evidence["report_data"],
+                STANDARD.encode(attested.digest()),
+                "{name}"
+            );
+            count += 1;
+        }
+    }
+    assert_eq!(count, 5);
+}
+
+#[test]
+fn a_refused_handshake_names_what_is_wrong() {
+    let mut tx = unprotected();
+    let mut pod = Pod::new();
+    let nonce = pod.begin(&mut tx, "sample").unwrap();
+    let good = pod.request(&nonce);
+    let mut refuse = |pod: &Pod, pointer: &str, value: Value, expected: &str| {
+        let mut changed = good.clone();
+        *changed.pointer_mut(pointer).unwrap() = value;
+        let why = pod.ask(&mut tx, attest, &[], &changed).unwrap_err();
+        assert_eq!((why.status, why.code), (401, "AttestationError"), "{why}");
+        assert!(why.message.contains(expected), "{why}");
+    };
+    refuse(
+        &pod,
+        "/runtime-data/nonce",
+        STANDARD.encode([0; 32]).into(),
+        "not issued by this service",
+    );
+    refuse(&pod, "/runtime-data/tee-pubkey/alg", "RSA1_5".into(), "tee-pubkey");
+    refuse(
+        &pod,
+        "/tee-evidence/primary_evidence/report_data",
+        "".into(),
+        "does not bind",
+    );
+    refuse(
+        &pod,
+        "/tee-evidence/primary_evidence/svn",
+        "1".repeat(8 << 10).into(),
+        "too large",
+    );
+    refuse(
+        &pod,
+        "/tee-evidence/additional_evidence",
+        Value::Null,
+        "additional_evidence",
+    );
+    pod.cookie = format!("kbs-session-id={}", "0".repeat(32));
+    refuse(&pod, "/init-data", Value::Null, "cookie");
+    let mut late = Pod::new();
+    late.now = NOW + 300_000;
+    refuse(&late, "/init-data", Value::Null, "expired");
+}
+
+#[test]
+fn genuine_evidence_of_another_session_is_refused_for_its_binding() {
+    let Some(genuine) = recording("evidence/snp-genoa") else {
+        return;
+    };
+    let mut tx = unprotected();
+    let mut pod = Pod::new();
+    let nonce = pod.begin(&mut tx, "snp").unwrap();
+    let mut request = pod.request(&nonce);
+    request["tee-evidence"]["primary_evidence"] = genuine;
+    let why = pod.ask(&mut tx, attest, &[], &request).unwrap_err();
+    assert!(why.message.contains("does not bind"), "{why}");
+    request["tee-evidence"]["primary_evidence"]["attestation_report"]["vmpl"] = 1.into();
+    let why = pod.ask(&mut tx, attest, &[], &request).unwrap_err();
+    assert!(why.message.contains("did not sign"), "{why}");
+}
+
+/// Returns the canonical JSON of what devices of a pod bind.
+fn device_data(nonce: &str, key: &Value) -> String {
+    let (x, y) = (&key["x"], &key["y"]);
+    format!(r#"{{"nonce":"{nonce}","tee-pubkey":{{"alg":"ECDH-ES+A256KW","crv":"P-256","kty":"EC","x":{x},"y":{y}}}}}"#)
+}
+
+#[test]
+fn a_pod_on_tdx_is_judged_with_its_gpu() {
+    let seconds = i64::try_from(NOW / 1000).unwrap();
+    let machine = TdxMachine::new(seconds).unwrap();
+    let gpu = Gpu::new(seconds).unwrap();
+    for root in [machine.root(), gpu.root()] {
+        simulated::accept_root(&hex::encode(crypto::sha256(root.der())));
+    }
+    let mut tx = unprotected();
+    put(&mut tx, "active", "key", "1", b"k").unwrap();
+    let policy = [
+        ("tdx-mrtd", json!(["ab".repeat(48)])),
+        ("tdx-tcb-status", json!(["UpToDate"])),
+        ("tdx-collateral-age", json!([45])),
+        ("tdx-gpu-driver", json!(["590.12"])),
+    ];
+    for (claim, values) in policy {
+        tx.put("public:ccf.gov.policies.cleanroom-c", claim, values.to_string());
+    }
+    let mut pod = Pod::new();
+    let nonce = pod.begin(&mut tx, "tdx").unwrap();
+    let device_nonce = Curve::P384.hash(device_data(&nonce, &pod.key).as_bytes());
+    let of_gpu = gpu.evidence(device_nonce.first_chunk().unwrap()).unwrap();
+    let further = json!({ "nvidia": { "device_evidence_list": [of_gpu] } }).to_string();
+    let evidence_of = |further: &str| {
+        let mut request = pod.request(&nonce);
+        let attested = Attested {
+            nonce: &nonce,
+            key: &pod.key,
+            evidence: &Value::Null,
+            further,
+        };
+        let mut report_data = [0; 64];
+        report_data[..48].copy_from_slice(&attested.digest());
+        let evidence = machine.evidence(&report_data).unwrap();
+        let quote = STANDARD.encode(&evidence.quote);
+        request["tee-evidence"] =
+            json!({ "primary_evidence": { "quote": quote, "cc_eventlog": null }, "additional_evidence": further });
+        (request, evidence.collateral)
+    };
+    let (request, collateral) = evidence_of(&further);
+    let (without_gpu, _) = evidence_of("");
+    let why = pod.ask(&mut tx, attest, &[], &request).unwrap_err();
+    assert!(why.message.contains("tdx.collateral"), "{why}");
+    pod.collateral = Some(collateral);
+    let mut moved = request.clone();
+    moved["tee-evidence"]["additional_evidence"] = "".into();
+    let why = pod.ask(&mut tx, attest, &[], &moved).unwrap_err();
+    assert!(why.message.contains("does not bind"), "{why}");
+    for (request, status) in [(without_gpu, 403), (request, 200)] {
+        let outcome = pod.ask(&mut tx, attest, &[], &request).unwrap();
+        pod.token = body(outcome.output())["token"].as_str().unwrap().to_owned();
+        pod.caches = Arc::default();
+        match pod.get(&mut tx, "key", "1") {
+            Ok(_) => assert_eq!(status, 200),
+            Err(why) => {
+                assert_eq!(why.status, status, "{why}");
+                assert!(why.message.contains("tdx-gpu-driver is missing"), "{why}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_protected_service_refuses_unprotected_pods() {
+    let mut tx = unprotected();
+    let node = json!({ "status": "Trusted", "quote_info": { "format": "AMD_SEV_SNP_v1" } });
+    tx.put("public:ccf.gov.nodes.info", "m", node.to_string());
+    let why = Pod::new().begin(&mut tx, "sample").unwrap_err();
+    assert!(why.message.contains("provides no security guarantees"), "{why}");
+    Pod::new().begin(&mut tx, "snp").unwrap();
+}
+
+#[test]
+fn other_versions_and_platforms_are_refused_with_the_supported_ones() {
+    let mut tx = unprotected();
+    let mut ask = |version: &str, tee: &str| {
+        let request = json!({ "version": version, "tee": tee, "extra-params": "" });
+        Pod::new().ask(&mut tx, begin_session, &[], &request).unwrap_err()
+    };
+    let why = ask("0.2.0", "snp");
+    assert_eq!((why.status, why.code), (401, "AttestationError"));
+    assert!(
+        why.message
+            .contains("KBS Client Protocol Version Mismatch: expect =0.4.0 while the request is 0.2.0"),
+        "{why}"
+    );
+    assert!(ask("0.4.0", "sgx").message.contains("snp"));
+}
+
+#[test]
+fn a_session_goes_on_at_another_node_by_its_token_alone() {
+    let mut tx = unprotected();
+    put(&mut tx, "active", "key", "1", b"k").unwrap();
+    let mut pod = Pod::new();
+    pod.attest(&mut tx).unwrap();
+    let token = std::mem::take(&mut pod.token);
+    pod.get(&mut tx, "key", "1").unwrap();
+    // The next primary does not know the session, and the client begins anew.
+    pod.caches = Arc::default();
+    assert_eq!(refused(pod.get(&mut tx, "key", "1")), (401, "TokenNotFound"));
+    pod.token.clone_from(&token);
+    pod.get(&mut tx, "key", "1").unwrap();
+    let (signed, _) = token.rsplit_once('.').unwrap();
+    pod.token = format!("{signed}.{}", URL_SAFE_NO_PAD.encode([0; 32]));
+    assert_eq!(refused(pod.get(&mut tx, "key", "1")), (401, "TokenVerifierError"));
+    pod.token = token;
+    pod.now += 300_000;
+    assert_eq!(refused(pod.get(&mut tx, "key", "1")), (401, "TokenVerifierError"));
+}
+
+#[test]
+fn a_token_counts_beside_the_cookie_of_an_expired_session() {
+    let mut tx = unprotected();
+    put(&mut tx, "active", "key", "1", b"k").unwrap();
+    let mut pod = Pod::new();
+    pod.attest(&mut tx).unwrap();
+    let expired = pod.cookie.clone();
+    pod.now += 200_000;
+    pod.attest(&mut tx).unwrap();
+    pod.now += 200_000;
+    pod.cookie = expired;
+    pod.get(&mut tx, "key", "1").unwrap();
+    pod.token.clear();
+    assert_eq!(refused(pod.get(&mut tx, "key", "1")), (401, "TokenVerifierError"));
+}
+
+#[test]
+fn policy_and_consent_are_judged_at_each_release() {
+    let mut tx = unprotected();
+    put(&mut tx, "active", "key", "1", b"k").unwrap();
+    let mut pod = Pod::new();
+    pod.attest(&mut tx).unwrap();
+    assert_eq!(refused(pod.get(&mut tx, "key", "2")), (404, "ResourceNotFound"));
+    tx.put("public:ccf.gov.policies.cleanroom-c", "sample-svn", r#"["2"]"#);
+    let why = pod.get(&mut tx, "key", "2").unwrap_err();
+    assert_eq!(
+        (why.status, why.code),
+        (403, "PolicyDeny"),
+        "before it is told what exists"
+    );
+    assert!(
+        why.message
+            .ends_with("Claims from the pod that do not match: sample-svn is \"1\"."),
+        "{why}"
+    );
+    tx.remove("public:ccf.gov.policies.cleanroom-c", "sample-svn");
+    let why = pod.get(&mut tx, "key", "1").unwrap_err();
+    assert!(
+        why.message
+            .ends_with("The policy does not allow any pods without a TEE."),
+        "{why}"
+    );
+    tx.put("public:ccf.gov.policies.cleanroom-c", "sample-svn", r#"["1"]"#);
+    let off = r#"{"serializedMemberToStatusMap":"[[\"active\",\"disabled\"]]"}"#;
+    tx.put("public:contracts_execution_status", "c", off);
+    assert_eq!(refused(pod.get(&mut tx, "key", "1")), (403, "ContractDisabled"));
+    assert_eq!(tx.get(RELEASES, b"c"), None);
+}
+
+#[test]
+fn a_pod_that_names_no_contract_is_told_what_to_name() {
+    let mut tx = unprotected();
+    let mut pod = Pod::new();
+    pod.attest(&mut tx).unwrap();
+    let params = [("contractId", "default"), ("type", "key"), ("tag", "1")];
+    let why = pod.ask(&mut tx, get_resource, &params, &Value::Null).unwrap_err();
+    assert_eq!((why.status, why.code), (403, "PolicyDeny"));
+    assert!(
+        why.message.contains("'default'") && why.message.contains("kbs:///CONTRACT/"),
+        "{why}"
+    );
+}
+
+#[test]
+fn nobody_can_take_the_place_of_a_voted_document_or_another_owner() {
+    let mut tx = unprotected();
+    let mut pod = Pod::new();
+    pod.attest(&mut tx).unwrap();
+    let owner = "ab".repeat(32);
+    let item = |tx: &mut Tx, kind: &str, tag: &str| {
+        let found = Located::find(tx, "c", kind, tag).unwrap().read(tx, "c")?;
+        Ok((found.id.clone(), String::from_utf8(found.bytes.to_vec()).unwrap()))
+    };
+    tx.put("secrets-c", "cleanroom_policy.test", r#"{"value":"of a clean room"}"#);
+    assert_eq!(refused(item(&mut tx, "policy", "test")), (404, "ResourceNotFound"));
+    put(&mut tx, "active", "policy", "test", b"one").unwrap();
+    assert_eq!(item(&mut tx, "policy", "test").unwrap().1, "one");
+    tx.put("secrets-c", format!("{owner}_policy.test"), r#"{"value":"two"}"#);
+    tx.put("public:ccf.gov.members.info", owner.clone(), r#"{"status":"Active"}"#);
+    let why = item(&mut tx, "policy", "test").unwrap_err();
+    assert_eq!((why.status, why.code), (409, "ResourceAmbiguous"));
+    assert!(why.message.contains(&format!("kbs:///c/{owner}/policy.test")), "{why}");
+    assert_eq!(item(&mut tx, &owner, "policy.test").unwrap().1, "two");
+    // A user of an issuer that chooses the id "policy".
+    tx.put("secrets-c", "policy_test", r#"{"value":"three"}"#);
+    assert_eq!(refused(item(&mut tx, "policy", "test")), (409, "ResourceAmbiguous"));
+    let voted = json!({ "contractId": "c", "data": { "default": [{ "type": "reject" }] } });
+    tx.put(
+        "public:ccf.gov.accepted_member_documents",
+        "c.policy.test",
+        voted.to_string(),
+    );
+    let expected = (
+        "c.policy.test".to_owned(),
+        r#"{"default":[{"type":"reject"}]}"#.to_owned(),
+    );
+    assert_eq!(item(&mut tx, "policy", "test").unwrap(), expected);
+    pod.get(&mut tx, "policy", "test").unwrap();
+    let record: Value = serde_json::from_slice(&tx.get(RELEASES, b"c").unwrap()).unwrap();
+    assert_eq!(record["kind"], "document");
+}
+
+/// Stores a secret of an owner under the contract `c`, in a transaction of its own.
+fn stored(mut tx: Tx, owner: &str, value: &str) -> Tx {
+    tx.put(
+        "secrets-c",
+        format!("{owner}_key.1"),
+        json!({ "value": value }).to_string(),
+    );
+    commit(tx)
+}
+
+/// Returns the value of the resource `key/1`, or the code of the refusal.
+fn key_of_pods(tx: &mut Tx) -> String {
+    let found = Located::find(tx, "c", "key", "1").and_then(|found| found.read(tx, "c"));
+    match found {
+        Ok(found) => String::from_utf8(found.bytes.to_vec()).unwrap(),
+        Err(why) => why.code.to_owned(),
+    }
+}
+
+fn set_terms(mut tx: Tx, record: &Value) -> Tx {
+    tx.put("public:ccf.gov.contract_terms", "c", record.to_string());
+    commit(tx)
+}
+
+fn add_member(tx: &mut Tx, id: &str) {
+    tx.put("public:ccf.gov.members.info", id.to_owned(), r#"{"status":"Active"}"#);
+}
+
+#[test]
+fn only_parties_have_secrets_without_their_name() {
+    let mut tx = unprotected();
+    add_member(&mut tx, "birch");
+    let operator = json!({ "status": "Active", "member_data": { "isOperator": true } });
+    tx.put("public:ccf.gov.members.info", "operator", operator.to_string());
+    let tx = set_terms(tx, &json!({ "terms": { "parties": ["active"] }, "unanimous": false }));
+    let mut tx = stored(stored(tx, "birch", "of no party"), "user", "of a user");
+    let why = Located::find(&mut tx, "c", "key", "1")
+        .unwrap()
+        .read(&mut tx, "c")
+        .err()
+        .unwrap();
+    assert_eq!((why.status, why.code), (404, "ResourceNotFound"));
+    assert!(
+        why.message.contains("birch, user. Ask a party to store the secret"),
+        "{why}"
+    );
+    let tx = stored(tx, "active", "of a party");
+    assert_eq!(key_of_pods(&mut tx.clone()), "of a party");
+    // Without named parties, all members with a vote are.
+    let mut tx = stored(set_terms(tx, &json!({ "terms": {} })), "operator", "of an operator");
+    assert_eq!(key_of_pods(&mut tx), "ResourceAmbiguous");
+    tx.remove("secrets-c", "birch_key.1");
+    assert_eq!(key_of_pods(&mut tx), "of a party");
+}
+
+#[test]
+fn a_successor_has_the_secrets_of_its_party_and_not_what_the_former_one_stores_later() {
+    let mut tx = unprotected();
+    add_member(&mut tx, "former");
+    add_member(&mut tx, "new");
+    let tx = stored(stored(tx, "former", "before"), "outsider", "x");
+    let succession =
+        json!({ "terms": { "parties": ["new"] }, "unanimous": true, "formerParties": { "former": "new" } });
+    let tx = set_terms(tx, &succession);
+    assert_eq!(key_of_pods(&mut tx.clone()), "before");
+    let tx = stored(tx, "former", "after");
+    assert_eq!(key_of_pods(&mut tx.clone()), "ResourceNotFound");
+    let tx = stored(tx, "new", "of the successor");
+    assert_eq!(key_of_pods(&mut tx.clone()), "of the successor");
+    // The earlier value no longer competes once the terms were written again.
+    assert_eq!(key_of_pods(&mut set_terms(tx, &succession)), "of the successor");
+}
+
+#[test]
+fn resources_have_limits() {
+    let store = |bytes: &[u8]| match put(&mut unprotected(), "active", "key", "1", bytes) {
+        Err(HandlerError::Refused(why)) => why.code,
+        _ => "",
+    };
+    assert_eq!(store(b""), "ValueMissing");
+    assert_eq!(store(&[b'x'; 25_600]), "");
+    assert_eq!(store(&[b'x'; 25_601]), "ValueTooLarge");
+    assert_eq!(store(&[0xff; 19_201]), "ValueTooLarge");
+}

@@ -1,0 +1,420 @@
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use crypto::cose::{REASON, Sign1};
+use handler::to_js_text;
+use kv::Tx;
+use ledger::{
+    ballots,
+    tables::{COSE_HISTORY, MEMBERS_INFO, PROPOSALS, PROPOSALS_INFO, SERVICE_INFO},
+};
+use protocol::tables::{DELEGATES, DOCUMENT_CONSENT, EVENTS, RECOVERY_REHEARSALS};
+use serde_json::Value;
+
+use super::{LogEntry, MAX_TEXT_CHARS, Proposals, contract_of};
+use crate::{
+    charges,
+    drafts::{CONTRACT, MEMBER_DOCUMENT, USER_DOCUMENT},
+    history::{HistoryError, Keys, LedgerHistory, Search, Transaction, parsed},
+    option_status::EXECUTION_STATUS,
+    records::{
+        ACCEPTANCES, CHARGES, DELETED_SECRETS, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, QUESTIONS, RELEASES, RESTARTS,
+        RESULT_STEPS, lossy,
+    },
+    statements::STATEMENTS,
+    user_proposals,
+};
+
+/// Describes a transaction: one entry for each event, the last one first.
+pub(super) fn describe(
+    transaction: &Transaction,
+    tx: &Tx,
+    proposals: &mut Proposals,
+    ledger: &dyn LedgerHistory,
+) -> Result<Vec<LogEntry>, HistoryError> {
+    let author = transaction.author();
+    let mut entries = Vec::new();
+    let request = signed_request(transaction);
+    for (table, writes) in transaction.writes.maps() {
+        for (key, value) in writes {
+            let Some(mut entry) = describe_write(tx, table, key, value.as_ref()) else {
+                continue;
+            };
+            if [EXECUTION_STATUS.table, DOCUMENT_CONSENT].contains(&table) {
+                add_consent(&mut entry, table, key, value.as_ref(), transaction, ledger)?;
+            }
+            if entry.kind == "decision" && entry.text.as_deref() == Some("Withdrawn") && request.is_some() {
+                continue;
+            }
+            if matches!(
+                entry.kind,
+                "draft" | "result" | "documentProposal" | "documentBallot" | "documentWithdrawal"
+            ) {
+                entry.by = author.as_ref().map(|author| author.id.clone());
+                entry.by_type = author.as_ref().map(|author| author.kind.name());
+            }
+            entries.push(entry);
+        }
+    }
+    entries.extend(request);
+    entries.extend(activation(transaction));
+    entries.extend(key_change(transaction));
+    for entry in &mut entries {
+        entry.transaction_id = transaction.tx_id.to_string();
+        entry.time = transaction.time;
+        if let Some(id) = entry
+            .proposal
+            .as_ref()
+            .filter(|_| ["proposal", "ballot", "withdrawal", "decision"].contains(&entry.kind))
+        {
+            let summary = proposals.get(tx, id);
+            entry.contract.clone_from(&summary.contract);
+            entry.subject = Some(shortened(&summary.actions));
+        }
+    }
+    Ok(entries)
+}
+
+/// Describes the signed request that a transaction records.
+fn signed_request(transaction: &Transaction) -> Option<LogEntry> {
+    let (member, value) = transaction.writes.map(COSE_HISTORY)?.first_key_value()?;
+    let message: String = serde_json::from_slice(value.as_ref()?).ok()?;
+    let message = Sign1::from_bytes(&STANDARD.decode(message).ok()?).ok()?;
+    let written = |table| {
+        transaction
+            .writes
+            .map(table)?
+            .first_key_value()
+            .map(|(id, _)| lossy(id))
+    };
+    let named = message.text_header("ccf.gov.msg.proposal_id").map(str::to_owned);
+    let mut entry = LogEntry {
+        by: Some(lossy(member)),
+        by_type: Some("member"),
+        ..LogEntry::default()
+    };
+    match message.text_header("ccf.gov.msg.type")? {
+        "proposal" => (entry.kind, entry.proposal) = ("proposal", written(PROPOSALS)),
+        "ballot" => {
+            (entry.kind, entry.proposal) = ("ballot", named);
+            entry.text = Some(ballot(&parsed(message.payload().unwrap_or_default())).to_owned());
+            entry.reason = message.text_header(REASON).map(shortened_reason);
+        }
+        "withdrawal" => (entry.kind, entry.proposal) = ("withdrawal", named),
+        _ => return None,
+    }
+    Some(entry)
+}
+
+/// Describes the first acknowledgement of a member, which makes it active.
+fn activation(transaction: &Transaction) -> Option<LogEntry> {
+    let member = transaction.acknowledged_by()?;
+    transaction.writes.get(MEMBERS_INFO, member.as_bytes())?;
+    Some(LogEntry {
+        kind: "activation",
+        by: Some(member),
+        by_type: Some("member"),
+        ..LogEntry::default()
+    })
+}
+
+/// Describes the change of a member's keys: what is new, and whether the member's certificate or its spare key signed it.
+fn key_change(transaction: &Transaction) -> Option<LogEntry> {
+    let (member, record) = transaction.writes.map(MEMBER_KEYS)?.first_key_value()?;
+    let signed_by = parsed(record.as_ref()?).text("signedBy").map(shortened);
+    let is_renewal = transaction.writes.map(MEMBERS_CERTS).is_some();
+    let subject = Some(if is_renewal { "certificate" } else { "spareKey" }.to_owned());
+    Some(LogEntry {
+        kind: "keys",
+        by: Some(lossy(member)),
+        by_type: Some("member"),
+        subject,
+        text: signed_by,
+        ..LogEntry::default()
+    })
+}
+
+/// Returns `accept` or `reject` for the ballots of CCF's tools, with any white space between the words; `script` otherwise.
+fn ballot(payload: &Value) -> &'static str {
+    let text = payload.text("ballot").unwrap_or_default();
+    let is = |known: &str| known.split_whitespace().eq(text.split_whitespace());
+    if is(ballots::ACCEPT) {
+        "accept"
+    } else if is(ballots::REJECT) {
+        "reject"
+    } else {
+        "script"
+    }
+}
+
+/// Reasons are limited by the service, except in ledgers of others.
+fn shortened_reason(reason: &str) -> String {
+    reason.chars().take(2 * MAX_TEXT_CHARS).collect()
+}
+
+fn describe_write(tx: &Tx, table: &str, key: &[u8], value: Option<&Bytes>) -> Option<LogEntry> {
+    let id = shortened(&lossy(key));
+    let record = value.map(|value| parsed(value)).unwrap_or_default();
+    let text = |name: &str| record.text(name).map(shortened);
+    let entry = |kind: &'static str| LogEntry {
+        kind,
+        ..LogEntry::default()
+    };
+    let of_contract = |kind| LogEntry {
+        contract: Some(id.clone()),
+        ..entry(kind)
+    };
+    let deleted = || value.is_none().then(|| "deleted".to_owned());
+    Some(match table {
+        PROPOSALS_INFO => {
+            let state = text("state").filter(|state| state != "Open")?;
+            LogEntry {
+                proposal: Some(id),
+                text: Some(state),
+                ..entry("decision")
+            }
+        }
+        SERVICE_INFO => LogEntry {
+            text: Some(text("status")?),
+            ..entry("service")
+        },
+        RESTARTS => entry("restart"),
+        RECOVERY_REHEARSALS => LogEntry {
+            by: Some(id),
+            by_type: Some("member"),
+            ..entry("rehearsal")
+        },
+        RELEASES => LogEntry {
+            subject: text("item"),
+            text: text("kind"),
+            ..of_contract("release")
+        },
+        CHARGES => LogEntry {
+            subject: text("analysis").or_else(|| text("purpose")),
+            text: Some(shortened(&charges::amounts_in_words(&record))),
+            ..of_contract("charge")
+        },
+        DELETED_SECRETS => LogEntry {
+            by: text("id"),
+            by_type: Some(if text("idType").as_deref() == Some("user") {
+                "user"
+            } else {
+                "member"
+            }),
+            subject: text("secretId"),
+            text: Some("deleted".to_owned()),
+            ..of_contract("secret")
+        },
+        RESULT_STEPS => LogEntry {
+            subject: text("resultId"),
+            text: text("step"),
+            ..of_contract("result")
+        },
+        STATEMENTS => statement(id, &record),
+        ACCEPTANCES => {
+            let by = record
+                .pointer("/userInfo/userId")
+                .and_then(Value::as_str)
+                .map(shortened);
+            let by_type = by.as_ref().map(|_| "user");
+            LogEntry {
+                by,
+                by_type,
+                subject: Some(id),
+                text: text("status"),
+                ..entry("invitation")
+            }
+        }
+        _ if table == CONTRACT.drafts => LogEntry {
+            text: deleted(),
+            ..of_contract("draft")
+        },
+        _ if [MEMBER_DOCUMENT.drafts, USER_DOCUMENT.drafts].contains(&table) => LogEntry {
+            contract: text("contractId"),
+            subject: Some(id),
+            text: deleted(),
+            ..entry("draft")
+        },
+        _ if table == EXECUTION_STATUS.table => of_contract("consent"),
+        DOCUMENT_CONSENT => {
+            let document = id.rsplit_once('_').map_or(&*id, |(document, _)| document);
+            LogEntry {
+                contract: contract_of_document(tx, document),
+                subject: Some(document.to_owned()),
+                ..entry("consent")
+            }
+        }
+        user_proposals::PROPOSALS_INFO => user_proposal(tx, id, &record),
+        _ => write_of_contract(table, id, value.is_some(), &record)?,
+    })
+}
+
+/// Describes the registration of a signed statement. That on a decision has the id of the proposal.
+fn statement(id: String, record: &Value) -> LogEntry {
+    let text = |name: &str| record.text(name).map(shortened);
+    let subject = text("subject").unwrap_or_default();
+    let is_decision = text("digest").as_ref() != Some(&id);
+    let contract = subject.strip_prefix("contracts/").filter(|_| is_decision);
+    LogEntry {
+        kind: "statement",
+        by: text("by"),
+        by_type: text("byType").map(|kind| if kind == "user" { "user" } else { "member" }),
+        contract: contract.map(str::to_owned),
+        proposal: Some(id).filter(|_| is_decision),
+        text: record.get("svn").map(|svn| format!("version {svn}")),
+        subject: Some(subject),
+        ..LogEntry::default()
+    }
+}
+
+/// Describes a write to a table that belongs to one contract.
+fn write_of_contract(table: &str, id: String, is_written: bool, record: &Value) -> Option<LogEntry> {
+    let contract = Some(contract_of(table)?);
+    if table.starts_with(DELEGATES) {
+        let text = |name: &str| record.text(name).map(shortened);
+        let done = if is_written { "granted" } else { "revoked" };
+        let delegate = text("delegateType").zip(text("delegateId"));
+        return Some(LogEntry {
+            kind: "delegation",
+            contract,
+            subject: delegate.map(|(kind, id)| format!("{kind}/{id}")),
+            text: Some(done.into()),
+            ..LogEntry::default()
+        });
+    }
+    if table.starts_with(QUESTIONS) {
+        return Some(question(contract, id, record));
+    }
+    let data = record.get("data").map(|data| match data {
+        Value::String(text) => shortened(text),
+        other => shortened(&to_js_text(other)),
+    });
+    Some(LogEntry {
+        kind: "event",
+        contract,
+        // A key with a scope is binary.
+        subject: table.starts_with(EVENTS[0]).then_some(id),
+        text: data,
+        ..LogEntry::default()
+    })
+}
+
+/// Describes what became of a question. Its asker is named where it asks.
+fn question(contract: Option<String>, id: String, record: &Value) -> LogEntry {
+    let text = |name: &str| record.text(name).map(shortened);
+    let state = text("state").unwrap_or_default().to_lowercase();
+    let asker = text("by").filter(|_| state == "asked");
+    LogEntry {
+        kind: "question",
+        by_type: asker.as_ref().map(|_| "member"),
+        by: asker,
+        contract,
+        subject: Some(id),
+        text: Some(state),
+        reason: text("failure"),
+        ..LogEntry::default()
+    }
+}
+
+fn contract_of_document(tx: &Tx, document: &str) -> Option<String> {
+    let record = parsed(&tx.base().get(USER_DOCUMENT.accepted, document.as_bytes())?.value);
+    record.text("contractId").map(str::to_owned)
+}
+
+/// Describes a change of a proposal for a user document: proposed, withdrawn, or voted on and perhaps decided by that.
+fn user_proposal(tx: &Tx, id: String, info: &Value) -> LogEntry {
+    let proposal = tx
+        .base()
+        .get(user_proposals::PROPOSALS, id.as_bytes())
+        .map(|text| parsed(&text.value));
+    let args = proposal
+        .as_ref()
+        .and_then(|proposal| proposal.pointer("/actions/0/args"));
+    let text = |at: &str| args.and_then(|args| args.pointer(at)?.as_str()).map(shortened);
+    let state = info.text("state").unwrap_or_default();
+    let last = info
+        .get("ballots")
+        .and_then(|ballots| ballots.as_array()?.last()?.text("ballot"));
+    let (kind, done) = match last {
+        _ if state == "Withdrawn" => ("documentWithdrawal", None),
+        None => ("documentProposal", None),
+        Some(ballot) => (
+            "documentBallot",
+            Some(if ballot == "accepted" { "accept" } else { "reject" }.to_owned()),
+        ),
+    };
+    let contract = text("/document/contractId");
+    let subject = text("/documentId");
+    LogEntry {
+        kind,
+        contract,
+        subject,
+        proposal: Some(id),
+        text: done,
+        ..LogEntry::default()
+    }
+}
+
+/// Finds out whose consent has changed, by comparison with the previous record.
+fn add_consent(
+    entry: &mut LogEntry,
+    table: &str,
+    key: &[u8],
+    value: Option<&Bytes>,
+    transaction: &Transaction,
+    ledger: &dyn LedgerHistory,
+) -> Result<(), HistoryError> {
+    let only = [key.to_vec()].into();
+    let keys = |other: &str| if other == table { Keys::Only(&only) } else { Keys::None };
+    let to = transaction.tx_id.seqno.saturating_sub(1);
+    let before = match ledger.search(&Search {
+        to,
+        since: None,
+        at_most: 1,
+        keys: &keys,
+    }) {
+        Ok((found, _)) => found
+            .first()
+            .and_then(|found| found.writes.get(table, key)?.map(|record| switches(record))),
+        Err(HistoryError::NotIndexed { .. }) => return Ok(()),
+        Err(refused) => return Err(refused),
+    };
+    let before = before.unwrap_or_default();
+    let after = value.map(|value| switches(value)).unwrap_or_default();
+    let Some(changed) = after.iter().find(|switch| !before.contains(switch)) else {
+        return Ok(());
+    };
+    let part = |at: usize| changed.get(at).and_then(Value::as_str);
+    entry.by = part(0).map(str::to_owned);
+    entry.by_type = Some(if part(2) == Some("user") { "user" } else { "member" });
+    entry.text = Some(
+        if part(1) == Some("disabled") {
+            "withdrawn"
+        } else {
+            "given"
+        }
+        .to_owned(),
+    );
+    Ok(())
+}
+
+/// Returns the list `[[id, status, …], …]` in a record of consent.
+fn switches(record: &[u8]) -> Vec<Value> {
+    let record = parsed(record);
+    let mut lists = record
+        .as_object()
+        .into_iter()
+        .flat_map(serde_json::Map::values)
+        .filter_map(Value::as_str);
+    lists
+        .find_map(|list| serde_json::from_str(list).ok())
+        .unwrap_or_default()
+}
+
+fn shortened(text: &str) -> String {
+    let mut characters = text.chars();
+    let mut start: String = characters.by_ref().take(MAX_TEXT_CHARS).collect();
+    if characters.next().is_some() {
+        start.push('…');
+    }
+    start
+}

@@ -1,0 +1,351 @@
+//! ID tokens: their claims and signature, and the subjects that a contract may use.
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use crypto::{RsaKey, Zeroizing};
+use handler::{ApiError, Caller, Input, Query, Result, to_js_text};
+use kv::Tx;
+use serde_json::{Map, Value, json};
+
+use super::{KEY, MEMBER_ISSUERS, USER_ISSUERS, rotation, seconds};
+use crate::{
+    attested::{
+        AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, delegation, matching::DelegateName, release,
+    },
+    records::{self, ACCEPTED_CONTRACTS, add_some, invalid},
+    terms,
+};
+
+/// Default for the longest validity of a token, in seconds (D24).
+const DEFAULT_LIFETIME: u64 = 3600;
+
+/// Tolerance for clean rooms whose clock is ahead, in seconds.
+const CLOCK_SKEW: u64 = 3600;
+
+/// Latest time that is accepted, in seconds since 1970: the last second of the year 9999.
+const MAX_TIME: u64 = 253_402_300_799;
+
+/// Subject to the contracts that have a federation policy for it: an index of the delegations, which decide.
+const SUBJECTS: &str = "public:cgs.federation_subjects";
+
+/// Kind of the delegates that are subjects of tokens.
+pub(crate) const FEDERATION: &str = "oauth-federation-subjects";
+
+/// Parameters of a token request.
+struct TokenRequest {
+    exp: u64,
+    iat: u64,
+    nbf: Option<u64>,
+    jti: String,
+    sub: String,
+    tid: String,
+    aud: String,
+    algorithm: Option<Algorithm>,
+}
+
+/// `POST /app/contracts/{contractId}/oauth/token?exp=&iat=&jti=&sub=&tid=&aud=[&nbf=][&iss=][&alg=]`: issues an ID token to a
+/// clean room that meets the policy of the contract or that of the delegate `oauth-federation-subjects/{sub}`. A delegation
+/// takes no rights from the clean rooms of the contract (D55). `alg` (`PS256`, `RS256`) overrides the voted algorithm (D45).
+///
+/// # Errors
+/// Those of evidence; 400 `EncryptionMissing`, `InvalidInput` that names the parameter, 403 `SubjectNotAllowed` (D36), 405
+/// `SigningKeyNotAvailable` or `IssuerUrlNotSet`, 403 `ContractDisabled`.
+pub fn issue_token(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
+    let request = AttestedRequest::read(caller, input)?;
+    request.require_encryption_key()?;
+    let token = TokenRequest::parse(&input.query)?;
+    let contract = input.param("contractId");
+    let delegate = DelegateName {
+        kind: FEDERATION,
+        id: &token.sub,
+    };
+    let verified = request.verify(tx, context, contract, Some(delegate))?;
+    check_subject(tx, contract, &token.sub, context.now())?;
+    let pair = rotation::signing_key(tx, context)?;
+    let algorithm = token.algorithm.map_or_else(|| Algorithm::voted(tx), Ok)?;
+    let issuer = issuer(tx, &input.query, &token.tid)?;
+    token.check_times(max_lifetime(tx)?, seconds(context))?;
+    rotation::record_expiry(tx, &pair.kid, token.exp)?;
+    let kid = pair.kid.clone();
+    let claims = token.claims(&issuer);
+    let statements = [("subject", &*token.sub), ("issuer", &issuer), ("audience", &token.aud)];
+    let content = format!("{} {}", algorithm.name(), to_js_text(&claims));
+    let item = ReleasedItem {
+        kind: "token",
+        id: &kid,
+        statements: &statements,
+        content: &content,
+    };
+    let caches = context.caches().clone();
+    release(tx, context, &verified, item, move || {
+        sign(algorithm, &*pair.private_key(&caches.signing_keys)?, &pair.kid, &claims)
+    })
+}
+
+impl TokenRequest {
+    /// Parses the parameters, in the order in which the reference checks them.
+    fn parse(query: &Query) -> Result<Self> {
+        let wrong = |name: &str| {
+            let value = query.get(name).unwrap_or("undefined");
+            invalid(format!("Value for {name} '{value}' is invalid."))
+        };
+        let text = |name: &str| {
+            query
+                .get(name)
+                .filter(|text| !text.is_empty())
+                .map(str::to_owned)
+                .ok_or_else(|| wrong(name))
+        };
+        let time = |name: &str| {
+            let digits = text(name)?;
+            let plain = digits.bytes().all(|digit| digit.is_ascii_digit());
+            digits
+                .parse()
+                .ok()
+                .filter(|time| plain && *time <= MAX_TIME)
+                .ok_or_else(|| wrong(name))
+        };
+        let exp = time("exp")?;
+        let iat = time("iat")?;
+        let jti = text("jti")?;
+        let sub = text("sub")?;
+        let tid = text("tid")?;
+        let aud = text("aud")?;
+        let nbf = query
+            .get("nbf")
+            .filter(|text| !text.is_empty())
+            .map(|_| time("nbf"))
+            .transpose()?;
+        let algorithm = Algorithm::requested(query)?;
+        Ok(Self {
+            exp,
+            iat,
+            nbf,
+            jti,
+            sub,
+            tid,
+            aud,
+            algorithm,
+        })
+    }
+
+    /// Limits the validity of the token, in length and relative to the clock of the node: it is not the clean room's choice
+    /// (D24).
+    fn check_times(&self, max_lifetime: u64, now: u64) -> Result {
+        let Self { exp, iat, .. } = self;
+        if exp < iat || exp - iat > max_lifetime {
+            return Err(invalid(format!(
+                "Value for exp '{exp}' is invalid: a token must expire at most {max_lifetime} seconds after iat \
+                 '{iat}'."
+            )));
+        }
+        if *exp > now.saturating_add(max_lifetime + CLOCK_SKEW) {
+            return Err(invalid(format!(
+                "Value for exp '{exp}' is invalid: it is too far in the future. The current time is {now}."
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns the claims in the order of the reference. Times are numbers (D23).
+    fn claims(&self, issuer: &str) -> Value {
+        let mut claims = Map::from_iter([
+            ("aud".to_owned(), Value::from(self.aud.as_str())),
+            ("exp".to_owned(), self.exp.into()),
+            ("iss".to_owned(), issuer.into()),
+            ("jti".to_owned(), self.jti.as_str().into()),
+        ]);
+        add_some(&mut claims, "nbf", self.nbf);
+        claims.insert("sub".into(), self.sub.as_str().into());
+        claims.insert("iat".into(), self.iat.into());
+        claims.into()
+    }
+}
+
+/// Returns the voted limit for the validity of a token, in seconds.
+fn max_lifetime(tx: &mut Tx) -> Result<u64> {
+    let Some(text) = KEY.setting(tx, b"maximumTokenLifetime") else {
+        return Ok(DEFAULT_LIFETIME);
+    };
+    text.parse().map_err(|why| records::invalid_record(KEY.settings, why))
+}
+
+/// Returns the issuer URL of the request, else that of the tenant, else that of the service. An empty URL counts as missing.
+fn issuer(tx: &mut Tx, query: &Query, tenant: &str) -> Result<String> {
+    let mut of_tenant = |table: &str| tx.get(table, tenant.as_bytes()).map(|url| records::lossy(&url));
+    let found = query.get("iss").map(str::to_owned);
+    let found = found
+        .or_else(|| of_tenant(MEMBER_ISSUERS))
+        .or_else(|| of_tenant(USER_ISSUERS));
+    let found = found
+        .or_else(|| KEY.setting(tx, b"issuerUrl"))
+        .filter(|url| !url.is_empty());
+    let message = format!(
+        "Issuer url has not been supplied nor configured for tenant {tenant}. Either pass in the 'iss' value or propose \
+         set_oidc_issuer_url or set the issuer at the tenant level."
+    );
+    found.ok_or_else(|| ApiError::new(405, "IssuerUrlNotSet", message))
+}
+
+/// Returns a signed compact JWS (RFC 7515).
+fn sign(algorithm: Algorithm, key: &RsaKey, kid: &str, claims: &Value) -> Result<Zeroizing<Vec<u8>>> {
+    let part = |value: &Value| URL_SAFE_NO_PAD.encode(to_js_text(value));
+    let header = json!({ "alg": algorithm.name(), "typ": "JWT", "kid": kid });
+    let signed = format!("{}.{}", part(&header), part(claims));
+    let signature = algorithm.sign(key, signed.as_bytes()).map_err(ApiError::internal)?;
+    Ok(Zeroizing::new(
+        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)).into_bytes(),
+    ))
+}
+
+/// Signature algorithm of tokens (RFC 7518). One key is used with both, so the published key set names neither.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Algorithm {
+    /// RSASSA-PSS, section 3.5.
+    Ps256,
+    /// RSASSA-PKCS1-v1_5, section 3.3: the only one that AWS and Google accept, and that Microsoft supports.
+    Rs256,
+}
+
+impl Algorithm {
+    const ALL: [Self; 2] = [Self::Ps256, Self::Rs256];
+
+    /// Returns `alg` for the header of a token.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Ps256 => "PS256",
+            Self::Rs256 => "RS256",
+        }
+    }
+
+    fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|algorithm| algorithm.name() == name)
+    }
+
+    /// Parses the query parameter `alg`; `None` if it is absent or empty.
+    ///
+    /// # Errors
+    /// 400 `InvalidInput` for another algorithm.
+    pub(super) fn requested(query: &Query) -> Result<Option<Self>> {
+        let Some(name) = query.get("alg").filter(|name| !name.is_empty()) else {
+            return Ok(None);
+        };
+        let wrong = || invalid(format!("Value for alg '{name}' is invalid: use PS256 or RS256."));
+        Self::from_name(name).map(Some).ok_or_else(wrong)
+    }
+
+    /// Returns the voted algorithm, by default RS256 (D45).
+    ///
+    /// # Errors
+    /// 500 if the setting is invalid.
+    pub(super) fn voted(tx: &mut Tx) -> Result<Self> {
+        let Some(name) = KEY.setting(tx, b"tokenAlgorithm") else {
+            return Ok(Self::Rs256);
+        };
+        Self::from_name(&name)
+            .ok_or_else(|| records::invalid_record(KEY.settings, format!("tokenAlgorithm is {name:?}")))
+    }
+
+    /// Signs a message.
+    pub(super) fn sign(self, key: &RsaKey, message: &[u8]) -> crypto::Result<Vec<u8>> {
+        match self {
+            Self::Ps256 => key.sign_pss(message),
+            Self::Rs256 => key.sign_pkcs1(message),
+        }
+    }
+}
+
+// Subjects: a token must not be taken for that of another contract (D36).
+
+/// Updates the index by subject after a delegation of a contract was set or removed. Other kinds of delegates are ignored.
+///
+/// # Errors
+/// 403 `SubjectNotAllowed` for a policy for another contract (D36); 500 if a record is invalid.
+pub(crate) fn update_subject_index(tx: &mut Tx, contract: &str, delegate: DelegateName<'_>, exists: bool) -> Result {
+    let DelegateName { kind: FEDERATION, id } = delegate else {
+        return Ok(());
+    };
+    if exists {
+        check_contract(tx, contract, id)?;
+    }
+    let mut contracts = contracts_with_subject(tx, id)?;
+    if contracts.iter().any(|one| one == contract) == exists {
+        return Ok(());
+    }
+    contracts.retain(|one| one != contract);
+    contracts.extend(exists.then(|| contract.to_owned()));
+    if contracts.is_empty() {
+        tx.remove(SUBJECTS, id.to_owned());
+    } else {
+        tx.put(SUBJECTS, id.to_owned(), to_js_text(&json!(contracts)));
+    }
+    Ok(())
+}
+
+/// Refuses a subject that is the id of another accepted contract, or that only another contract has a federation policy for. A
+/// contract can always use its own id, and those of the contracts that it replaced. `clock` is that of the node, in milliseconds
+/// since 1970.
+///
+/// # Errors
+/// 403 `SubjectNotAllowed` or `NotParty`
+fn check_subject(tx: &mut Tx, contract: &str, subject: &str, clock: u64) -> Result {
+    let own = terms::lineage(tx, contract)?;
+    if own.iter().any(|own| own == subject) {
+        return Ok(());
+    }
+    check_contract(tx, contract, subject)?;
+    if has_policy(tx, contract, subject, clock)? {
+        return Ok(());
+    }
+    for other in contracts_with_subject(tx, subject)? {
+        if !own.contains(&other) && has_policy(tx, &other, subject, clock)? {
+            return Err(not_allowed(format!(
+                "The subject '{subject}' has a federation policy for another contract, but not for contract \
+                 '{contract}'."
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn has_policy(tx: &mut Tx, contract: &str, subject: &str, clock: u64) -> Result<bool> {
+    Ok(!delegation::find(
+        tx,
+        contract,
+        DelegateName {
+            kind: FEDERATION,
+            id: subject,
+        },
+        clock,
+    )?
+    .claims
+    .is_empty())
+}
+
+/// Refuses a subject that is the id of another accepted contract, and any but the own id if some members with a vote are no
+/// parties of the contract: relying parties may trust the other subjects as those of the consortium.
+fn check_contract(tx: &mut Tx, contract: &str, subject: &str) -> Result {
+    if subject != contract {
+        terms::require_unanimous(tx, contract, &format!("The subject '{subject}'"))?;
+    }
+    if subject == contract || !tx.has(ACCEPTED_CONTRACTS, subject.as_bytes()) {
+        return Ok(());
+    }
+    Err(not_allowed(format!(
+        "Contract '{contract}' cannot request tokens for the subject '{subject}', which is the ID of another \
+         contract."
+    )))
+}
+
+fn not_allowed(message: String) -> ApiError {
+    ApiError::forbidden("SubjectNotAllowed", message)
+}
+
+fn contracts_with_subject(tx: &mut Tx, subject: &str) -> Result<Vec<String>> {
+    let Some(list) = records::get(tx, SUBJECTS, subject.as_bytes())? else {
+        return Ok(Vec::new());
+    };
+    let list = list
+        .as_array()
+        .and_then(|list| list.iter().map(|one| one.as_str().map(str::to_owned)).collect());
+    list.ok_or_else(|| records::invalid_record(SUBJECTS, format!("{subject} has no list of contracts")))
+}

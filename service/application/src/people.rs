@@ -1,0 +1,414 @@
+//! Personal data of invitations and identities: names and addresses that can be deleted.
+//!
+//! Signed proposals and the public tables stay in the ledger. They have a salted digest in place of each personal value, which
+//! any constitution stores like another text. The values are sent beside the signed request ([`PersonalData`]), checked against
+//! the digests, and kept in a private table. Readers of invitations and identities get the values. [`forget_unused`] deletes
+//! them.
+//!
+//! **Invariant:** a value is in the state only while an Open proposal, an invitation or an identity has its digest.
+//!
+//! **Invariant:** decisions depend on the digests alone, so they can be recomputed from public tables.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::hmac_sha256;
+use handler::{ApiError, Caller, Input, List, Output, Result};
+use kv::{State, Tx};
+use protocol::actions_in;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::{
+    proposals,
+    records::{
+        self, ACCEPTANCES, FINALIZED, INVITATIONS, JsonFields, OPEN_PROPOSALS, PROPOSALS, USER_IDENTITIES, invalid,
+        invitation_claims,
+    },
+};
+
+/// Private table: digest to `{salt, value}`.
+const PEOPLE: &str = "people";
+
+/// Records are padded to a multiple of this length, since the ledger shows the length of private data.
+const BLOCK: usize = 256;
+
+/// Begins a digest; 64 hexadecimal digits follow.
+const PREFIX: &str = "hmac-sha256:";
+
+const LENGTH: usize = PREFIX.len() + 64;
+
+/// Maximum number of digests in a proposal.
+pub const MAX_VALUES: usize = 1000;
+
+/// Maximum length of a personal value in bytes.
+pub const MAX_VALUE_BYTES: usize = 1024;
+
+/// A personal value with the salt of its digest.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Opening {
+    /// 32 bytes, hex.
+    salt: String,
+    value: String,
+}
+
+impl Opening {
+    /// Returns the stored value of a digest.
+    fn find(tx: &mut Tx, digest: &str) -> Result<Option<Self>> {
+        let Some(record) = tx.get(PEOPLE, digest.as_bytes()) else {
+            return Ok(None);
+        };
+        // The text of the parser could quote the record.
+        serde_json::from_slice(&record)
+            .map(Some)
+            .map_err(|_| records::invalid_record(PEOPLE, "malformed JSON"))
+    }
+
+    fn put(&self, tx: &mut Tx, digest: &str) {
+        let mut record = json!(self).to_string();
+        record.extend(std::iter::repeat_n(
+            ' ',
+            record.len().next_multiple_of(BLOCK) - record.len(),
+        ));
+        tx.put(PEOPLE, digest.to_owned(), record);
+    }
+
+    /// Whether the digest is that of this value in a field.
+    fn is_of(&self, field: &Field<'_>, digest: &str) -> bool {
+        let salt = hex::decode(&self.salt).ok().filter(|salt| salt.len() == 32);
+        salt.is_some_and(|salt| field.digest(&salt, &self.value) == digest)
+    }
+}
+
+/// Returns the content of a field with values in place of digests. Deleted values are left out.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn reveal(tx: &mut Tx, field: &Field<'_>, content: Value) -> Result<Option<Value>> {
+    let mut reveal = |value: Value| match value.as_str().filter(|text| is_digest(text)) {
+        None => Ok(Some(value)),
+        Some(digest) => {
+            let opening = Opening::find(tx, digest)?.filter(|opening| opening.is_of(field, digest));
+            Ok(opening.map(|opening| opening.value.into()))
+        }
+    };
+    let Value::Array(items) = content else {
+        return reveal(content);
+    };
+    let mut values = Vec::new();
+    for item in items {
+        // An invitation can have the same value twice, with different salts.
+        values.extend(reveal(item)?.filter(|value| !values.contains(value)));
+    }
+    Ok(Some(values.into()))
+}
+
+/// A personal data value and the digest that replaces it in a proposal.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct PersonalValue {
+    /// The HMAC-SHA-256 of `["invitation" or "identity", id, field, value]`, serialised as JSON without whitespace and
+    /// keyed with the salt.
+    #[schemars(extend("pattern" = "^hmac-sha256:[0-9a-f]{64}$"))]
+    digest: String,
+    #[schemars(extend("pattern" = "^[0-9a-f]{64}$"))]
+    salt: String,
+    #[schemars(length(max = MAX_VALUE_BYTES))]
+    value: String,
+}
+
+/// `GET /gov/members/proposals/{proposalId}/personal-data`: the values in place of which a proposal has digests, each with its
+/// salt. Deleted values are left out.
+///
+/// # Errors
+/// 404 `ProposalNotFound`.
+pub fn get_of_proposal(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<List<PersonalValue>>> {
+    let id = input.param("proposalId");
+    let unknown = || ApiError::not_found("ProposalNotFound", format!("Could not find proposal {id}."));
+    let proposal = records::parse(PROPOSALS, &tx.get(PROPOSALS, id.as_bytes()).ok_or_else(unknown)?)?;
+    let mut values = BTreeMap::new();
+    for (_, digest) in personal_fields(&proposal) {
+        if let Some(Opening { salt, value }) = Opening::find(tx, digest)? {
+            let digest = digest.to_owned();
+            values.insert(digest.clone(), PersonalValue { digest, salt, value });
+        }
+    }
+    Output::of(&List {
+        value: values.into_values().collect(),
+    })
+}
+
+// Digests in place of values.
+
+/// A record with personal data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PersonalRecord {
+    Invitation,
+    Identity,
+}
+
+/// The field that a value belongs to. It is part of the digest, so that a digest cannot be used elsewhere.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Field<'a> {
+    pub(crate) kind: PersonalRecord,
+    /// Id of the record.
+    pub(crate) id: &'a str,
+    pub(crate) name: &'a str,
+}
+
+impl Field<'_> {
+    /// Returns the digest of a value: HMAC-SHA-256, with the salt as key, of `["invitation" or "identity", id, name, value]` as
+    /// JSON without white space.
+    fn digest(&self, salt: &[u8], value: &str) -> String {
+        let kind = match self.kind {
+            PersonalRecord::Invitation => "invitation",
+            PersonalRecord::Identity => "identity",
+        };
+        let message = json!([kind, self.id, self.name, value]).to_string();
+        format!("{PREFIX}{}", hex::encode(hmac_sha256(salt, message.as_bytes())))
+    }
+}
+
+/// Whether a record has digests.
+pub(crate) fn has_digest(record: &[u8]) -> bool {
+    find_digests(record).next().is_some()
+}
+
+fn is_digest(text: &str) -> bool {
+    let is_digit = |digit: u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
+    text.strip_prefix(PREFIX)
+        .is_some_and(|digits| digits.len() == 64 && digits.bytes().all(is_digit))
+}
+
+/// Returns the digests in a text of any format.
+fn find_digests(text: &[u8]) -> impl Iterator<Item = &str> {
+    let text = std::str::from_utf8(text).unwrap_or_default();
+    text.match_indices(PREFIX)
+        .filter_map(|(at, _)| text.get(at..at + LENGTH))
+        .filter(|digest| is_digest(digest))
+}
+
+/// Returns the digests in the personal fields of a proposal.
+fn personal_fields(proposal: &Value) -> Vec<(Field<'_>, &str)> {
+    let mut found = Vec::new();
+    for action in actions_in(proposal) {
+        let (kind, id, fields) = match action.name {
+            "set_user_invitation_by_jwt_claims" => (PersonalRecord::Invitation, "invitationId", "claims"),
+            "set_user_identity" => (PersonalRecord::Identity, "id", "data"),
+            _ => continue,
+        };
+        let Some(id) = action.text(id) else { continue };
+        let fields = action.arguments.get(fields).and_then(Value::as_object);
+        for (name, content) in fields.into_iter().flatten() {
+            let values = content.as_array().map_or(std::slice::from_ref(content), Vec::as_slice);
+            let digests = values.iter().filter_map(Value::as_str).filter(|text| is_digest(text));
+            found.extend(digests.map(|digest| (Field { kind, id, name }, digest)));
+        }
+    }
+    found
+}
+
+// Deletion.
+
+/// Returns the seqno of the last transaction that may have ended the need for a value; `None` without values. Only decisions
+/// change invitations and identities: each one removes an open proposal, or accepts a new one.
+#[must_use]
+pub fn last_change(state: &State) -> Option<u64> {
+    let changed = [PROPOSALS, OPEN_PROPOSALS].map(|table| state.changed(table).seqno);
+    changed.into_iter().max().filter(|_| !state.is_empty(PEOPLE))
+}
+
+/// Whether [`forget_unused`] would delete something.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub fn has_unused(state: State) -> Result<bool> {
+    let mut tx = Tx::new(state);
+    forget_unused(&mut tx)?;
+    Ok(!tx.is_read_only())
+}
+
+/// Deletes the personal values that are not needed any more: those of removed invitations and identities, of replaced claims and
+/// data, of proposals that were not accepted, and of invitations whose user was removed. Writes nothing if there are none.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub fn forget_unused(tx: &mut Tx) -> Result<Output> {
+    let stored = tx.entries(PEOPLE);
+    if !stored.is_empty() {
+        let used = digests_in_use(tx)?;
+        for (digest, _) in stored {
+            if !used.contains(&records::lossy(&digest)) {
+                tx.remove(PEOPLE, digest);
+            }
+        }
+    }
+    Ok(Output::empty())
+}
+
+fn digests_in_use(tx: &mut Tx) -> Result<BTreeSet<String>> {
+    let mut used = BTreeSet::new();
+    let mut add = |text: &[u8]| used.extend(find_digests(text).map(str::to_owned));
+    proposals::open_texts(tx)?.iter().for_each(|text| add(text));
+    let mut users = BTreeSet::new();
+    let mut answered = BTreeSet::new();
+    for (id, record) in tx.entries(USER_IDENTITIES) {
+        add(&record);
+        let record = records::parse(USER_IDENTITIES, &record)?;
+        answered.extend(record.text("invitationId").map(str::to_owned));
+        users.insert(records::lossy(&id));
+    }
+    for (id, _) in tx.entries(INVITATIONS) {
+        let id = records::lossy(&id);
+        let accepted = records::get(tx, ACCEPTANCES, id.as_bytes())?;
+        let accepted_by = accepted
+            .as_ref()
+            .and_then(|accepted| accepted.pointer("/userInfo/userId")?.as_str());
+        let has_user = answered.contains(&id) || accepted_by.is_some_and(|user| users.contains(user));
+        // The invitation of a removed user stays as a record that it was settled.
+        if has_user || !tx.has(FINALIZED, id.as_bytes()) {
+            tx.entries(&invitation_claims(&id))
+                .iter()
+                .for_each(|(_, values)| add(values));
+        }
+    }
+    Ok(used)
+}
+
+// Values that are sent with a proposal.
+
+/// Personal values that were sent beside a signed proposal.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct PersonalData {
+    /// Values by digest.
+    values: BTreeMap<String, Opening>,
+}
+
+/// Prints the number of values only.
+impl fmt::Debug for PersonalData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PersonalData({})", self.values.len())
+    }
+}
+
+impl PersonalData {
+    /// Parses a request, `{proposal, personalData: [{digest, salt, value}]}`, and returns the signed message with the values.
+    ///
+    /// # Errors
+    /// 401 `InvalidAuthenticationInfo` without a signed proposal; 400 `InvalidInput`.
+    pub fn read(input: &Input) -> Result<(Vec<u8>, Self)> {
+        let body = records::read_body(input)?;
+        let Some(message) = body.text("proposal") else {
+            let message =
+                "proposal is missing. It must contain the signed proposal as a base64-encoded COSE_Sign1 message.";
+            return Err(ApiError::new(401, "InvalidAuthenticationInfo", message));
+        };
+        let message = STANDARD
+            .decode(message)
+            .map_err(|why| invalid(format!("proposal is not valid base64: {why}.")))?;
+        let mut values = BTreeMap::new();
+        let sent = match body.get("personalData") {
+            None => &[][..],
+            Some(Value::Array(sent)) => sent,
+            Some(_) => return Err(invalid("personalData must be an array.")),
+        };
+        for (at, value) in sent.iter().enumerate() {
+            let text = |name: &str| {
+                let text = value.text(name).map(str::to_owned);
+                text.ok_or_else(|| invalid(format!("personalData[{at}].{name} must be a string.")))
+            };
+            let digest = text("digest")?;
+            let opening = Opening {
+                salt: text("salt")?,
+                value: text("value")?,
+            };
+            if opening.value.len() > MAX_VALUE_BYTES {
+                let length = opening.value.len();
+                let message = format!(
+                    "personalData[{at}].value is {length} bytes long, but the limit is {MAX_VALUE_BYTES} bytes."
+                );
+                return Err(invalid(message));
+            }
+            if values.insert(digest, opening).is_some() {
+                return Err(invalid(format!(
+                    "personalData[{at}].digest duplicates the digest of an earlier entry."
+                )));
+            }
+        }
+        Ok((message, Self { values }))
+    }
+
+    /// Stores the values of a proposal that [`check_proposal`] has accepted.
+    pub fn store(&self, tx: &mut Tx) {
+        self.values.iter().for_each(|(digest, opening)| opening.put(tx, digest));
+    }
+}
+
+/// Checks that each digest in the personal fields of a new proposal has a value: one that was sent with it, or one that is
+/// stored for the same field of the same record. Otherwise nobody could accept the invitation. `payload` is the text of the
+/// proposal.
+///
+/// Audits do not repeat this check, since it reads a private table.
+///
+/// # Errors
+/// 400 `PersonalDataMissing`, `PersonalDataMismatch` or `InvalidInput`.
+pub fn check_proposal(tx: &mut Tx, payload: &[u8], proposal: &Value, sent: &PersonalData) -> Result {
+    let literal: BTreeSet<&str> = find_digests(payload).collect();
+    let fields = personal_fields(proposal);
+    if fields.len() > MAX_VALUES {
+        let message = format!(
+            "The proposal contains {} digests, but the limit is {MAX_VALUES}.",
+            fields.len()
+        );
+        return Err(invalid(message));
+    }
+    let mut unused: BTreeSet<&str> = sent.values.keys().map(String::as_str).collect();
+    for (field, digest) in fields {
+        unused.remove(digest);
+        let id = field.id;
+        let name = field.name;
+        if name == "tenantId" {
+            let message =
+                format!("data.tenantId of {id:?} cannot be a digest because it is compared with token claims.");
+            return Err(invalid(message));
+        }
+        // The search for digests in use reads the text, not the JSON.
+        if !literal.contains(digest) {
+            return Err(invalid(format!(
+                "The digest in {name} of {id:?} must not contain escape sequences."
+            )));
+        }
+        let opening = match sent.values.get(digest) {
+            Some(opening) => Some(opening.clone()),
+            None => Opening::find(tx, digest)?,
+        };
+        let refuse = |code, why: &str| Err(ApiError::bad_request(code, format!("{name} of {id:?}: {why}")));
+        match opening {
+            None => {
+                return refuse(
+                    "PersonalDataMissing",
+                    "the proposal contains a digest, but the request does not include its value.",
+                );
+            }
+            Some(opening) if !opening.is_of(&field, digest) => {
+                return refuse(
+                    "PersonalDataMismatch",
+                    "the digest does not match the value for this field and ID.",
+                );
+            }
+            Some(_) => {}
+        }
+    }
+    match unused.first() {
+        None => Ok(()),
+        Some(digest) => Err(invalid(format!(
+            "personalData contains a value for digest {digest:?}, which does not appear in the proposal."
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,211 @@
+//! The Open proposals of the consortium, searched for actions on contracts and documents, and the history of a proposal.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use handler::{Caller, Described, Input, Output, Result};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde_json::{Value, json};
+
+use crate::{
+    authorisation::authorise,
+    history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode, respond_page},
+    records::{self, JsonFields, OPEN_PROPOSALS, PROPOSALS, PROPOSALS_INFO},
+};
+
+/// An action that accepts a contract or document: its name, and the names of its arguments for id and content.
+#[derive(Clone, Copy)]
+pub(crate) struct AcceptAction {
+    action: &'static str,
+    id: &'static str,
+    content: &'static str,
+}
+
+pub(crate) const CONTRACT: AcceptAction = AcceptAction {
+    action: "set_contract",
+    id: "contractId",
+    content: "contract",
+};
+
+pub(crate) const MEMBER_DOCUMENT: AcceptAction = AcceptAction {
+    action: "set_member_document",
+    id: "documentId",
+    content: "document",
+};
+
+/// A contract or document in an Open proposal.
+pub(crate) struct ProposedContent {
+    pub(crate) proposal_id: String,
+    /// The proposed content.
+    pub(crate) content: Value,
+}
+
+/// Returns the contracts or documents in Open proposals, by id. If several proposals have the same id, the last one counts.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn proposed(tx: &mut Tx, accept: AcceptAction) -> Result<BTreeMap<String, ProposedContent>> {
+    let mut found = BTreeMap::new();
+    for (proposal_id, mut args) in open_actions(tx, accept.action)? {
+        let Some(id) = text(&args, accept.id) else { continue };
+        let content = args.get_mut(accept.content).map(Value::take).unwrap_or_default();
+        found.insert(id, ProposedContent { proposal_id, content });
+    }
+    Ok(found)
+}
+
+/// Returns the ids of the Open proposals with an action of this name for a contract.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn proposals_for(tx: &mut Tx, action: &str, contract: &str) -> Result<Vec<String>> {
+    let actions = open_actions(tx, action)?.into_iter();
+    let mut ids: Vec<String> = actions
+        .filter(|(_, args)| text(args, CONTRACT.id).as_deref() == Some(contract))
+        .map(|(id, _)| id)
+        .collect();
+    ids.dedup();
+    Ok(ids)
+}
+
+/// An Open proposal.
+pub(crate) struct OpenProposal {
+    pub(crate) id: String,
+    /// Member id.
+    pub(crate) proposer: String,
+    pub(crate) actions: Vec<Value>,
+}
+
+/// Returns the Open proposals that have no ballot of a member.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn without_ballot_of(tx: &mut Tx, member: &str) -> Result<Vec<OpenProposal>> {
+    let mut found = Vec::new();
+    for (id, _) in tx.entries(OPEN_PROPOSALS) {
+        let Some(info) = records::get(tx, PROPOSALS_INFO, &id)? else {
+            continue;
+        };
+        let has_voted = info.get("ballots").is_some_and(|ballots| ballots.get(member).is_some());
+        if has_voted || info.get("state").is_none_or(|state| state != "Open") {
+            continue;
+        }
+        let mut proposal = records::get(tx, PROPOSALS, &id)?.unwrap_or_default();
+        let actions = match proposal.get_mut("actions").map(Value::take) {
+            Some(Value::Array(actions)) => actions,
+            _ => Vec::new(),
+        };
+        let proposer = text(&info, "proposer_id").unwrap_or_default();
+        found.push(OpenProposal {
+            id: records::lossy(&id),
+            proposer,
+            actions,
+        });
+    }
+    Ok(found)
+}
+
+/// Returns the texts of the Open proposals.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn open_texts(tx: &mut Tx) -> Result<Vec<Bytes>> {
+    let mut texts = Vec::new();
+    for (id, _) in tx.entries(OPEN_PROPOSALS) {
+        if is_open(tx, &id)? {
+            texts.extend(tx.get(PROPOSALS, &id));
+        }
+    }
+    Ok(texts)
+}
+
+/// Returns the arguments of all actions of this name in Open proposals, with the id of the proposal.
+pub(crate) fn open_actions(tx: &mut Tx, name: &str) -> Result<Vec<(String, Value)>> {
+    let mut found = Vec::new();
+    for (id, _) in tx.entries(OPEN_PROPOSALS) {
+        let Some(text) = tx.get(PROPOSALS, &id).filter(|text| may_have(text, name)) else {
+            continue;
+        };
+        if is_open(tx, &id)? {
+            let proposal = records::parse(PROPOSALS, &text)?;
+            found.extend(actions(proposal, name).map(|args| (records::lossy(&id), args)));
+        }
+    }
+    Ok(found)
+}
+
+/// Returns whether a proposal can have an action of this name, without parsing it. Unauthenticated callers can read open
+/// proposals, and each member may have megabytes of them: a search takes a small part of the time of parsing. JSON encodes a
+/// letter of a name as itself or as `\u` and digits.
+fn may_have(proposal: &[u8], action: &str) -> bool {
+    std::str::from_utf8(proposal).map_or(true, |text| text.contains(action) || text.contains("\\u"))
+}
+
+fn text(args: &Value, name: &str) -> Option<String> {
+    args.text(name).map(str::to_owned)
+}
+
+/// Returns whether the record of a proposal has the state Open. The index can be outdated.
+pub(crate) fn is_open(tx: &mut Tx, proposal_id: &[u8]) -> Result<bool> {
+    let record = records::get(tx, PROPOSALS_INFO, proposal_id)?;
+    Ok(record.is_some_and(|record| record.get("state").is_some_and(|state| state == "Open")))
+}
+
+/// Returns the arguments of the actions of this name. Actions whose name is not a string were not validated and are ignored.
+fn actions(mut proposal: Value, name: &str) -> impl Iterator<Item = Value> {
+    let actions = match proposal.get_mut("actions").map(Value::take) {
+        Some(Value::Array(actions)) => actions,
+        _ => Vec::new(),
+    };
+    actions.into_iter().filter_map(move |mut action| {
+        let wanted = action.text("name") == Some(name);
+        action.get_mut("args").filter(|_| wanted).map(Value::take)
+    })
+}
+
+// The history of states.
+
+/// `GET /app/proposals/{proposalId}/historical?from_seqno=&to_seqno=&max_seqno_per_page=`
+pub const HISTORY: HistoryEndpoint = HistoryEndpoint {
+    location,
+    respond,
+    entry: |_, _, input, write| entry(input, write),
+    body: HistoryPage::<ProposalChange>::schema,
+};
+
+/// A change in a proposal's state.
+#[derive(JsonSchema)]
+#[schemars(rename_all = "camelCase")]
+pub struct ProposalChange {
+    /// The sequence number of the transaction that changed the state.
+    pub seqno: u64,
+    /// The proposal ID.
+    pub proposal_id: String,
+    /// The new state.
+    #[schemars(extend("enum" = ["Open", "Accepted", "Withdrawn", "Rejected", "Failed", "Dropped"]))]
+    pub proposal_state: String,
+}
+
+fn location(input: &Input) -> (String, Vec<u8>) {
+    (PROPOSALS_INFO.to_owned(), input.param("proposalId").into())
+}
+
+/// Returns a page of states.
+///
+/// # Errors
+/// As [`authorise`]; 400 `InvalidQueryParameterValue` that names the parameter (D4); an error of the ledger.
+fn respond(tx: &mut Tx, caller: &Caller, input: &Input, writes: &dyn WriteHistory) -> Result<Output, HistoryError> {
+    authorise(tx, caller)?;
+    let path = format!("/app/proposals/{}/historical", encode(input.param("proposalId")));
+    respond_page(input, writes, |write| entry(input, write), &path, "")
+}
+
+fn entry(input: &Input, write: &Write) -> Result<Value> {
+    let record = records::parse(PROPOSALS_INFO, &write.value)?;
+    let id = input.param("proposalId");
+    Ok(json!({ "seqno": write.seqno, "proposalId": id, "proposalState": record.get("state") }))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,389 @@
+//! Questions: approved analyses with values, which members ask and clean rooms answer.
+//!
+//! 1. A member signs analysis and values ([`ask`]). The service checks who asks, the ranges of the values, and what is left of the budgets,
+//!    less what other questions will take.
+//! 2. A clean room finds the question ([`list_open`]). If it cannot begin, it says why with a code ([`fail`]), and nothing is charged.
+//! 3. It begins ([`begin`]), which charges the budgets, and only then reads a row.
+//! 4. It answers ([`answer()`]). The answer is a result with the id of the question, which its reviewers approve ([`crate::results`]).
+//!
+//! **Invariant:** a question is charged once, in the transaction that begins it, and has one answer. So a clean room that was started again
+//! may compute again, and neither a failure nor a lost answer brings a second one for the same amount.
+//!
+//! A question ends by itself (`state`), as time is judged for all terms. Consent and terms are asked when it is asked,
+//! begun and answered, so what was withdrawn or has ended meanwhile counts. Until it is begun, its asker must still be one.
+//! Consent to its analysis and its tables is checked again whenever the answer is reviewed, approved or opened (`consent`).
+//! Questions do not move to a contract that replaces this one, nor does a recovered service have those that its files lack: they are asked
+//! again.
+
+mod answer;
+pub mod audit;
+mod consent;
+mod state;
+
+use std::collections::BTreeMap;
+
+use handler::{ApiError, Caller, Input, Output, Request, Result};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::{
+    analyses::{self, Approved},
+    attested::{
+        AdmittedRequest, AttestedContext, AttestedRequest, AttestedResult, KeyBinding,
+        bodies::{WithEvidence, WithSignedData},
+        proof_of,
+    },
+    authorisation::{authorise, require_active_member},
+    charges,
+    option_status::require_consent,
+    records::{self, invalid},
+    results, signed_message,
+    terms::{self, Lineage, spending, spending::Amounts},
+    uptime::Instant,
+};
+pub use answer::answer;
+pub(crate) use consent::require_data_consent;
+pub(crate) use state::is_asked;
+use state::{Failure, QuestionRecord, QuestionState};
+
+/// Questions of a contract that have no answer yet.
+const MAX_OPEN: usize = 100;
+
+/// Longest signed question, in bytes. An analysis has at most 32 parameters.
+const MAX_REQUEST_BYTES: usize = 48 << 10;
+
+/// Type of the signed message.
+const MESSAGE_TYPE: &str = "result_question";
+
+/// A question and its current status.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Question")]
+pub struct QuestionStatus {
+    id: String,
+    state: QuestionState,
+    /// The ID of the member who asked the question.
+    by: String,
+    /// The ID of the document that contains the analysis.
+    analysis: String,
+    /// The SHA-256 hash of the analysis document's data.
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    digest: String,
+    /// The parameter values.
+    parameters: Map<String, Value>,
+    /// When the question was asked.
+    #[schemars(extend("format" = "date-time"))]
+    time: String,
+    /// When a clean room started work on the question.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    begun: Option<String>,
+    /// The reason why no clean room could start work on the question.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<Failure>,
+}
+
+/// A contract's questions.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+pub struct Questions {
+    value: Vec<QuestionStatus>,
+}
+
+/// The document that an asker signs.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct SignedQuestion {
+    contract_id: String,
+    question_id: String,
+    analysis: String,
+    digest: String,
+    parameters: Map<String, Value>,
+}
+
+impl SignedQuestion {
+    /// Reads a question that the holder of a certificate (PEM) has signed.
+    ///
+    /// # Errors
+    /// A text that completes "the signed question …".
+    fn read(message: &[u8], (contract, id): (&str, &str), member: &str, certificate: &str) -> Result<Self, String> {
+        let payload = signed_message::verify(message, MESSAGE_TYPE, member, certificate)?;
+        let payload = payload.ok_or("is not JSON")?;
+        let question = Self::deserialize(payload).map_err(|why| format!("is malformed: {why}"))?;
+        if question.contract_id != contract || question.question_id != id {
+            return Err(format!(
+                "refers to question {:?} in contract {:?} instead of {id:?} in {contract:?}",
+                question.question_id, question.contract_id
+            ));
+        }
+        Ok(question)
+    }
+}
+
+/// A new question.
+#[derive(JsonSchema)]
+pub struct NewQuestion {
+    /// A COSE_Sign1 message of type `result_question` over `{contractId, questionId, analysis, digest, parameters}`,
+    /// signed by the member who asks.
+    #[schemars(extend("format" = "byte"))]
+    pub request: String,
+}
+
+// The asker.
+
+/// `PUT /app/contracts/{contractId}/questions/{questionId}`: asks an approved analysis with values, `{request}`. `request` is the signed
+/// question in base64. The same question can be repeated, for example if the response was lost.
+///
+/// # Errors
+/// 403 `CallerNotAuthorized`; 400 `InvalidInput` or `QuestionInvalid`; 409 `QuestionAlreadyAsked`; those of the consent and the terms of
+/// the contract and of the document; 403 `NotAsker`, `AnalysisEnded`, `ParameterNotApproved`, `OwnerNotAsked`, `BudgetExhausted`,
+/// `QuestionLimitReached`, `ResultLimitReached`, `ResultTermsMissing` or `ReviewerMissing`; 404 `BudgetNotFound`.
+pub fn ask(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, NewQuestion>,
+    context: &mut AttestedContext,
+) -> AttestedResult<QuestionStatus> {
+    require_active_member(tx, caller)?;
+    let contract = input.param("contractId");
+    let id = input.param("questionId");
+    results::check_id(id)?;
+    let request = signed_message::in_body(&records::read_body(&input)?, "question", MAX_REQUEST_BYTES)?;
+    let certificate = signed_message::certificate_of(tx, &caller.id);
+    let signed = SignedQuestion::read(&request, (contract, id), &caller.id, &certificate).map_err(question_invalid)?;
+    let time = terms::time(tx, contract, context.now())?;
+    let now = context.instant(time);
+    let asked = QuestionRecord::new(signed, &caller.id, &request, &now);
+    if let Some(known) = QuestionRecord::find(tx, contract, id)?.filter(|known| known.is_about_the_same(&asked)) {
+        return Ok(Output::of(&known.status(id, &now))?.into());
+    }
+    if is_asked(tx, contract, id) || results::is_announced(tx, contract, id) {
+        let message =
+            format!("Contract {contract} already has a question or result with ID '{id}'. Choose a different ID.");
+        return Err(ApiError::new(409, "QuestionAlreadyAsked", message).into());
+    }
+    let lineage = require_consent(tx, contract, context.now())?;
+    check_new(tx, &lineage, &asked, &now)?;
+    let mut output = Output::of(&asked.status(id, &now))?;
+    output.claims_digest = asked.write(tx, contract, id);
+    Ok(output.into())
+}
+
+/// 400 `QuestionInvalid`
+fn question_invalid(why: String) -> ApiError {
+    ApiError::bad_request("QuestionInvalid", format!("The signed question {why}."))
+}
+
+/// Refuses a new question that may not be asked now, or for whose answer there is no room.
+///
+/// # Errors
+/// As [`ask`].
+fn check_new(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &Instant) -> Result {
+    let contract = lineage.contract.as_str();
+    check(tx, lineage, question, now)?;
+    results::check_pending(tx, contract)?;
+    let reserved = reserved(tx, contract, now)?;
+    let amounts = analyses::amounts_of(tx, &question.analysis)?;
+    spending::check_left(tx, lineage, &amounts, &reserved)
+}
+
+/// Refuses a question that may not be asked now, or begun: by the approval of its analysis, by its asker and values, or because no answer
+/// could reach its recipients.
+///
+/// # Errors
+/// As [`ask`].
+fn check(tx: &mut Tx, lineage: &Lineage, question: &QuestionRecord, now: &Instant) -> Result {
+    let contract = lineage.contract.as_str();
+    let approved = Approved::read(tx, contract, &question.analysis)?;
+    if approved.digest != question.digest {
+        return Err(question_invalid(format!(
+            "refers to a different version of analysis {}, whose digest is {}",
+            question.analysis, approved.digest
+        )));
+    }
+    approved.check_asker(tx, &lineage.in_force, &question.by)?;
+    approved.analysis.check_run(now.date, true)?;
+    approved.analysis.check_parameters(&question.parameters)?;
+    approved.check_owners(tx, &lineage.in_force)?;
+    results::check_answerable(tx, contract)
+}
+
+/// Returns what the questions that wait for a clean room will charge.
+///
+/// # Errors
+/// 403 `QuestionLimitReached` if there are too many; 500 if a record is invalid.
+fn reserved(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Amounts> {
+    let open = QuestionRecord::open(tx, contract, now)?;
+    if open.len() >= MAX_OPEN {
+        let message = format!("Contract {contract} already has {MAX_OPEN} unanswered questions, which is the limit.");
+        return Err(ApiError::forbidden("QuestionLimitReached", message));
+    }
+    let mut asked: BTreeMap<String, u64> = BTreeMap::new();
+    for (_, question) in open
+        .into_iter()
+        .filter(|(_, question)| question.state == QuestionState::Asked)
+    {
+        *asked.entry(question.analysis).or_default() += 1;
+    }
+    let mut reserved = Amounts::new();
+    for (analysis, times) in asked {
+        for (name, amount) in analyses::amounts_of(tx, &analysis)? {
+            let sum = reserved.entry(name).or_default();
+            for _ in 0..times {
+                *sum = sum.plus(amount);
+            }
+        }
+    }
+    Ok(reserved)
+}
+
+/// `GET /app/contracts/{contractId}/questions`: the questions of a contract and what became of them.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn list_questions(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<Questions>> {
+    authorise(tx, caller)?;
+    let contract = input.param("contractId");
+    let now = Instant {
+        date: terms::time(tx, contract, input.now)?,
+        uptime: None,
+    };
+    let questions = QuestionRecord::all(tx, contract)?;
+    let value = questions
+        .iter()
+        .map(|(id, question)| question.status(id, &now))
+        .collect();
+    Output::of(&Questions { value })
+}
+
+// The clean room.
+
+/// `POST /app/contracts/{contractId}/questions`: the questions that have no answer yet, for a clean room that meets the policy of the
+/// contract. Nothing is recorded, so it may ask often.
+///
+/// # Errors
+/// Those of evidence.
+pub fn list_open(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, WithEvidence>,
+    context: &mut AttestedContext,
+) -> AttestedResult<Questions> {
+    let contract = input.param("contractId");
+    let request = AttestedRequest::read(caller, &input)?;
+    request.verify_binding(tx, context, contract, None, KeyBinding::None)?;
+    let now = context.instant(terms::time(tx, contract, context.now())?);
+    let open = QuestionRecord::open(tx, contract, &now)?;
+    let value = open.iter().map(|(id, question)| question.status(id, &now)).collect();
+    Ok(Output::of(&Questions { value })?.into())
+}
+
+/// `POST /app/contracts/{contractId}/questions/{questionId}/begin`: charges the budgets for a question, and returns what
+/// [`charges::run_analysis`] returns. Repeated, it charges nothing, and says so. The clean room signs `{}`.
+///
+/// # Errors
+/// Those of evidence and of the signature; 404 `QuestionNotFound`; 409 `QuestionAnswered`, `QuestionFailed` or `QuestionExpired`; as
+/// [`ask`], since what has changed since then counts; 403 `TableKeyDeleted`.
+pub fn begin(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, WithSignedData>,
+    context: &mut AttestedContext,
+) -> AttestedResult {
+    let (request, _) = charges::signed_request(tx, caller, &input, context)?;
+    let contract = request.contract();
+    let id = input.param("questionId");
+    let lineage = require_consent(tx, contract, context.now())?;
+    let now = context.instant(terms::time(tx, contract, context.now())?);
+    let question = QuestionRecord::require(tx, contract, id)?;
+    match question.state_at(&now) {
+        QuestionState::Asked => {
+            check(tx, &lineage, &question, &now)?;
+            require_data_consent(tx, contract, id)?;
+            question.begun(now.date).write(tx, contract, id);
+            charges::begin_question(tx, &request, context, question.run(id))
+        }
+        QuestionState::Begun => {
+            require_data_consent(tx, contract, id)?;
+            let charged = QuestionRecord::written(tx, contract, id);
+            charges::repeat_question(tx, &lineage, question.run(id), charged)
+        }
+        over => Err(is_over(id, over).into()),
+    }
+}
+
+/// `POST /app/contracts/{contractId}/questions/{questionId}/fail`: says why a clean room cannot begin with a question, with a code that
+/// all members read. Nothing is charged. The clean room signs `{code}`.
+///
+/// # Errors
+/// As [`begin`]; 400 `InvalidInput` for another code; 409 `QuestionBegun`.
+pub fn fail(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, WithSignedData>,
+    context: &mut AttestedContext,
+) -> AttestedResult<QuestionStatus> {
+    let (request, data) = charges::signed_request(tx, caller, &input, context)?;
+    let code = data.get("code").cloned().unwrap_or_default();
+    let failure =
+        Failure::deserialize(code).map_err(|why| invalid(format!("code is not a known failure code: {why}.")))?;
+    let contract = request.contract();
+    let id = input.param("questionId");
+    let now = context.instant(terms::time(tx, contract, context.now())?);
+    let question = QuestionRecord::require(tx, contract, id)?;
+    match question.state_at(&now) {
+        QuestionState::Asked => {}
+        QuestionState::Failed if question.failure == Some(failure) => {
+            return Ok(Output::of(&question.status(id, &now))?.into());
+        }
+        QuestionState::Begun => {
+            let message = format!(
+                "Question {id} has already been started and its budgets charged. Submit an answer that describes \
+                     the failure instead."
+            );
+            return Err(ApiError::new(409, "QuestionBegun", message).into());
+        }
+        over => return Err(is_over(id, over).into()),
+    }
+    let failed = QuestionRecord {
+        state: QuestionState::Failed,
+        failure: Some(failure),
+        ..question
+    };
+    settle(tx, context, &request, id, failed, &now)
+}
+
+/// Records how a clean room has ended a question, with what it has proven.
+fn settle(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    request: &AdmittedRequest,
+    id: &str,
+    question: QuestionRecord,
+    now: &Instant,
+) -> AttestedResult<QuestionStatus> {
+    let question = QuestionRecord {
+        room: Some(proof_of(tx, context, request, now.date)?),
+        ..question
+    };
+    let mut output = Output::of(&question.status(id, now))?;
+    output.claims_digest = question.write(tx, request.contract(), id);
+    Ok(output.into())
+}
+
+/// 409: the question has ended.
+fn is_over(id: &str, state: QuestionState) -> ApiError {
+    let (code, what) = match state {
+        QuestionState::Answered => ("QuestionAnswered", "has already been answered"),
+        QuestionState::Failed => ("QuestionFailed", "has already failed"),
+        _ => (
+            "QuestionExpired",
+            "has expired. The member who asked it can ask again with a new ID",
+        ),
+    };
+    ApiError::new(409, code, format!("Question {id} {what}."))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,83 @@
+//! The answer to a question: one JSON document, which becomes the encrypted content of a result.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::Zeroizing;
+use handler::{ApiError, Caller, Output, Request, Result};
+use kv::Tx;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+
+use super::{
+    QuestionStatus, is_over, require_data_consent, settle,
+    state::{QuestionRecord, QuestionState},
+};
+use crate::{
+    attested::{AttestedContext, AttestedResult, bodies::WithSignedData},
+    charges::signed_request,
+    option_status::require_consent,
+    records::{self, invalid},
+    results, terms,
+};
+
+/// Lengths of contents, in bytes. The length of an answer could tell how many groups it has.
+const SIZES: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
+
+/// `POST /app/contracts/{contractId}/questions/{questionId}/answer`: answers a question that was begun. The clean room signs `{content}`:
+/// the base64 of a JSON document that is filled up with spaces to 1, 4, 16 or 64 KiB. The first answer counts.
+///
+/// # Errors
+/// As [`super::begin`]; 400 `InvalidInput` for another content; 409 `QuestionNotBegun`.
+pub fn answer(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, WithSignedData>,
+    context: &mut AttestedContext,
+) -> AttestedResult<QuestionStatus> {
+    let (request, data) = signed_request(tx, caller, &input, context)?;
+    let content = content_of(&data)?;
+    let contract = request.contract();
+    let id = input.param("questionId");
+    require_consent(tx, contract, context.now())?;
+    let now = context.instant(terms::time(tx, contract, context.now())?);
+    let question = QuestionRecord::require(tx, contract, id)?;
+    match question.state_at(&now) {
+        QuestionState::Begun => require_data_consent(tx, contract, id)?,
+        // Repeated, since the response was lost.
+        QuestionState::Answered if results::is_answer(tx, contract, id, &content)? => {
+            return Ok(Output::of(&question.status(id, &now))?.into());
+        }
+        QuestionState::Asked => {
+            let message = format!("Question {id} has not been started. Start it first, which charges its budgets.");
+            return Err(ApiError::new(409, "QuestionNotBegun", message).into());
+        }
+        over => return Err(is_over(id, over).into()),
+    }
+    results::announce_answer(tx, context, (contract, id), &content)?;
+    let answered = QuestionRecord {
+        state: QuestionState::Answered,
+        ..question
+    };
+    settle(tx, context, &request, id, answered, &now)
+}
+
+/// Returns the content of an answer.
+///
+/// # Errors
+/// 400 `InvalidInput`. No text quotes the content.
+fn content_of(data: &Value) -> Result<Zeroizing<Vec<u8>>> {
+    let content = data.get("content").ok_or_else(|| invalid("content is missing."))?;
+    let content = STANDARD.decode(records::text(content, "content")?);
+    let content = content
+        .map(Zeroizing::new)
+        .map_err(|_| invalid("content is not valid base64."))?;
+    if !SIZES.contains(&content.len()) {
+        return Err(invalid(format!(
+            "content is {} bytes long. Pad it with spaces to 1024, 4096, 16384 or 65536 bytes.",
+            content.len()
+        )));
+    }
+    match serde_json::from_slice::<IgnoredAny>(&content) {
+        Ok(_) => Ok(content),
+        Err(_) => Err(invalid("content must be a single JSON document.")),
+    }
+}

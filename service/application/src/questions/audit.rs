@@ -1,0 +1,171 @@
+//! Check of questions for auditors: whether the service could write a record on the state before its transaction.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use handler::Result;
+use kv::Tx;
+use serde_json::Value;
+
+use super::{
+    SignedQuestion, check, check_new,
+    state::{QuestionRecord, QuestionState},
+};
+use crate::{
+    attested::policy_difference,
+    option_status::require_consent,
+    records::JsonFields,
+    results, signed_message,
+    terms::{self, Lineage},
+    uptime::Instant,
+};
+
+/// What a transaction has written about a question.
+#[derive(Debug, Clone, Copy)]
+pub struct QuestionStep<'a> {
+    /// Id of the contract.
+    pub contract: &'a str,
+    /// Id of the question.
+    pub id: &'a str,
+    /// Record in the table of questions ([`crate::QUESTIONS`]); `None` if it was removed.
+    pub written: Option<&'a [u8]>,
+    /// Record in the table of charges ([`crate::CHARGES`]).
+    pub charge: Option<&'a Value>,
+    /// Whether there is a new record of the result with the same id ([`crate::RESULTS`]).
+    pub has_result: bool,
+}
+
+/// Compares a step of a question with the state before: its asker has signed it, and could ask that; it was begun together with its charge,
+/// and has one answer. Returns a description of the first difference. The charge itself is compared by
+/// [`crate::charges::inconsistency`], and the result by [`crate::results::audit::inconsistency`].
+///
+/// # Errors
+/// 500 if a record of the state is invalid.
+pub fn inconsistency(tx: &mut Tx, step: QuestionStep<'_>) -> Result<Option<String>> {
+    let Some(written) = step.written else {
+        return Ok(Some("the question was removed".into()));
+    };
+    let after = match QuestionRecord::parse("questions", written) {
+        Ok(after) => after,
+        Err(why) => return Ok(Some(why.message)),
+    };
+    let charge = step.charge.filter(|charge| charge.text("question") == Some(step.id));
+    let Some(before) = QuestionRecord::find(tx, step.contract, step.id)? else {
+        if after.state != QuestionState::Asked {
+            return Ok(Some(format!(
+                "the question is in state {:?}, but was never asked",
+                after.state
+            )));
+        }
+        return asked(tx, step, &after);
+    };
+    match (before.state, after.state) {
+        (QuestionState::Asked, QuestionState::Begun) => begun(tx, step, &before, &after, charge),
+        (QuestionState::Asked, QuestionState::Failed) if charge.is_none() => settled(tx, step, before, &after),
+        (QuestionState::Begun, QuestionState::Answered) if !step.has_result => {
+            Ok(Some("the question was answered without a result".into()))
+        }
+        (QuestionState::Begun, QuestionState::Answered) => settled(tx, step, before, &after),
+        (from, to) => Ok(Some(format!("the question's state changed from {from:?} to {to:?}"))),
+    }
+}
+
+fn asked(tx: &mut Tx, step: QuestionStep<'_>, question: &QuestionRecord) -> Result<Option<String>> {
+    let contract = step.contract;
+    let asked_at = question.asked_at();
+    let clock = clock_of(&asked_at);
+    if asked_at.date != terms::time(tx, contract, clock)? {
+        return Ok(Some("the question is dated before the latest signed request".into()));
+    }
+    let message = STANDARD.decode(&question.request).unwrap_or_default();
+    let certificate = signed_message::certificate_of(tx, &question.by);
+    let signed = match SignedQuestion::read(&message, (contract, step.id), &question.by, &certificate) {
+        Ok(signed) => signed,
+        Err(why) => {
+            return Ok(Some(format!(
+                "the question attributed to member {} is forged: it {why}",
+                question.by
+            )));
+        }
+    };
+    if QuestionRecord::new(signed, &question.by, &message, &asked_at) != *question {
+        return Ok(Some("the record differs from the signed question".into()));
+    }
+    if results::is_announced(tx, contract, step.id) {
+        return Ok(Some("the question reuses the ID of an earlier result".into()));
+    }
+    let mut could_ask = || {
+        let lineage = require_consent(tx, contract, clock)?;
+        check_new(tx, &lineage, question, &asked_at)
+    };
+    Ok(could_ask().err().map(|why| why.message))
+}
+
+fn begun(
+    tx: &mut Tx,
+    step: QuestionStep<'_>,
+    before: &QuestionRecord,
+    after: &QuestionRecord,
+    charge: Option<&Value>,
+) -> Result<Option<String>> {
+    let Some(charge) = charge else {
+        return Ok(Some("the question was started without charging its budgets".into()));
+    };
+    let (time, _) = terms::recorded_time(charge);
+    let now = Instant::of_record(time.unwrap_or_default(), charge);
+    if before.begun(now.date) != *after {
+        return Ok(Some(
+            "the record contains changes that this step does not explain".into(),
+        ));
+    }
+    if before.state_at(&now) != QuestionState::Asked {
+        return Ok(Some("the question had expired".into()));
+    }
+    let is_same = charge.text("analysis") == Some(&before.analysis)
+        && charge.text("digest") == Some(&before.digest)
+        && charge.get("parameters").and_then(Value::as_object) == Some(&before.parameters);
+    if !is_same {
+        return Ok(Some("the charge does not match the question".into()));
+    }
+    let lineage = Lineage::read(tx, step.contract)?;
+    Ok(check(tx, &lineage, before, &now).err().map(|why| why.message))
+}
+
+/// Compares the end of a question, by a failure or an answer.
+fn settled(
+    tx: &mut Tx,
+    step: QuestionStep<'_>,
+    before: QuestionRecord,
+    after: &QuestionRecord,
+) -> Result<Option<String>> {
+    let room = Value::from(after.room.clone().unwrap_or_default());
+    let (time, clock) = terms::recorded_time(&room);
+    if time != Some(terms::time(tx, step.contract, clock)?) {
+        return Ok(Some(
+            "the record has no timestamp, or is dated before the latest signed request".into(),
+        ));
+    }
+    let now = Instant::of_record(time.unwrap_or_default(), &room);
+    if before.state_at(&now) == QuestionState::Expired {
+        return Ok(Some("the question had expired".into()));
+    }
+    let has_failed = after.state == QuestionState::Failed;
+    let expected = QuestionRecord {
+        state: after.state,
+        failure: after.failure,
+        room: after.room.clone(),
+        ..before
+    };
+    if expected != *after || has_failed != after.failure.is_some() {
+        return Ok(Some(
+            "the record contains changes that this step does not explain".into(),
+        ));
+    }
+    if !has_failed && let Err(why) = require_consent(tx, step.contract, clock) {
+        return Ok(Some(why.message));
+    }
+    policy_difference(tx, step.contract, &room, clock)
+}
+
+/// Returns the time of the node's clock that a recorded time stands for, in milliseconds since 1970.
+fn clock_of(time: &Instant) -> u64 {
+    u64::try_from(time.date.0).unwrap_or_default() * 1000
+}

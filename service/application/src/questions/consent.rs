@@ -1,0 +1,125 @@
+//! The consent that a question needs from its beginning until its answer is opened.
+//!
+//! Audits do not replay this check. It reads private tables, and ledgers of earlier releases have answers that would fail it.
+
+use std::collections::BTreeSet;
+
+use handler::{ApiError, Result};
+use kv::Tx;
+use serde_json::Value;
+
+use super::state::QuestionRecord;
+use crate::{
+    analyses::Approved,
+    authorisation::{PrincipalKind, stored_approvers},
+    drafts::USER_DOCUMENT,
+    records::{self, JsonFields},
+    runtime_options::require_document_consent,
+    secrets,
+};
+
+/// The language of the shipped clean room.
+const PEOPLE_1: &str = "people_1";
+
+/// Refuses to begin or answer a question, or to release its answer, while consent to its analysis or to one of its tables is withdrawn,
+/// or the key of one of its tables is deleted. `id` can be that of any result: a result that answers no question passes.
+///
+/// # Errors
+/// 403 `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`; 503 while an approver has not confirmed a restart or recovery.
+pub(crate) fn require_data_consent(tx: &mut Tx, contract: &str, id: &str) -> Result {
+    let Some(question) = QuestionRecord::find(tx, contract, id)? else {
+        return Ok(());
+    };
+    let approved = Approved::read(tx, contract, &question.analysis)?;
+    let (language, text) = approved.analysis.source();
+    let mut names = possible_table_names(language, text);
+    // A parameter can stand for a table.
+    names.extend(question.parameters.values().filter_map(Value::as_str).flat_map(words));
+    for name in names {
+        require_table_consent(tx, contract, name, &approved)?;
+    }
+    Ok(())
+}
+
+/// Checks the table with this name, if the contract has one.
+fn require_table_consent(tx: &mut Tx, contract: &str, name: &str, analysis: &Approved) -> Result {
+    let id = format!("{contract}.{name}");
+    let document = records::get(tx, USER_DOCUMENT.accepted, id.as_bytes())?.unwrap_or_default();
+    let data = document.pointer("/data/table/data").and_then(Value::as_str);
+    let Some(data) = data.filter(|_| document.text("contractId") == Some(contract)) else {
+        return Ok(());
+    };
+    // A clean room reads a table only if its owner has accepted the analysis. Other members and users can describe tables too, and
+    // must not be able to block a question that way.
+    let mut owners = stored_approvers(&document)?;
+    owners.retain(|owner| owner.kind == PrincipalKind::Member && analysis.is_accepted_by(&owner.id));
+    if owners.is_empty() {
+        return Ok(());
+    }
+    require_document_consent(tx, contract, &id)?;
+    let key_name = data.split_once('/').map_or(data, |(_, key_name)| key_name);
+    for owner in owners {
+        let secret = format!("{}_{key_name}", owner.id);
+        if secrets::is_deleted(tx, contract, &secret)? {
+            let message = format!(
+                "Member m[{}] has deleted the key for table {name}. Questions about this table and their answers are \
+                 blocked until that member stores the key again.",
+                owner.id
+            );
+            return Err(ApiError::forbidden("TableKeyDeleted", message));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the words of an analysis that could be table names. The service does not parse analyses, so this includes more words than
+/// the clean room reads as tables, and never fewer.
+fn possible_table_names<'a>(language: &str, text: &'a str) -> BTreeSet<&'a str> {
+    if language != PEOPLE_1 {
+        return words(text).collect();
+    }
+    // The clean room separates words and lines at more characters than Rust does, such as U+001F, so this splits at every character
+    // that cannot be in `TABLE.COLUMN`. Each line starts with a keyword or with a parameter.
+    let is_separator = |c: char| !is_name_char(c) && c != '.';
+    text.lines()
+        .flat_map(|line| line.split(is_separator).filter(|term| !term.is_empty()).skip(1))
+        .filter_map(|term| words(term).next())
+        .collect()
+}
+
+/// Splits text at the characters that a table name cannot contain.
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !is_name_char(c)).filter(|word| !word.is_empty())
+}
+
+fn is_name_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_'
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keywords_and_columns_are_not_table_names() {
+        let names = |language, text| Vec::from_iter(possible_table_names(language, text)).join(" ");
+        let text = "people in patients and claims\n  by visits.ward";
+        assert_eq!(names(PEOPLE_1, text), "and claims in patients visits");
+        assert_eq!(names("sql", "FROM main.visits,\"claims\""), "FROM claims main visits");
+    }
+
+    #[test]
+    fn no_separator_hides_a_table_name() {
+        let spaces = (char::MIN..='\u{3000}').filter(|c| c.is_whitespace() || c.is_control());
+        for space in spaces.filter(|c| *c != '\n') {
+            let text = "people in patients\nby claims.kind by visits.ward\n$keyword sales.day";
+            let text = text.replace(' ', &space.to_string());
+            let names = possible_table_names(PEOPLE_1, &text);
+            assert_eq!(
+                Vec::from_iter(names),
+                ["by", "claims", "in", "patients", "sales", "visits"],
+                "{space:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,255 @@
+//! Records of questions, and how their state follows from the time.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::{Digest, sha256};
+use handler::{ApiError, Result, to_js_text};
+use kv::{Tx, TxId};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::{QuestionStatus, SignedQuestion};
+use crate::{
+    charges::AskedRun,
+    records::{self, QUESTIONS},
+    terms::Moment,
+    uptime::Instant,
+};
+
+/// Seconds for which a question waits for a clean room. Then its budgets are free for others.
+const SECONDS_TO_BEGIN: i64 = 3600;
+
+/// Seconds for which a clean room that has begun can answer.
+const SECONDS_TO_ANSWER: i64 = 7 * 86_400;
+
+/// The state of a question.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub(super) enum QuestionState {
+    /// Waiting for a clean room to start work.
+    Asked,
+    /// A clean room has charged the budgets and is computing the answer.
+    Begun,
+    /// Answered. The answer is the result with the same ID.
+    Answered,
+    /// No clean room could start work on the question.
+    Failed,
+    /// No clean room started or answered the question in time. This state is derived from the current time and is not
+    /// recorded.
+    Expired,
+}
+
+/// The reason why a clean room cannot start work on a question. No data has been read at this point, and all members
+/// can see the code.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub(super) enum Failure {
+    /// The clean room cannot find a table's file.
+    DataMissing,
+    /// The key stored by the data owner does not decrypt the file.
+    KeyDoesNotOpen,
+    /// A data owner has withdrawn consent.
+    ConsentMissing,
+    /// The data owner has not accepted the table description.
+    TableNotAccepted,
+    /// The workload cannot interpret the analysis.
+    AnalysisNotUnderstood,
+    /// The analysis does not charge the budget of every table that it uses.
+    BudgetNotCharged,
+}
+
+/// Public record of a question.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct QuestionRecord {
+    pub(super) state: QuestionState,
+    /// Id of the asker.
+    pub(super) by: String,
+    /// Id of the document with the analysis.
+    pub(super) analysis: String,
+    /// SHA-256 of its data, in hexadecimal digits.
+    pub(super) digest: String,
+    pub(super) parameters: Map<String, Value>,
+    /// The signed message, in base64.
+    pub(super) request: String,
+    /// When it was asked.
+    pub(super) time: Moment,
+    /// Time since the machine was started at which it was asked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) uptime: Option<String>,
+    /// When a clean room has begun.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) begun: Option<Moment>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) failure: Option<Failure>,
+    /// What the clean room has proven that has answered or failed, and when. For the one that has begun, this is in the record of the charge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) room: Option<Map<String, Value>>,
+}
+
+impl QuestionRecord {
+    /// Returns the record of a question that is asked now.
+    pub(super) fn new(signed: SignedQuestion, by: &str, request: &[u8], now: &Instant) -> Self {
+        Self {
+            state: QuestionState::Asked,
+            by: by.to_owned(),
+            analysis: signed.analysis,
+            digest: signed.digest,
+            parameters: signed.parameters,
+            request: STANDARD.encode(request),
+            time: now.date,
+            uptime: now.uptime.as_ref().map(ToString::to_string),
+            begun: None,
+            failure: None,
+            room: None,
+        }
+    }
+
+    /// Returns when it was asked.
+    pub(super) fn asked_at(&self) -> Instant {
+        Instant::of_text(self.time, self.uptime.as_deref())
+    }
+
+    /// Returns the same question once a clean room has begun.
+    pub(super) fn begun(&self, time: Moment) -> Self {
+        Self {
+            state: QuestionState::Begun,
+            begun: Some(time),
+            ..self.clone()
+        }
+    }
+
+    /// Returns whether the same member has asked the same, with another signature perhaps.
+    pub(super) fn is_about_the_same(&self, other: &Self) -> bool {
+        self.by == other.by
+            && self.analysis == other.analysis
+            && self.digest == other.digest
+            && self.parameters == other.parameters
+    }
+
+    /// Returns the state at a time: a question that waits for too long has expired.
+    pub(super) fn state_at(&self, now: &Instant) -> QuestionState {
+        let is_open = match self.state {
+            QuestionState::Asked => now.is_within(SECONDS_TO_BEGIN, &self.asked_at()),
+            QuestionState::Begun => {
+                let begun = Instant::of_text(self.begun.unwrap_or(self.time), None);
+                now.is_within(SECONDS_TO_ANSWER, &begun)
+            }
+            settled => return settled,
+        };
+        if is_open { self.state } else { QuestionState::Expired }
+    }
+
+    /// Returns what members and clean rooms may know, which is all but the signature.
+    pub(super) fn status(&self, id: &str, now: &Instant) -> QuestionStatus {
+        QuestionStatus {
+            id: id.to_owned(),
+            state: self.state_at(now),
+            by: self.by.clone(),
+            analysis: self.analysis.clone(),
+            digest: self.digest.clone(),
+            parameters: self.parameters.clone(),
+            time: self.time.to_string(),
+            begun: self.begun.map(|time| time.to_string()),
+            failure: self.failure,
+        }
+    }
+
+    /// Returns the run that the question asks for.
+    pub(super) fn run<'a>(&'a self, id: &'a str) -> AskedRun<'a> {
+        AskedRun {
+            question: id,
+            document: &self.analysis,
+            parameters: &self.parameters,
+        }
+    }
+
+    pub(super) fn parse(table: &str, bytes: &[u8]) -> Result<Self> {
+        serde_json::from_slice(bytes).map_err(|why| records::invalid_record(table, why))
+    }
+
+    /// Reads a question.
+    ///
+    /// # Errors
+    /// 500 if the record is invalid.
+    pub(super) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
+        let table = table(contract);
+        tx.get(&table, id.as_bytes())
+            .map(|bytes| Self::parse(&table, &bytes))
+            .transpose()
+    }
+
+    /// Reads a question that must exist.
+    ///
+    /// # Errors
+    /// 404 `QuestionNotFound`; 500 if the record is invalid.
+    pub(super) fn require(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
+        Self::find(tx, contract, id)?.ok_or_else(|| {
+            let message = format!("Contract {contract} has no question with ID '{id}'.");
+            ApiError::not_found("QuestionNotFound", message)
+        })
+    }
+
+    /// Returns all questions of a contract with their ids.
+    ///
+    /// # Errors
+    /// 500 if a record is invalid.
+    pub(super) fn all(tx: &mut Tx, contract: &str) -> Result<Vec<(String, Self)>> {
+        let table = table(contract);
+        let mut questions = Vec::new();
+        for (id, record) in tx.entries(&table) {
+            questions.push((records::lossy(&id), Self::parse(&table, &record)?));
+        }
+        Ok(questions)
+    }
+
+    /// Returns the questions without an answer. Clean rooms ask for them all the time, and most have one, so of these only the state is
+    /// read.
+    ///
+    /// # Errors
+    /// 500 if a record is invalid.
+    pub(super) fn open(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Vec<(String, Self)>> {
+        #[derive(Deserialize)]
+        struct OnlyState {
+            state: QuestionState,
+        }
+        let is_open = |state: QuestionState| matches!(state, QuestionState::Asked | QuestionState::Begun);
+        let table = table(contract);
+        let mut open = Vec::new();
+        for (id, record) in tx.entries(&table) {
+            let known: OnlyState =
+                serde_json::from_slice(&record).map_err(|why| records::invalid_record(&table, why))?;
+            if !is_open(known.state) {
+                continue;
+            }
+            let question = Self::parse(&table, &record)?;
+            if is_open(question.state_at(now)) {
+                open.push((records::lossy(&id), question));
+            }
+        }
+        Ok(open)
+    }
+
+    /// Returns the transaction that has changed a question last.
+    pub(super) fn written(tx: &mut Tx, contract: &str, id: &str) -> Option<TxId> {
+        tx.written(&table(contract), id.as_bytes())
+    }
+
+    /// Writes the record, and returns its digest.
+    pub(super) fn write(&self, tx: &mut Tx, contract: &str, id: &str) -> Digest {
+        let text = to_js_text(&json!(self));
+        let digest = sha256(text.as_bytes());
+        tx.put(&table(contract), id.to_owned(), text);
+        digest
+    }
+}
+
+/// Returns whether a contract has a question with this id.
+pub(crate) fn is_asked(tx: &mut Tx, contract: &str, id: &str) -> bool {
+    tx.has(&table(contract), id.as_bytes())
+}
+
+/// Returns the table of the questions of a contract.
+fn table(contract: &str) -> String {
+    format!("{QUESTIONS}{contract}")
+}

@@ -1,0 +1,75 @@
+//! Reminds members to prove that they can open their recovery share. `governance` records the proofs.
+
+use crypto::{Certificate, sha256};
+use handler::Result;
+use kv::{Tx, UNIT_KEY};
+use ledger::{shares::RecoveryShares, tables};
+use protocol::{Rehearsal, tables::RECOVERY_REHEARSALS};
+
+use crate::records::{self, JsonFields};
+
+/// Seconds after which a member is reminded: eleven months.
+const REMIND_AFTER: i64 = 335 * 86_400;
+
+/// Seconds after which the members of a new service are reminded. Its certificate tells when it began.
+const FIRST_AFTER: i64 = 30 * 86_400;
+
+/// Returns when a member has last shown that its present key opens its share, in seconds since 1970.
+fn last(tx: &mut Tx, member: &str) -> Result<Option<i64>> {
+    let Some(record) = tx.get(RECOVERY_REHEARSALS, member.as_bytes()) else {
+        return Ok(None);
+    };
+    let rehearsal: Rehearsal =
+        serde_json::from_slice(&record).map_err(|why| records::invalid_record(RECOVERY_REHEARSALS, why))?;
+    let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member.as_bytes());
+    let is_valid = key.is_some_and(|key| rehearsal.proves(&hex::encode(sha256(&key))));
+    Ok(is_valid.then_some(rehearsal.at))
+}
+
+/// Returns whether a member has a recovery share and should rehearse with it. `now` is in seconds since 1970.
+pub(crate) fn is_due(tx: &mut Tx, member: &str, now: i64) -> Result<bool> {
+    let issued = tx.get(tables::RECOVERY_SHARES, &UNIT_KEY);
+    let issued = issued.and_then(|issued| RecoveryShares::from_json(&issued).ok());
+    if !issued.is_some_and(|issued| issued.encrypted_shares.contains_key(member)) {
+        return Ok(false);
+    }
+    if let Some(last) = last(tx, member)? {
+        return Ok(now > last.saturating_add(REMIND_AFTER));
+    }
+    let service = records::get(tx, tables::SERVICE_INFO, &UNIT_KEY)?;
+    let certificate = service.as_ref().and_then(|service| service.text("cert"));
+    let began = certificate.and_then(|pem| Some(Certificate::from_pem(pem).ok()?.not_before()));
+    Ok(began.is_some_and(|began| now > began.saturating_add(FIRST_AFTER)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::world;
+
+    const HOLDER: &str = "active";
+
+    /// Returns a service in which one member has a share, and has rehearsed on the first day of 1970.
+    fn rehearsed() -> Tx {
+        let mut tx = world();
+        let shares = json!({ "encrypted_shares": { HOLDER: "" }, "wrapped_latest_ledger_secret": "" });
+        tx.put(tables::RECOVERY_SHARES, UNIT_KEY.to_vec(), shares.to_string());
+        tx.put(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, HOLDER, "a key");
+        let record = json!({ "at": 0, "key": hex::encode(sha256(b"a key")), "request": "" });
+        tx.put(RECOVERY_REHEARSALS, HOLDER, record.to_string());
+        tx
+    }
+
+    #[test]
+    fn members_are_reminded_after_eleven_months_and_of_a_new_key() {
+        let mut tx = rehearsed();
+        assert_eq!(is_due(&mut tx, HOLDER, REMIND_AFTER), Ok(false));
+        assert_eq!(is_due(&mut tx, HOLDER, REMIND_AFTER + 1), Ok(true));
+        assert_eq!(is_due(&mut tx, "other", REMIND_AFTER + 1), Ok(false), "without a share");
+        assert_eq!(last(&mut tx, HOLDER), Ok(Some(0)));
+        tx.put(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, HOLDER, "another key");
+        assert_eq!(last(&mut tx, HOLDER), Ok(None));
+    }
+}

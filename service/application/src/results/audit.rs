@@ -1,0 +1,158 @@
+//! Check of the steps of results for auditors: whether the service could take a step on the state before its transaction.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use handler::Result;
+use kv::Tx;
+use protocol::ResultTerms;
+use serde_json::Value;
+
+use super::{
+    review::Subject,
+    state::{Action, Decision, ResultRecord, ResultState, Verdict},
+};
+use crate::{
+    authorisation::Principal,
+    option_status::{self, EXECUTION},
+    records::{self, JsonFields, MEMBERS_INFO},
+    signed_message, terms,
+};
+
+/// Compares a record of [`crate::RESULT_STEPS`], and the record of [`crate::RESULTS`] that its transaction wrote, with the state
+/// before. Returns a description of the first difference; for an approval or rejection, that covers the signature of the
+/// reviewer.
+///
+/// # Errors
+/// 500 if a record of the state is invalid.
+pub fn inconsistency(tx: &mut Tx, contract: &str, step: &Value, written: Option<&[u8]>) -> Result<Option<String>> {
+    let (time, clock) = terms::recorded_time(step);
+    if time != Some(terms::time(tx, contract, clock)?) {
+        return Ok(Some(
+            "the record has no timestamp, or is dated before the latest signed request".into(),
+        ));
+    }
+    if !option_status::has_consent(tx, contract, EXECUTION, clock)? {
+        return Ok(Some("execution of the contract did not have consent".into()));
+    }
+    let Some(agreed) = terms::of_contract(tx, contract)?.results else {
+        return Ok(Some("the contract's terms do not cover results".into()));
+    };
+    let text = |name: &str| step.text(name).unwrap_or_default();
+    let id = text("resultId");
+    let by = step.get("by").and_then(|by| Principal::from_record(by, "id", "idType"));
+    let before = ResultRecord::find(tx, contract, id)?;
+    let after = match written
+        .map(|written| ResultRecord::parse("results", written))
+        .transpose()
+    {
+        Ok(after) => after,
+        Err(why) => return Ok(Some(why.message)),
+    };
+    let fault = match (Action::from_name(text("step")), by) {
+        (Some(Action::Announced), None) => announced(before.as_ref(), after.as_ref()),
+        (Some(Action::Reviewed | Action::Opened), Some(by)) => read(
+            &agreed,
+            &by,
+            before.as_ref(),
+            after.as_ref(),
+            text("step") == Action::Opened.name(),
+        ),
+        (Some(Action::Approved | Action::Rejected), Some(by)) => decided(
+            tx,
+            &agreed,
+            (contract, id),
+            (text("step"), &by),
+            (before.clone(), after.as_ref()),
+        )?,
+        _ => Some(format!("{step} is not a valid step for a result")),
+    };
+    let now = after.or(before);
+    let is_same =
+        now.is_some_and(|now| (now.state.name(), now.commitment.as_str()) == (text("state"), text("commitment")));
+    Ok(fault.or_else(|| (!is_same).then(|| "the record's state or commitment does not match the result".into())))
+}
+
+fn announced(before: Option<&ResultRecord>, after: Option<&ResultRecord>) -> Option<String> {
+    if before.is_some_and(|before| !before.decisions.is_empty()) {
+        return Some("a result was announced again after a reviewer had decided on it".into());
+    }
+    let is_new = after.is_some_and(|after| after.decisions.is_empty() && after.state == ResultState::Pending);
+    (!is_new).then(|| "a new result already has decisions or has no record".into())
+}
+
+/// `opened` distinguishes the release of the key from that of a share.
+fn read(
+    terms: &ResultTerms,
+    by: &Principal,
+    before: Option<&ResultRecord>,
+    after: Option<&ResultRecord>,
+    opened: bool,
+) -> Option<String> {
+    let Some(before) = before.filter(|_| after.is_none()) else {
+        return Some("the result does not exist or was changed by a reader".into());
+    };
+    let may = match before.state {
+        ResultState::Rejected => false,
+        ResultState::Pending if opened => before.needs_only(terms, by),
+        ResultState::Pending => terms.is_reviewer(by),
+        ResultState::Approved => opened && before.admits(terms, by),
+    };
+    (!may).then(|| {
+        format!(
+            "{} {} was not allowed to read the result, which was {}",
+            by.kind.name(),
+            by.id,
+            before.state.name()
+        )
+    })
+}
+
+fn decided(
+    tx: &mut Tx,
+    terms: &ResultTerms,
+    (contract, id): (&str, &str),
+    (action, by): (&str, &Principal),
+    (before, after): (Option<ResultRecord>, Option<&ResultRecord>),
+) -> Result<Option<String>> {
+    let (Some(mut expected), Some(after)) = (before, after) else {
+        return Ok(Some(
+            "a decision refers to an unknown result or was not recorded".into(),
+        ));
+    };
+    let Some(decision) = after.decisions.last().filter(|one| by.is_member(&one.member_id)) else {
+        return Ok(Some(format!("the decision of {} is missing", by.id)));
+    };
+    let info = records::get(tx, MEMBERS_INFO, by.id.as_bytes())?;
+    let is_active = info.is_some_and(|info| info.text("status") == Some("Active"));
+    if !terms.is_reviewer(by) || !is_active || expected.state != ResultState::Pending {
+        return Ok(Some(format!(
+            "member {} was not allowed to decide on the result",
+            by.id
+        )));
+    }
+    let verdict = if action == Action::Approved.name() {
+        Verdict::Approve
+    } else {
+        Verdict::Reject
+    };
+    let certificate = signed_message::certificate_of(tx, &by.id);
+    let message = STANDARD.decode(&decision.request).unwrap_or_default();
+    let subject = Subject {
+        contract,
+        id,
+        commitment: &expected.commitment,
+    };
+    if let Err(why) = subject.verify(&message, verdict, &by.id, &certificate) {
+        return Ok(Some(format!(
+            "the decision attributed to member {} is forged: it {why}",
+            by.id
+        )));
+    }
+    expected.decide(
+        Decision {
+            decision: verdict,
+            ..decision.clone()
+        },
+        terms,
+    );
+    Ok((expected != *after).then(|| "the result contains changes that this decision does not explain".into()))
+}

@@ -1,0 +1,165 @@
+//! Results that answer questions: their content is short, so the clean room gives it to the service, which keeps it encrypted as the
+//! file of any other result.
+
+use std::io;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::{sha256, streaming_aead};
+use handler::{ApiError, Caller, Input, Output, Result};
+use kv::Tx;
+use protocol::ResultTerms;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{
+    announcement::{Description, NewResult, PrivateRecord, agreed},
+    review::not_approved,
+    state::{ResultRecord, ResultState},
+};
+use crate::{
+    attested::AttestedContext,
+    authorisation::{Principal, authorise},
+    questions::require_data_consent,
+    records::{JsonFields, MEMBERS_CERTS},
+};
+
+/// Summary of all answers. What was asked is public in the question.
+const SUMMARY: &str = "The answer to a question";
+
+/// Returns the private table of encrypted contents, by the ids of results.
+fn contents_table(contract: &str) -> String {
+    format!("result-contents-{contract}")
+}
+
+/// Checks that an answer can reach its recipients under the terms of a contract, before anything is charged for it.
+///
+/// # Errors
+/// 403 `ResultTermsMissing` or `ReviewerMissing`.
+pub(crate) fn check_answerable(tx: &mut Tx, contract: &str) -> Result {
+    let terms = agreed(tx, contract)?;
+    if !terms.is_reviewable() {
+        let message = format!(
+            "The terms of contract {contract} do not allow any reviewer to see a result first, so no answer could be \
+             approved. The parties can fix this by extending the contract (extend_contract with firstReviewers)."
+        );
+        return Err(ApiError::forbidden("ResultTermsMissing", message));
+    }
+    for reviewer in &terms.reviewers {
+        if !tx.has(MEMBERS_CERTS, reviewer.as_bytes()) {
+            return Err(reviewer_missing(contract, reviewer));
+        }
+    }
+    Ok(())
+}
+
+/// 403 `ReviewerMissing`
+pub(super) fn reviewer_missing(contract: &str, member: &str) -> ApiError {
+    let message = format!("Reviewer {member} of contract {contract} is no longer a member.");
+    ApiError::forbidden("ReviewerMissing", message)
+}
+
+/// Returns whether a contract has a result with this id.
+pub(crate) fn is_announced(tx: &mut Tx, contract: &str, id: &str) -> bool {
+    tx.has(&super::table(contract), id.as_bytes())
+}
+
+/// Announces the answer to a question as a result with its id, and keeps the encrypted content.
+///
+/// # Errors
+/// As [`check_answerable`].
+pub(crate) fn announce_answer(
+    tx: &mut Tx,
+    context: &AttestedContext,
+    (contract, id): (&str, &str),
+    content: &[u8],
+) -> Result {
+    let terms = agreed(tx, contract)?;
+    let about = json!({
+        "name": format!("{id}.json"),
+        "digest": hex::encode(sha256(content)),
+        "size": content.len(),
+        "summary": SUMMARY,
+    });
+    let description = Description::read(&about, contract, id)?;
+    let new = NewResult::record(tx, context, &terms, (contract, id), description)?;
+    let salt = context.random("salt of the content of a result");
+    let failed = |why: io::Error| ApiError::internal(format!("failed to encrypt the result: {why}"));
+    let mut encrypted = Vec::new();
+    streaming_aead::encrypt_once(&new.key, &salt, content, &mut encrypted).map_err(failed)?;
+    tx.put(&contents_table(contract), id.to_owned(), encrypted);
+    Ok(())
+}
+
+/// Returns whether a content is that of a result.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn is_answer(tx: &mut Tx, contract: &str, id: &str, content: &[u8]) -> Result<bool> {
+    let description = PrivateRecord::read(tx, contract, id)?.description;
+    let description: Value = serde_json::from_str(&description).unwrap_or_default();
+    Ok(description.text("digest") == Some(&hex::encode(sha256(content))))
+}
+
+/// Removes the content of a rejected result, whose key is deleted.
+pub(super) fn remove(tx: &mut Tx, contract: &str, id: &str) {
+    let table = contents_table(contract);
+    if tx.has(&table, id.as_bytes()) {
+        tx.remove(&table, id.to_owned());
+    }
+}
+
+/// A result's encrypted file.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct ResultContent {
+    /// The file, encrypted with the result's key using Tink's AES-GCM-HKDF streaming AEAD.
+    #[schemars(extend("format" = "byte"))]
+    content: String,
+}
+
+/// `GET /app/contracts/{contractId}/results/{resultId}/content`: the encrypted file of a result that answers a question, for reviewers,
+/// and for recipients once it is approved.
+///
+/// # Errors
+/// As [`authorise`]; 403 `ResultTermsMissing`, `NotResultRecipient`, `ResultNotApproved`,
+/// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`; 404 `ResultNotFound`, or
+/// `ResultContentNotFound` if the service does not have the file.
+pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<ResultContent>> {
+    authorise(tx, caller)?;
+    let contract = input.param("contractId");
+    let id = input.param("resultId");
+    let terms = agreed(tx, contract)?;
+    let reader = caller.principal();
+    check_reader(contract, &terms, &reader)?;
+    let record = ResultRecord::require(tx, contract, id)?;
+    if record.state != ResultState::Approved && !terms.is_reviewer(&reader) {
+        return Err(not_approved(contract, id, &record, &terms, &reader));
+    }
+    let content = tx.get(&contents_table(contract), id.as_bytes()).ok_or_else(|| {
+        let message = if record.state == ResultState::Rejected {
+            format!("Result {id} was rejected, and its content has been deleted.")
+        } else {
+            format!(
+                "The service does not store the file for result {id} because it is not an answer to a question. The \
+                 clean room stored the file elsewhere."
+            )
+        };
+        ApiError::not_found("ResultContentNotFound", message)
+    })?;
+    require_data_consent(tx, contract, id)?;
+    Output::of(&ResultContent {
+        content: STANDARD.encode(content),
+    })
+}
+
+/// Refuses a caller who is neither reviewer nor recipient.
+///
+/// # Errors
+/// 403 `NotResultRecipient`
+pub(super) fn check_reader(contract: &str, terms: &ResultTerms, reader: &Principal) -> Result {
+    if terms.recipients.contains(reader) || terms.is_reviewer(reader) {
+        return Ok(());
+    }
+    let message = format!("The caller is neither a recipient nor a reviewer of results under contract {contract}.");
+    Err(ApiError::forbidden("NotResultRecipient", message))
+}

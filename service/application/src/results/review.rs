@@ -1,0 +1,428 @@
+//! The part of the reviewers and recipients: fetching a share, deciding, and opening.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use handler::{ApiError, Caller, Input, Output, Request, Result, Untyped};
+use kv::Tx;
+use protocol::ResultTerms;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::{
+    ResultStatus,
+    announcement::{PrivateRecord, agreed},
+    content,
+    state::{Action, Decision, RecordedStep, ResultRecord, ResultState, Verdict},
+};
+use crate::{
+    attested::{AttestedContext, AttestedResult, release_result},
+    authorisation::{Principal, authorise_write, require_active_member},
+    option_status::require_consent,
+    questions::require_data_consent,
+    records::{self, invalid},
+    signed_message,
+    terms::{self, Moment},
+};
+
+/// Longest signed decision, in bytes.
+const MAX_REQUEST_BYTES: usize = 4096;
+
+/// Longest reason, in bytes.
+const MAX_REASON_BYTES: usize = 4096;
+
+/// Type of the signed message.
+const MESSAGE_TYPE: &str = "result_decision";
+
+/// Longest public key in PEM, in bytes.
+const MAX_KEY_BYTES: usize = 4096;
+
+/// A reviewer, and the result that it asks about.
+struct Review<'a> {
+    contract: &'a str,
+    id: &'a str,
+    reviewer: Principal,
+    terms: ResultTerms,
+    record: ResultRecord,
+    /// Time by which the terms of the contract are judged.
+    time: Moment,
+}
+
+impl<'a> Review<'a> {
+    /// Checks that the caller may review a result that is not decided yet.
+    fn begin(tx: &mut Tx, caller: &Caller, input: &'a Input, context: &AttestedContext) -> Result<Self> {
+        require_active_member(tx, caller)?;
+        let contract = input.param("contractId");
+        let id = input.param("resultId");
+        require_consent(tx, contract, context.now())?;
+        let terms = agreed(tx, contract)?;
+        let reviewer = caller.principal();
+        if !terms.is_reviewer(&reviewer) {
+            let message = format!(
+                "Member {} is not a reviewer of results under contract {contract}.",
+                caller.id
+            );
+            return Err(ApiError::forbidden("NotResultReviewer", message));
+        }
+        let record = ResultRecord::require(tx, contract, id)?;
+        if record.state != ResultState::Pending {
+            let message = format!("Result {id} is already {}.", record.state.name());
+            return Err(ApiError::new(409, "ResultAlreadyDecided", message));
+        }
+        let time = terms::time(tx, contract, context.now())?;
+        Ok(Self {
+            contract,
+            id,
+            reviewer,
+            terms,
+            record,
+            time,
+        })
+    }
+
+    /// Writes the record of a step and returns the response.
+    fn finish<T: Serialize>(&self, tx: &mut Tx, action: Action, body: &T) -> AttestedResult<T> {
+        let step = RecordedStep::new(
+            (self.contract, self.id),
+            action,
+            Some(&self.reviewer),
+            &self.record,
+            self.time,
+        );
+        let mut output = Output::of(body)?;
+        output.claims_digest = step.write(tx);
+        Ok(output.into())
+    }
+
+    fn status(&self, tx: &mut Tx) -> ResultStatus {
+        self.record.status(tx, (self.contract, self.id), &self.terms)
+    }
+}
+
+/// A reviewer's encrypted share.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct SealedShare {
+    /// The share (44 bytes) and, unless the reviewer is also a recipient, the result's key (32 bytes), encrypted with
+    /// HPKE (RFC 9180).
+    #[schemars(extend("format" = "byte"))]
+    sealed: String,
+}
+
+/// `POST /app/contracts/{contractId}/results/{resultId}/review`: the share of a reviewer, encrypted to its certificate, and with
+/// it the key of the result, unless the reviewer is also a recipient that the terms do not let look first.
+///
+/// # Errors
+/// 403 `CallerNotAuthorized`, `ContractNotAccepted`, `ContractDisabled`, `ResultTermsMissing` or `NotResultReviewer`; 404
+/// `ResultNotFound`; 409 `ResultAlreadyDecided` or `ReviewerChanged`. For the answer to a question, 403
+/// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`.
+pub fn review(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, Untyped>,
+    context: &mut AttestedContext,
+) -> AttestedResult<SealedShare> {
+    let review = Review::begin(tx, caller, &input, context)?;
+    require_data_consent(tx, review.contract, review.id)?;
+    let private = PrivateRecord::read(tx, review.contract, review.id)?;
+    let sealed = private.key.as_ref().and_then(|key| key.sealed(&caller.id));
+    let sealed = sealed.ok_or_else(|| {
+        let message = format!(
+            "Result {} was announced before member {} became a reviewer. The clean room must announce it again, \
+             using a new ID if any reviewer has already decided.",
+            review.id, caller.id
+        );
+        ApiError::new(409, "ReviewerChanged", message)
+    })?;
+    let share = SealedShare {
+        sealed: sealed.to_owned(),
+    };
+    review.finish(tx, Action::Reviewed, &share)
+}
+
+/// The approval of a result.
+#[derive(JsonSchema)]
+pub struct ResultApproval {
+    /// A COSE_Sign1 message of type `result_decision` over `{contractId, resultId, commitment, decision}`, signed by
+    /// the reviewer.
+    #[schemars(extend("format" = "byte"))]
+    pub request: String,
+    /// The reviewer's share of the key.
+    #[schemars(extend("format" = "byte"))]
+    pub share: String,
+    /// An explanation for the clean room and its owners.
+    #[schemars(length(max = MAX_REASON_BYTES))]
+    pub reason: Option<String>,
+}
+
+/// The rejection of a result.
+#[derive(JsonSchema)]
+pub struct ResultRejection {
+    /// The signed decision, in the same format as for an approval.
+    #[schemars(extend("format" = "byte"))]
+    pub request: String,
+    /// An explanation for the clean room and its owners.
+    #[schemars(length(max = MAX_REASON_BYTES))]
+    pub reason: Option<String>,
+}
+
+/// `POST /app/contracts/{contractId}/results/{resultId}/approve`: approves a result, `{request, share, reason?}`. `request` is
+/// the signed decision in base64.
+///
+/// # Errors
+/// As [`review`]; 400 `InvalidInput`, `DecisionInvalid` or `ShareInvalid`.
+pub fn approve(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, ResultApproval>,
+    context: &mut AttestedContext,
+) -> AttestedResult<ResultStatus> {
+    decide(tx, caller, &input, context, Verdict::Approve)
+}
+
+/// `POST /app/contracts/{contractId}/results/{resultId}/reject`: rejects a result, `{request, reason?}`. That is final, and
+/// deletes its key.
+///
+/// # Errors
+/// As [`review`]; 400 `InvalidInput` or `DecisionInvalid`.
+pub fn reject(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, ResultRejection>,
+    context: &mut AttestedContext,
+) -> AttestedResult<ResultStatus> {
+    decide(tx, caller, &input, context, Verdict::Reject)
+}
+
+fn decide(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    context: &AttestedContext,
+    verdict: Verdict,
+) -> AttestedResult<ResultStatus> {
+    let mut review = Review::begin(tx, caller, input, context)?;
+    let body = records::read_body(input)?;
+    let request = signed_request(tx, &review, &body, verdict)?;
+    if verdict == Verdict::Approve && review.record.approvals().any(|id| id == caller.id) {
+        // A repeated request, whose response was lost.
+        return Ok(Output::of(&review.status(tx))?.into());
+    }
+    // A rejection releases nothing, so it stays possible after a withdrawal.
+    if verdict == Verdict::Approve {
+        require_data_consent(tx, review.contract, review.id)?;
+    }
+    let mut private = PrivateRecord::read(tx, review.contract, review.id)?;
+    if let Some(reason) = reason(&body)? {
+        private.reasons.insert(caller.id.clone(), reason.to_owned());
+    }
+    match (verdict, &mut private.key) {
+        (Verdict::Reject, key) => {
+            *key = None;
+            content::remove(tx, review.contract, review.id);
+        }
+        (Verdict::Approve, Some(key)) => {
+            let share = body.get("share").ok_or_else(|| invalid("share is missing."))?;
+            key.submit(&caller.id, records::text(share, "share")?)?;
+        }
+        (Verdict::Approve, None) => return Err(records::invalid_record("results", "the key is missing").into()),
+    }
+    private.write(tx, review.contract, review.id);
+    let decision = Decision {
+        member_id: caller.id.clone(),
+        decision: verdict,
+        request,
+    };
+    review.record.decide(decision, &review.terms);
+    review.record.write(tx, review.contract, review.id);
+    let action = if verdict == Verdict::Approve {
+        Action::Approved
+    } else {
+        Action::Rejected
+    };
+    let status = review.status(tx);
+    review.finish(tx, action, &status)
+}
+
+/// Returns the signed decision of a request in base64, once it is verified.
+fn signed_request(tx: &mut Tx, review: &Review<'_>, body: &Value, verdict: Verdict) -> Result<String> {
+    let request = signed_message::in_body(body, "decision", MAX_REQUEST_BYTES)?;
+    let subject = Subject {
+        contract: review.contract,
+        id: review.id,
+        commitment: &review.record.commitment,
+    };
+    let member = &review.reviewer.id;
+    let certificate = signed_message::certificate_of(tx, member);
+    subject
+        .verify(&request, verdict, member, &certificate)
+        .map_err(|why| ApiError::bad_request("DecisionInvalid", format!("The signed decision {why}.")))?;
+    Ok(STANDARD.encode(request))
+}
+
+fn reason(body: &Value) -> Result<Option<&str>> {
+    let Some(reason) = records::truthy_field(body, "reason") else {
+        return Ok(None);
+    };
+    let reason = records::text(reason, "reason")?;
+    if reason.len() > MAX_REASON_BYTES {
+        return Err(invalid(format!(
+            "reason is {} bytes long, but the limit is {MAX_REASON_BYTES} bytes.",
+            reason.len()
+        )));
+    }
+    Ok(Some(reason))
+}
+
+// Decisions that reviewers sign.
+
+/// The result that a decision is about.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Subject<'a> {
+    pub(super) contract: &'a str,
+    pub(super) id: &'a str,
+    /// It differs after each announcement, so a decision about an earlier one is invalid.
+    pub(super) commitment: &'a str,
+}
+
+impl Subject<'_> {
+    /// Returns the signed document.
+    pub(super) fn payload(&self, verdict: Verdict) -> Value {
+        json!({
+            "contractId": self.contract,
+            "resultId": self.id,
+            "commitment": self.commitment,
+            "decision": verdict,
+        })
+    }
+
+    /// Verifies that the holder of a certificate (PEM) has signed this decision.
+    ///
+    /// # Errors
+    /// A text that completes "the signed decision …".
+    pub(super) fn verify(
+        &self,
+        message: &[u8],
+        verdict: Verdict,
+        member: &str,
+        certificate: &str,
+    ) -> Result<(), String> {
+        let payload = signed_message::verify(message, MESSAGE_TYPE, member, certificate)?;
+        if payload.as_ref() == Some(&self.payload(verdict)) {
+            return Ok(());
+        }
+        Err(format!(
+            "does not match the current version of this result: expected {}",
+            self.payload(verdict)
+        ))
+    }
+}
+
+// Recipients.
+
+/// The public key with which the result's key is encrypted.
+#[derive(JsonSchema)]
+#[schemars(rename_all = "camelCase")]
+pub struct ResultKeyRequest {
+    /// The PEM-encoded RSA key that wraps the result's key.
+    #[schemars(extend("format" = "byte"))]
+    pub public_key: String,
+    /// The caller's share, if the caller is both a reviewer and a recipient and all other required approvals have been
+    /// given.
+    #[schemars(extend("format" = "byte"))]
+    pub share: Option<String>,
+}
+
+/// `POST /app/contracts/{contractId}/results/{resultId}/open`: the key of an approved result for a recipient or reviewer,
+/// wrapped for `publicKey` (RSA, PEM in base64).
+///
+/// A reviewer who is also a recipient may send its `share` before it approves, once no other approval is missing. So it can read
+/// the file first.
+///
+/// # Errors
+/// As [`authorise_write`]; 403 `ContractNotAccepted`, `ContractDisabled`, `ResultTermsMissing`, `NotResultRecipient` or
+/// `ResultNotApproved`; 404 `ResultNotFound`; 400 `InvalidInput` or `ShareInvalid`. For the answer to a question, 403
+/// `UserDocumentRuntimeOptionDisabled` or `TableKeyDeleted`.
+pub fn open(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, ResultKeyRequest>,
+    context: &mut AttestedContext,
+) -> AttestedResult {
+    authorise_write(tx, caller)?;
+    let contract = input.param("contractId");
+    let id = input.param("resultId");
+    let terms = agreed(tx, contract)?;
+    let reader = caller.principal();
+    content::check_reader(contract, &terms, &reader)?;
+    let record = ResultRecord::require(tx, contract, id)?;
+    let body = records::read_body(&input)?;
+    let share = records::truthy_field(&body, "share").map(|share| records::text(share, "share"));
+    let share = share.transpose()?.filter(|_| record.state == ResultState::Pending);
+    let is_last = share.is_some() && record.needs_only(&terms, &reader);
+    if record.state != ResultState::Approved && !is_last {
+        return Err(not_approved(contract, id, &record, &terms, &reader).into());
+    }
+    require_data_consent(tx, contract, id)?;
+    let key = public_key(&body)?;
+    let private = PrivateRecord::read(tx, contract, id)?;
+    let split = private
+        .key
+        .ok_or_else(|| records::invalid_record("results", "the key is missing"))?;
+    let secret = split.restore(share.map(|share| (reader.id.as_str(), share)))?;
+    let step = RecordedStep::new(
+        (contract, id),
+        Action::Opened,
+        Some(&reader),
+        &record,
+        terms::time(tx, contract, context.now())?,
+    );
+    release_result(tx, context, &step, key, move || Ok(secret))
+}
+
+/// 403 `ResultNotApproved`, with the way out if the terms have none.
+pub(super) fn not_approved(
+    contract: &str,
+    id: &str,
+    record: &ResultRecord,
+    terms: &ResultTerms,
+    reader: &Principal,
+) -> ApiError {
+    let message = if record.state == ResultState::Rejected {
+        format!("Result {id} was rejected, and its key has been deleted.")
+    } else {
+        let approvals = record.approvals().count();
+        let way_out = if !terms.is_reviewable() {
+            format!(
+                " The terms of contract {contract} do not allow any reviewer to see the result first, so it cannot \
+                 be approved. The parties can fix this by extending the contract (extend_contract with \
+                 firstReviewers)."
+            )
+        } else if terms.recipients.contains(reader) && terms.looks_early(reader) {
+            " The result was announced before the terms allowed the caller to see it first. Have the clean room \
+             announce it again."
+                .to_owned()
+        } else {
+            String::new()
+        };
+        format!(
+            "Result {id} has {approvals} of {} required approvals.{way_out}",
+            terms.needs
+        )
+    };
+    ApiError::forbidden("ResultNotApproved", message)
+}
+
+fn public_key(body: &Value) -> Result<String> {
+    let key = body
+        .get("publicKey")
+        .ok_or_else(|| invalid("publicKey is missing. It is required to wrap the result's key."))?;
+    let key = STANDARD
+        .decode(records::text(key, "publicKey")?)
+        .ok()
+        .filter(|key| key.len() <= MAX_KEY_BYTES);
+    let key = key.and_then(|key| String::from_utf8(key).ok());
+    key.ok_or_else(|| {
+        invalid(format!(
+            "publicKey must be a base64-encoded PEM key of at most {MAX_KEY_BYTES} bytes."
+        ))
+    })
+}

@@ -1,0 +1,381 @@
+//! Runtime options of contracts, of documents and of the service, which principals enable and disable or the consortium
+//! votes.
+
+use std::collections::BTreeMap;
+
+use handler::{ApiError, Caller, Input, Output, Result};
+use kv::Tx;
+use protocol::tables::{DOCUMENT_CONSENT, SERVICE_OPTIONS};
+use serde_json::Value;
+
+use crate::{
+    attested::{AttestedContext, AttestedResult, ReleasedItem, authorise_or_verify, report_consent},
+    authorisation::{
+        Principal, PrincipalKind, authorise, authorise_write, is_registered, require_active_member, stored_approvers,
+    },
+    drafts::USER_DOCUMENT,
+    leaving,
+    option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
+    records::{self, ACCEPTED_CONTRACTS, JsonFields},
+    terms::{self, InForce},
+    withdrawals::{Grant, Precondition},
+};
+
+const DOCUMENT_NOT_ACCEPTED: &str = "UserDocumentNotAccepted";
+
+// Options of a contract. Every member can disable the execution; logging and telemetry are voted.
+
+/// `POST /app/contracts/{contractId}/runtimeoptions/{option}/status`: the status of an option, for clean rooms, members and
+/// users. Consent that is reported to a clean room is recorded (D33).
+///
+/// # Errors
+/// As [`crate::authorise`]; without credentials those of evidence, 401 (D12) or 400 `AttestationMissing`; 400
+/// `InvalidOption`.
+pub fn get_contract_option(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    context: &mut AttestedContext,
+) -> AttestedResult<OptionStatus> {
+    let contract = input.param("contractId");
+    let option = option(input);
+    let verified = authorise_or_verify(tx, caller, input, contract, context)?;
+    if ![EXECUTION, "logging", "telemetry"].contains(&option) {
+        let message =
+            format!("The option value {option} is invalid. Valid values are 'execution', 'logging' and 'telemetry'.");
+        return Err(ApiError::bad_request("InvalidOption", message).into());
+    }
+    let status = option_status::consent_status(tx, contract, option, context.now())?;
+    let output = Output::of(&status)?;
+    let Some(request) = verified.filter(|_| status.is_enabled()) else {
+        return Ok(output.into());
+    };
+    let last_change = option_status::last_consent_change(tx, contract, option);
+    let item = ReleasedItem {
+        kind: "consent",
+        id: option,
+        statements: &[],
+        content: "",
+    };
+    Ok(report_consent(tx, context, &request, item, last_change, output)?)
+}
+
+/// `POST /app/contracts/{contractId}/runtimeoptions/{option}/enable`
+///
+/// # Errors
+/// 403 `CallerNotAuthorized` (D17), `NotParty` or `ContractEnded`, 400 `InvalidOption`, `InvalidInput` or
+/// `ContractNotAccepted`; 412 `PreconditionFailed` (D56).
+pub fn enable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
+    set_contract_status(tx, caller, input, true)
+}
+
+/// `POST /app/contracts/{contractId}/runtimeoptions/{option}/disable`
+///
+/// # Errors
+/// As [`enable_contract`], but a withdrawal has no precondition.
+pub fn disable_contract(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
+    set_contract_status(tx, caller, input, false)
+}
+
+fn set_contract_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: bool) -> Result<Output> {
+    require_active_member(tx, caller)?;
+    let contract = input.param("contractId");
+    let option = option(input);
+    if option != EXECUTION {
+        let message =
+            format!("The option value {option} is invalid. Use proposals for options other than 'execution'.");
+        return Err(ApiError::bad_request("InvalidOption", message));
+    }
+    if !tx.has(ACCEPTED_CONTRACTS, contract.as_bytes()) {
+        return Err(ApiError::bad_request(NOT_ACCEPTED.0, NOT_ACCEPTED.1));
+    }
+    check_terms(tx, contract, caller)?;
+    let by = &caller.principal();
+    if enabled {
+        let precondition = Precondition::from_query(input)?;
+        // A withdrawal under a replaced contract also applies to its successor.
+        for contract in &terms::lineage(tx, contract)? {
+            let withdrawal = Grant::Contract { contract, by }.last_withdrawal(tx);
+            precondition.check(withdrawal, &format!("You withdrew your consent to contract {contract}"))?;
+        }
+    } else {
+        Grant::Contract { contract, by }.record_withdrawal(tx);
+    }
+    option_status::set_execution_consent(tx, contract, caller.principal(), enabled)?;
+    Ok(Output::empty())
+}
+
+/// Refuses a caller who is no party, and a contract that was replaced: consent goes on under its successor.
+fn check_terms(tx: &mut Tx, contract: &str, caller: &Caller) -> Result {
+    let in_force = InForce::read(tx, contract)?;
+    if let Some(successor) = in_force.replaced_by {
+        let message = format!(
+            "Contract '{contract}' was replaced by '{successor}'. Give or withdraw consent for that contract \
+                 instead."
+        );
+        return Err(ApiError::forbidden("ContractEnded", message));
+    }
+    match in_force.terms.has_party(&caller.id) {
+        Some(false) => Err(terms::not_party(&caller.id, contract, "give or withdraw consent")),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the option in the path. Deprecated paths without one (D29) refer to the execution.
+fn option(input: &Input) -> &str {
+    match input.param("option") {
+        "" => EXECUTION,
+        option => option,
+    }
+}
+
+// Options of the service.
+
+const OPTIONS: [&str; 6] = [
+    "autoapprove-constitution-proposal",
+    "autoapprove-jsapp-proposal",
+    "autoapprove-deploymentspec-proposal",
+    "autoapprove-deploymentinfo-proposal",
+    "autoapprove-cleanroompolicy-proposal",
+    "members-only-governance",
+];
+
+/// `POST /app/runtimeoptions/{option}/status`: the voted status of an option of the service.
+///
+/// # Errors
+/// As [`authorise`]; 400 `InvalidOption`.
+pub fn get_service_option(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<OptionStatus>> {
+    authorise(tx, caller)?;
+    let option = input.param("option");
+    if !OPTIONS.contains(&option) {
+        return Err(ApiError::bad_request(
+            "InvalidOption",
+            format!("Option '{option}' is not a valid value."),
+        ));
+    }
+    let status = option_status::voted(tx, SERVICE_OPTIONS, option)?;
+    Output::of(&OptionStatus::voted(status, None))
+}
+
+// Options of a user document, which each of its approvers can disable.
+
+const OPTION_STATUS: StatusTable = StatusTable {
+    table: DOCUMENT_CONSENT,
+    field: "serializedApproverToStatusMap",
+};
+
+const DOCUMENT_DISABLED: &str = "UserDocumentRuntimeOptionDisabled";
+
+/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/status`: the status of an option, for
+/// clean rooms, members and users. Consent that is reported to a clean room is recorded (D33).
+///
+/// # Errors
+/// As [`crate::authorise`]; without credentials those of evidence, 401 (D12) or 400 `AttestationMissing`; 400
+/// `InvalidUserDocumentRuntimeOption` or `ContractIdMismatch`.
+pub fn get_document_option(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: &Input,
+    context: &mut AttestedContext,
+) -> AttestedResult<OptionStatus> {
+    let document = input.param("documentId");
+    let option = input.param("option");
+    let contract = requested_contract(tx, input, document)?;
+    let verified = authorise_or_verify(tx, caller, input, &contract, context)?;
+    let status = document_status(tx, input, document, option)?;
+    let output = Output::of(&status)?;
+    let Some(request) = verified.filter(|_| status.is_enabled()) else {
+        return Ok(output.into());
+    };
+    let last_change = tx.written(OPTION_STATUS.table, document_key(document, option).as_bytes());
+    let id = format!("{document}/{option}");
+    let item = ReleasedItem {
+        kind: "document-consent",
+        id: &id,
+        statements: &[],
+        content: "",
+    };
+    Ok(report_consent(tx, context, &request, item, last_change, output)?)
+}
+
+/// Returns the contract whose policy a clean room must meet: that of the path, else (D29) that of the document.
+fn requested_contract(tx: &mut Tx, input: &Input, document: &str) -> Result<String> {
+    match input.param("contractId") {
+        "" => {
+            let accepted = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())?.unwrap_or_default();
+            Ok(contract_of(&accepted).to_owned())
+        }
+        contract => Ok(contract.to_owned()),
+    }
+}
+
+fn contract_of(accepted: &Value) -> &str {
+    accepted.text("contractId").unwrap_or_default()
+}
+
+fn document_status(tx: &mut Tx, input: &Input, document: &str, option: &str) -> Result<OptionStatus> {
+    let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
+        return Ok(OptionStatus::disabled(DOCUMENT_NOT_ACCEPTED, &not_accepted(document)));
+    };
+    check_option(option)?;
+    check_contract(input.param("contractId"), &accepted)?;
+    let successors = InForce::read(tx, contract_of(&accepted))?.former_parties;
+    let status = approvers_consent(tx, document, option, &successors)?;
+    match document_obstacle(tx, document, &accepted, &successors)? {
+        Some(why) => Ok(status.overruled_by(&why)),
+        None => Ok(status),
+    }
+}
+
+/// Returns an accepted document of a contract, if its approvers allow its use.
+///
+/// # Errors
+/// 403 `UserDocumentNotAccepted` or `UserDocumentRuntimeOptionDisabled`, 400 `ContractIdMismatch`, 503 `ServiceResuming`.
+pub(crate) fn require_document_consent(tx: &mut Tx, contract: &str, document: &str) -> Result<Value> {
+    let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
+        return Err(ApiError::forbidden(DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
+    };
+    check_contract(contract, &accepted)?;
+    let successors = InForce::read(tx, contract_of(&accepted))?.former_parties;
+    if let Some(why) = document_obstacle(tx, document, &accepted, &successors)? {
+        return Err(why);
+    }
+    approvers_consent(tx, document, EXECUTION, &successors)?.require(DOCUMENT_DISABLED)?;
+    Ok(accepted)
+}
+
+/// Returns whether a principal approves an accepted document, and is not known to have withdrawn its consent.
+pub(crate) fn approver_consents(tx: &mut Tx, document: &str, accepted: &Value, principal: &Principal) -> bool {
+    let in_force = InForce::read(tx, contract_of(accepted));
+    let successors = in_force.map(|in_force| in_force.former_parties).unwrap_or_default();
+    if !approvers_now(accepted, &successors).is_ok_and(|approvers| approvers.contains(principal)) {
+        return false;
+    }
+    let Ok(mut statuses) = StatusMap::read(tx, &OPTION_STATUS, &document_key(document, EXECUTION)) else {
+        return true;
+    };
+    statuses.follow(&successors);
+    statuses.disabled().all(|approver| approver != *principal)
+}
+
+/// Parties of a contract that go on under another id, by their earlier ones.
+type Successors = BTreeMap<String, String>;
+
+/// Returns why an accepted document may not be used, although its approvers consent.
+fn document_obstacle(
+    tx: &mut Tx,
+    document: &str,
+    accepted: &Value,
+    successors: &Successors,
+) -> Result<Option<ApiError>> {
+    let approvers = approvers_now(accepted, successors)?;
+    let is_approver = |member: &str| approvers.iter().any(|one| one.is_member(member));
+    leaving::obstacle(tx, &format!("UserDocument {document}"), is_approver)
+}
+
+/// Returns whether all approvers of an accepted document consent to an option.
+fn approvers_consent(tx: &mut Tx, document: &str, option: &str, successors: &Successors) -> Result<OptionStatus> {
+    let mut statuses = StatusMap::read(tx, &OPTION_STATUS, &document_key(document, option))?;
+    statuses.follow(successors);
+    let mut disabled_by: Vec<Principal> = statuses.disabled().collect();
+    disabled_by.retain(|approver| is_registered(tx, approver));
+    let text = format!(
+        "UserDocument runtime option '{option}' for document {document} has been disabled by the following approver(s)"
+    );
+    Ok(OptionStatus::unless_disabled(disabled_by, DOCUMENT_DISABLED, &text))
+}
+
+/// Returns the approvers of an accepted document. A party of its contract that goes on under another id is an approver under that one:
+/// what it has approved stays in use, and it can stop it.
+fn approvers_now(accepted: &Value, successors: &Successors) -> Result<Vec<Principal>> {
+    let mut approvers = stored_approvers(accepted)?;
+    for approver in approvers.iter_mut().filter(|one| one.kind == PrincipalKind::Member) {
+        if let Some(id) = successors.get(&approver.id) {
+            approver.id.clone_from(id);
+        }
+    }
+    Ok(approvers)
+}
+
+/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/enable`
+///
+/// # Errors
+/// As [`authorise_write`]; 400 `UserDocumentNotAccepted` or `ApproversNotFound`, 403 `NotUserDocumentApprover`, 400
+/// `InvalidUserDocumentRuntimeOption` or `InvalidInput`; 412 `PreconditionFailed` (D56).
+pub fn enable_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
+    set_document_status(tx, caller, input, true)
+}
+
+/// `POST /app/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/disable`
+///
+/// # Errors
+/// As [`enable_document`], but a withdrawal has no precondition.
+pub fn disable_document(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output> {
+    set_document_status(tx, caller, input, false)
+}
+
+fn set_document_status(tx: &mut Tx, caller: &Caller, input: &Input, enabled: bool) -> Result<Output> {
+    authorise_write(tx, caller)?;
+    let document = input.param("documentId");
+    let option = input.param("option");
+    let Some(accepted) = records::get(tx, USER_DOCUMENT.accepted, document.as_bytes())? else {
+        return Err(ApiError::bad_request(DOCUMENT_NOT_ACCEPTED, not_accepted(document)));
+    };
+    let successors = InForce::read(tx, contract_of(&accepted))?.former_parties;
+    let approvers = approvers_now(&accepted, &successors)?;
+    let principal = caller.principal();
+    if approvers.is_empty() {
+        let message = "An accepted UserDocument must have its approvers set.";
+        return Err(ApiError::bad_request("ApproversNotFound", message));
+    }
+    if !approvers.contains(&principal) {
+        let message = "The caller is not an approver for this UserDocument.";
+        return Err(ApiError::forbidden("NotUserDocumentApprover", message));
+    }
+    check_option(option)?;
+    let by = &principal;
+    let grant = Grant::Document { document, option, by };
+    if enabled {
+        let what = format!("You withdrew your consent to document {document}");
+        Precondition::from_query(input)?.check(grant.last_withdrawal(tx), &what)?;
+    } else {
+        grant.record_withdrawal(tx);
+    }
+    let key = document_key(document, option);
+    let mut statuses = StatusMap::read(tx, &OPTION_STATUS, &key)?;
+    statuses.set(principal, enabled);
+    statuses.write(tx, &OPTION_STATUS, &key);
+    Ok(Output::empty())
+}
+
+/// Returns the key of a status map. No option has an underscore, so the last one separates the two parts.
+fn document_key(document: &str, option: &str) -> String {
+    format!("{document}_{option}")
+}
+
+fn not_accepted(document: &str) -> String {
+    format!("UserDocument {document} does not exist or has not been accepted.")
+}
+
+fn check_option(option: &str) -> Result {
+    if ["execution", "telemetry"].contains(&option) {
+        return Ok(());
+    }
+    let message = "UserDocument runtime option must be either 'execution' or 'telemetry'.";
+    Err(ApiError::bad_request("InvalidUserDocumentRuntimeOption", message))
+}
+
+/// Refuses a path with the id of another contract than that of the document. Deprecated paths have none (D29).
+fn check_contract(requested: &str, accepted: &Value) -> Result {
+    let contract = contract_of(accepted);
+    if contract == requested || requested.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "The contractId value specified in the URL {requested} and that in the UserDocument {contract} don't match."
+    );
+    Err(ApiError::bad_request("ContractIdMismatch", message))
+}
+
+#[cfg(test)]
+mod tests;

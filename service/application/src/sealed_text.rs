@@ -1,0 +1,175 @@
+//! Sealed text of contracts (`terms.sealed`): only parties and clean rooms of the contract read it.
+//!
+//! The text is in a private table. Draft, proposal, ballots and the accepted contract have a commitment in its place,
+//! `{"sealed": "…"}`: HMAC-SHA-256 under a random key over the contract's id, terms and text. The id and the terms are part of
+//! it, so that the commitment cannot be proposed for other parties, who would then read the text.
+
+use crypto::{Zeroizing, hmac_sha256};
+use handler::{ApiError, Caller, Input, Output, Request, Result, to_js_text};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    attested::{AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, is_clean_room, release},
+    authorisation::{authorise, require_active_member},
+    drafts::{CONTRACT, ContractDraft},
+    proposals::{self, proposed},
+    records::{self, CONTRACTS},
+    terms,
+};
+
+/// Private table: contract id to `{document, salt}`.
+const TEXTS: &str = "sealed_texts";
+/// Records are padded to a multiple of this length, since the ledger shows the length of private data.
+const BLOCK: usize = 4096;
+
+/// A commitment that replaces a sealed text in drafts, proposals and ballots.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Commitment {
+    /// The hex-encoded HMAC-SHA-256 of the contract's ID, terms and text.
+    commitment: String,
+}
+
+/// `PUT /app/contracts/{contractId}/text`: writes a draft whose text is sealed, `{data, terms, version?}`. Responds with the
+/// commitment.
+///
+/// # Errors
+/// 403 `CallerNotAuthorized` or `NotParty`, 405 `ContractAlreadyAccepted`, 400 `InvalidInput`, `DataMissing`, `InvalidTerms` or
+/// `TermsNotSupported`, 409 `ContractAlreadyExists` or `ContractProposed`, 412 `PreconditionFailed`.
+pub fn put_text(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, ContractDraft>,
+    context: &mut AttestedContext,
+) -> AttestedResult<Commitment> {
+    require_active_member(tx, caller)?;
+    let id = input.param("contractId");
+    CONTRACT.check_changeable(tx, id)?;
+    let body = records::read_body(&input)?;
+    let Some(data) = records::truthy_field(&body, "data") else {
+        return Err(ApiError::bad_request(
+            "DataMissing",
+            "The data field is missing. It must contain the contract text.",
+        )
+        .into());
+    };
+    let Some(sealing) = terms::of_draft(body.get("terms")).filter(|terms| is_sealed(terms)) else {
+        let message = "This endpoint requires terms.sealed to be true. To write a public draft, use PUT \
+             /app/contracts/{contractId}.";
+        return Err(ApiError::bad_request("InvalidTerms", message).into());
+    };
+    terms::check_author(tx, caller, id, Some(sealing))?;
+    check_not_proposed(tx, id)?;
+    let document = to_js_text(&json!({ "contractId": id, "terms": sealing, "data": data }));
+    let salt = context.random("salt of a sealed text");
+    let commitment = hex::encode(hmac_sha256(&*salt, document.as_bytes()));
+    let draft = json!({ "data": { "sealed": commitment }, "terms": sealing });
+    CONTRACT.put(tx, caller, id, body.get("version"), &draft)?;
+    let mut record = to_js_text(&json!({ "document": document, "salt": hex::encode(*salt) }));
+    record.extend(std::iter::repeat_n(
+        ' ',
+        record.len().next_multiple_of(BLOCK) - record.len(),
+    ));
+    tx.put(TEXTS, id.to_owned(), record);
+    Ok(Output::of(&Commitment { commitment })?.into())
+}
+
+/// `POST /app/contracts/{contractId}/text`: the sealed text for its parties, `{document, salt}`, and wrapped for clean rooms of
+/// the contract once it is accepted. `document` is the JSON text that the commitment is about, `{contractId, terms, data}`.
+///
+/// # Errors
+/// As [`authorise`]; 403 `NotParty`; 404 `ContractNotFound` or `ContractNotSealed`; for clean rooms those of evidence, 400
+/// `EncryptionMissing`, 403 `ContractNotAccepted` or `ContractDisabled`.
+pub fn get_text(tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext) -> AttestedResult {
+    let id = input.param("contractId");
+    if is_clean_room(caller) {
+        let request = AttestedRequest::read(caller, input)?;
+        request.require_encryption_key()?;
+        let verified = request.verify(tx, context, id, None)?;
+        let text = Zeroizing::new(to_js_text(&text(tx, id)?).into_bytes());
+        let item = ReleasedItem {
+            kind: "text",
+            id,
+            statements: &[],
+            content: "",
+        };
+        return release(tx, context, &verified, item, move || Ok(text));
+    }
+    authorise(tx, caller)?;
+    let draft = records::get(tx, CONTRACTS, id.as_bytes())?.ok_or_else(|| CONTRACT.not_found())?;
+    let parties = draft.pointer("/terms/parties").and_then(Value::as_array);
+    let is_party = |party: &Value| *party == caller.id.as_str();
+    if caller.policy != handler::CallerPolicy::MemberCert
+        || !parties.is_some_and(|parties| parties.iter().any(is_party))
+    {
+        // An unsealed contract has no text here, for any caller.
+        text(tx, id)?;
+        return Err(terms::not_party(&caller.id, id, "read the sealed text").into());
+    }
+    Ok(Output::json(&text(tx, id)?).into())
+}
+
+/// Checks a draft that is written in the clear. One with `terms.sealed` must repeat the stored commitment and terms, as clients
+/// do that send back what they have read. Removes the text of a draft that is not sealed any more.
+///
+/// # Errors
+/// 400 `TextNotSealed`; 409 `ContractProposed`.
+pub(crate) fn check_draft(tx: &mut Tx, id: &str, data: &Value, terms: Option<&Value>) -> Result {
+    if terms.is_some_and(is_sealed) {
+        let stored = records::get(tx, CONTRACTS, id.as_bytes())?.unwrap_or_default();
+        let is_kept = |name: &str, value: Option<&Value>| stored.get(name).map(to_js_text) == value.map(to_js_text);
+        if is_kept("data", Some(data)) && is_kept("terms", terms) {
+            return Ok(());
+        }
+        let message = format!(
+            "Nothing was written because this request would publish the sealed text of contract '{id}' \
+             (terms.sealed). To change the text or the terms, use PUT /app/contracts/{id}/text."
+        );
+        return Err(ApiError::bad_request("TextNotSealed", message));
+    }
+    if tx.has(TEXTS, id.as_bytes()) {
+        check_not_proposed(tx, id)?;
+        remove(tx, id);
+    }
+    Ok(())
+}
+
+/// Removes the text of a draft, if it is sealed.
+pub(crate) fn remove(tx: &mut Tx, id: &str) {
+    if tx.has(TEXTS, id.as_bytes()) {
+        tx.remove(TEXTS, id.to_owned());
+    }
+}
+
+/// Refuses another text while the members vote on the commitment to this one.
+fn check_not_proposed(tx: &mut Tx, id: &str) -> Result {
+    if !proposed(tx, proposals::CONTRACT)?.contains_key(id) {
+        return Ok(());
+    }
+    let message = format!(
+        "The sealed text of contract '{id}' cannot be changed while the contract is proposed. Withdraw the \
+             proposal first."
+    );
+    Err(ApiError::new(409, "ContractProposed", message))
+}
+
+fn is_sealed(terms: &Value) -> bool {
+    terms.get("sealed") == Some(&Value::Bool(true))
+}
+
+/// Returns `{document, salt}`.
+fn text(tx: &mut Tx, id: &str) -> Result<Value> {
+    let message = || format!("Contract '{id}' has no sealed text. To read the contract, use POST /app/contracts/{id}.");
+    let record = tx
+        .get(TEXTS, id.as_bytes())
+        .ok_or_else(|| ApiError::not_found("ContractNotSealed", message()))?;
+    // The text of the parser could quote the record.
+    let record: Map<String, Value> =
+        serde_json::from_slice(&record).map_err(|_| records::invalid_record(TEXTS, "malformed JSON"))?;
+    Ok(record.into())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,197 @@
+use std::sync::Arc;
+
+use crypto::{RsaKey, Zeroizing};
+use handler::{ApiError, Caller, Output, Result, to_js_text};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::{
+    attested::{AttestedContext, AttestedResult, HandlerError, SigningKeyCache},
+    authorisation::require_active_member,
+    records,
+};
+
+/// Key of the current key pair in the table of a service key.
+const CURRENT: &[u8] = b"signingKey";
+
+/// A signing key of the service. The consortium enables and rotates it by vote; a member then has the service generate it.
+pub(crate) struct ServiceKey {
+    /// Table of voted settings (public).
+    pub(crate) settings: &'static str,
+    /// Table of key pairs (private).
+    pub(crate) table: &'static str,
+    /// Code and text of the refusal while the key is not enabled.
+    pub(crate) not_enabled: (&'static str, &'static str),
+    /// Text of the refusal while no key pair is generated.
+    pub(crate) not_generated: &'static str,
+}
+
+/// A generated key pair of a [`ServiceKey`].
+pub(crate) struct KeyPair {
+    pub(crate) kid: String,
+    pub(crate) public_pem: String,
+    /// Id of the voted request that the key pair was generated for.
+    pub(crate) request: String,
+    table: &'static str,
+    private_pem: Zeroizing<String>,
+}
+
+/// A generated key.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "SigningKey")]
+pub struct GeneratedKey {
+    /// The approved request for which the key was generated.
+    req_id: String,
+    kid: String,
+    /// When the service starts signing with the key, in Unix seconds. Only present during the waiting time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) signs_from: Option<u64>,
+}
+
+impl ServiceKey {
+    /// Returns whether the key is enabled.
+    pub(crate) fn is_enabled(&self, tx: &mut Tx) -> bool {
+        self.setting(tx, b"enabled").as_deref() == Some("true")
+    }
+
+    /// Returns a voted setting.
+    pub(crate) fn setting(&self, tx: &mut Tx, name: &[u8]) -> Option<String> {
+        tx.get(self.settings, name).map(|text| records::lossy(&text))
+    }
+
+    /// Returns the current key pair, if one is generated. A compromised one does not count.
+    ///
+    /// # Errors
+    /// 500 if the record is invalid.
+    pub(crate) fn current(&self, tx: &mut Tx) -> Result<Option<KeyPair>> {
+        let record = records::get(tx, self.table, CURRENT)?;
+        let pair = record.map(|record| self.parse(record)).transpose()?;
+        Ok(pair.filter(|pair| !self.is_compromised(tx, &pair.request)))
+    }
+
+    /// Returns whether the members have voted that the key pair of a request is compromised, and all before it.
+    pub(crate) fn is_compromised(&self, tx: &mut Tx, request: &str) -> bool {
+        let number = |request: &str| request.parse::<u64>().unwrap_or_default();
+        let since = self.setting(tx, b"compromisedBefore");
+        since.is_some_and(|since| number(request) < number(&since))
+    }
+
+    /// Parses the record of a key pair.
+    ///
+    /// # Errors
+    /// 500 if it is invalid.
+    pub(crate) fn parse(&self, mut record: Value) -> Result<KeyPair> {
+        let mut text = |name: &str| records::take_text(&mut record, self.table, name);
+        Ok(KeyPair {
+            table: self.table,
+            kid: text("kid")?,
+            request: text("reqId")?,
+            public_pem: text("publicKey")?,
+            private_pem: text("privateKey")?.into(),
+        })
+    }
+
+    /// Returns the current key pair, which must exist.
+    ///
+    /// # Errors
+    /// 405 `SigningKeyNotAvailable`
+    pub(crate) fn require_current(&self, tx: &mut Tx) -> Result<KeyPair> {
+        self.current(tx)?
+            .ok_or_else(|| ApiError::new(405, "SigningKeyNotAvailable", self.not_generated))
+    }
+
+    /// Authorises a member to have the key pair generated, and returns the id of the voted request.
+    ///
+    /// # Errors
+    /// 403 `CallerNotAuthorized` (D17), 405 if the key is not enabled.
+    pub(crate) fn authorise_generation(&self, tx: &mut Tx, caller: &Caller) -> Result<String> {
+        require_active_member(tx, caller)?;
+        if !self.is_enabled(tx) {
+            return Err(ApiError::new(405, self.not_enabled.0, self.not_enabled.1));
+        }
+        Ok(self.setting(tx, b"generateSigningKeyRequestId").unwrap_or_default())
+    }
+
+    /// Generates the key pair for the voted request, unless it exists, and makes it the current one.
+    ///
+    /// # Errors
+    /// As [`Self::authorise_generation`].
+    pub(crate) fn generate(
+        &self,
+        tx: &mut Tx,
+        caller: &Caller,
+        context: &AttestedContext,
+    ) -> AttestedResult<GeneratedKey> {
+        let request = self.authorise_generation(tx, caller)?;
+        let pair = match self.current(tx)?.filter(|pair| pair.request == request) {
+            Some(pair) => pair,
+            None => {
+                let pair = self.new_pair(tx, context, &request)?;
+                self.set_current(tx, context, &pair);
+                pair
+            }
+        };
+        Ok(Output::of(&pair.summary())?.into())
+    }
+
+    /// Creates a key pair for a request without storing it.
+    ///
+    /// # Errors
+    /// [`HandlerError::Needs`] until the context has a fresh key.
+    pub(crate) fn new_pair(
+        &self,
+        tx: &mut Tx,
+        context: &AttestedContext,
+        request: &str,
+    ) -> Result<KeyPair, HandlerError> {
+        let key = context.rsa_key()?;
+        let prefix = self.setting(tx, b"generateSigningKeyKid").unwrap_or_default();
+        Ok(KeyPair {
+            table: self.table,
+            kid: format!("{prefix}-{request}"),
+            request: request.to_owned(),
+            public_pem: key.public_pem().map_err(ApiError::internal)?,
+            private_pem: key.to_pem().map_err(ApiError::internal)?,
+        })
+    }
+
+    /// Stores a key pair as the current one.
+    pub(crate) fn set_current(&self, tx: &mut Tx, context: &AttestedContext, pair: &KeyPair) {
+        context.caches().signing_keys.remove(self.table);
+        tx.put(self.table, CURRENT, to_js_text(&pair.record()));
+    }
+}
+
+impl KeyPair {
+    /// Returns the key for a response.
+    pub(crate) fn summary(&self) -> GeneratedKey {
+        GeneratedKey {
+            req_id: self.request.clone(),
+            kid: self.kid.clone(),
+            signs_from: None,
+        }
+    }
+
+    /// Returns the record to store.
+    pub(crate) fn record(&self) -> Value {
+        json!({
+            "kid": self.kid,
+            "reqId": self.request,
+            "publicKey": self.public_pem,
+            "privateKey": *self.private_pem,
+        })
+    }
+
+    /// Returns the parsed private key, from the cache if it is there.
+    ///
+    /// # Errors
+    /// 500 if the stored key is invalid.
+    pub(crate) fn private_key(&self, cache: &SigningKeyCache) -> Result<Arc<RsaKey>> {
+        cache
+            .get(self.table, &self.private_pem)
+            .map_err(|why| records::invalid_record("a signing key table", why))
+    }
+}

@@ -1,0 +1,62 @@
+//! Messages that members sign for the application, such as decisions on results: COSE_Sign1 with a type that governance does not have, so
+//! that none is taken for a ballot, nor the reverse.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::{Certificate, cose::Sign1};
+use handler::Result;
+use kv::Tx;
+use serde_json::Value;
+
+use crate::records::{self, MEMBERS_CERTS, invalid};
+
+/// Reads the member `request` of a body: a signed message of at most `most` bytes, in base64. `what` names it in errors.
+///
+/// # Errors
+/// 400 `InvalidInput`
+pub(crate) fn in_body(body: &Value, what: &str, most: usize) -> Result<Vec<u8>> {
+    let request = body
+        .get("request")
+        .ok_or_else(|| invalid(format!("request is missing. It must contain the signed {what}.")))?;
+    let request = STANDARD.decode(records::text(request, "request")?);
+    let request = request.map_err(|why| invalid(format!("request is not valid base64: {why}.")))?;
+    if request.len() > most {
+        return Err(invalid(format!(
+            "request is {} bytes long, but the limit is {most} bytes.",
+            request.len()
+        )));
+    }
+    Ok(request)
+}
+
+/// Returns the certificate of a member in PEM; empty if it has none.
+pub(crate) fn certificate_of(tx: &mut Tx, member: &str) -> String {
+    let certificate = tx.get(MEMBERS_CERTS, member.as_bytes());
+    certificate.map(|pem| records::lossy(&pem)).unwrap_or_default()
+}
+
+/// Verifies that the holder of a certificate (PEM) has signed a message of this type. Returns the signed document; `None` if it is not
+/// JSON.
+///
+/// # Errors
+/// A text that completes "the signed decision …".
+pub(crate) fn verify(message: &[u8], kind: &str, member: &str, certificate: &str) -> Result<Option<Value>, String> {
+    let message = Sign1::from_bytes(message).map_err(|why| format!("is not a COSE_Sign1 message: {why}"))?;
+    // A member who has renewed its certificate can name itself by that, too.
+    let certificate = Certificate::from_pem(certificate);
+    let fingerprint = certificate.as_ref().map(Certificate::id).unwrap_or_default();
+    if ![member, &fingerprint]
+        .into_iter()
+        .any(|id| message.kid() == Some(id.as_bytes()))
+    {
+        return Err(format!("does not identify member {member} as its signer"));
+    }
+    if message.text_header("ccf.gov.msg.type") != Some(kind) {
+        return Err(format!("does not have the type {kind} (header ccf.gov.msg.type)"));
+    }
+    let key = certificate.and_then(|certificate| certificate.public_key());
+    if key.and_then(|key| message.verify(&key)).is_err() {
+        return Err(format!("does not have a valid signature from member {member}"));
+    }
+    let payload = message.payload();
+    Ok(payload.and_then(|payload| serde_json::from_slice(payload).ok()))
+}

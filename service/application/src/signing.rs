@@ -1,0 +1,196 @@
+//! Signatures of the service over payloads of clean rooms. All contracts share one key (S8).
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::{Zeroizing, sha256};
+use handler::{ApiError, Caller, Input, Output, Request, Result};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::{
+    attested::{
+        AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithKey, matching::DelegateName,
+        release,
+    },
+    authorisation::authorise,
+    service_key::{GeneratedKey, ServiceKey},
+    terms,
+};
+
+const KEY: ServiceKey = ServiceKey {
+    settings: "public:ccf.gov.signing",
+    table: "signing.signing_keys",
+    not_enabled: ("SigningNotEnabled", "Signing support has not been enabled."),
+    not_generated: "Propose enable_signing and generate signing key before attempting to sign. Run `cgs signing \
+         enable`, then `cgs signing generate-key`.",
+};
+
+/// `POST /app/signing/generateSigningKey`: generates the voted key, once.
+///
+/// # Errors
+/// 403 `CallerNotAuthorized` (D17), 405 `SigningNotEnabled`.
+pub fn generate_key(
+    tx: &mut Tx,
+    caller: &Caller,
+    _: &Input,
+    context: &mut AttestedContext,
+) -> AttestedResult<GeneratedKey> {
+    KEY.generate(tx, caller, context)
+}
+
+/// The public key for verifying signed payloads.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SignatureKey {
+    enabled: bool,
+    /// Empty until a key is generated.
+    public_key_pem: String,
+}
+
+/// `POST /app/signing/info`: whether signing is enabled, and the key to verify signatures with.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn get_info(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<SignatureKey>> {
+    authorise(tx, caller)?;
+    let public_key_pem = KEY.current(tx)?.map(|pair| pair.public_pem).unwrap_or_default();
+    let enabled = KEY.is_enabled(tx);
+    Output::of(&SignatureKey {
+        enabled,
+        public_key_pem,
+    })
+}
+
+/// A payload that a clean room asks the service to sign.
+#[derive(JsonSchema)]
+#[schemars(inline)]
+pub struct Payload {
+    /// The payload in padded base64.
+    #[schemars(extend("format" = "byte"))]
+    pub payload: String,
+}
+
+/// `POST /app/contracts/{contractId}/signing/sign`: signs a payload for a clean room that meets the policy of the contract or
+/// that of the delegate `podpolicies/admin`. The signature is RSASSA-PSS with SHA-256 over the decoded payload; the response is
+/// its base64, wrapped.
+///
+/// # Errors
+/// Those of evidence; 400 `EncryptionMissing`, `PayloadMissing` or `PayloadInvalid`, 405 `SigningKeyNotAvailable`, 403
+/// `ContractDisabled`.
+pub fn sign(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, WithKey<Payload>>,
+    context: &mut AttestedContext,
+) -> AttestedResult {
+    let request = AttestedRequest::read(caller, &input)?;
+    request.require_encryption_key()?;
+    let payload = payload(&request)?;
+    let delegate = DelegateName {
+        kind: "podpolicies",
+        id: "admin",
+    };
+    let verified = request.verify(tx, context, input.param("contractId"), Some(delegate))?;
+    terms::require_unanimous(tx, verified.contract(), "The service's signing key")?;
+    let pair = KEY.require_current(tx)?;
+    let digest = hex::encode(sha256(&payload));
+    let caches = context.caches().clone();
+    let item = ReleasedItem {
+        kind: "signature",
+        id: &digest,
+        statements: &[],
+        content: &digest,
+    };
+    release(tx, context, &verified, item, move || {
+        let signature = pair.private_key(&caches.signing_keys)?.sign_pss(&payload);
+        let signature = signature.map_err(ApiError::internal)?;
+        Ok(Zeroizing::new(STANDARD.encode(signature).into_bytes()))
+    })
+}
+
+fn payload(request: &AttestedRequest) -> Result<Vec<u8>> {
+    let missing = || ApiError::bad_request("PayloadMissing", "Payload to sign must be supplied.");
+    let payload = request.field("payload").ok_or_else(missing)?;
+    let decoded = payload.as_str().and_then(|text| STANDARD.decode(text).ok());
+    decoded.ok_or_else(|| ApiError::bad_request("PayloadInvalid", "Payload must be a valid base64 encoded string."))
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{Hash, PeerPublicKey, Scheme};
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::testing::{body, container, input, member, refused, run_attested, with_policy};
+
+    fn signature(tx: &mut Tx, body: &Value) -> Result<crate::AttestedOutput> {
+        let input = input("contractId", "c", "", body.to_string().as_bytes());
+        run_attested(tx, |tx, context| {
+            sign(tx, &Caller::anonymous(), (&input).into(), context)
+        })
+    }
+
+    fn generate(tx: &mut Tx, by: &str) -> Result<Value> {
+        let caller = member(by);
+        run_attested(tx, |tx, context| generate_key(tx, &caller, &Input::default(), context))
+            .map(|outcome| body(outcome.output()))
+    }
+
+    fn info(tx: &mut Tx) -> Value {
+        body(&get_info(tx, &member("accepted"), &Input::default()).unwrap())
+    }
+
+    #[test]
+    fn payloads_are_signed_with_the_published_key() {
+        let mut tx = with_policy();
+        let clean_room = container();
+        let mut asked = clean_room.request();
+        asked["payload"] = STANDARD.encode("hello").into();
+        assert_eq!(info(&mut tx), json!({"enabled": false, "publicKeyPem": ""}));
+        assert_eq!(refused(generate(&mut tx, "active")), (405, "SigningNotEnabled"));
+        for (name, value) in [
+            ("enabled", "true"),
+            ("generateSigningKeyRequestId", "1"),
+            ("generateSigningKeyKid", "k"),
+        ] {
+            tx.put(KEY.settings, name, value);
+        }
+        assert_eq!(refused(signature(&mut tx, &asked)), (405, "SigningKeyNotAvailable"));
+        assert_eq!(refused(generate(&mut tx, "accepted")), (403, "CallerNotAuthorized"));
+        assert_eq!(
+            generate(&mut tx, "active").unwrap(),
+            json!({"reqId": "1", "kid": "k-1"})
+        );
+        let first = info(&mut tx);
+        assert_eq!(generate(&mut tx, "active").unwrap()["kid"], "k-1");
+        assert_eq!(info(&mut tx), first);
+        let signature = STANDARD
+            .decode(clean_room.unwrap_response(signature(&mut tx, &asked).unwrap()))
+            .unwrap();
+        let key = PeerPublicKey::from_pem(first["publicKeyPem"].as_str().unwrap()).unwrap();
+        key.verify(Scheme::RsaPss(Hash::Sha256), b"hello", &signature).unwrap();
+        let record: Value = serde_json::from_slice(&tx.get("public:cgs.releases", b"c").unwrap()).unwrap();
+        assert_eq!(
+            (&record["kind"], &record["item"]),
+            (&json!("signature"), &hex::encode(sha256(b"hello")).into())
+        );
+        tx.put(KEY.settings, "generateSigningKeyRequestId", "2");
+        assert_eq!(generate(&mut tx, "active").unwrap()["kid"], "k-2");
+        assert_ne!(info(&mut tx), first);
+    }
+
+    #[test]
+    fn refusals_come_in_order() {
+        let mut body = json!({});
+        for (member, value, code) in [
+            ("attestation", json!({"evidence": "AAAA"}), "AttestationMissing"),
+            ("encrypt", json!({}), "EncryptionMissing"),
+            ("payload", json!("?"), "PayloadMissing"),
+            ("payload", json!("aGVsbG8="), "PayloadInvalid"),
+            ("x", json!(0), "VerifySnpAttestationFailed"),
+        ] {
+            assert_eq!(refused(signature(&mut with_policy(), &body)), (400, code));
+            body[member] = value;
+        }
+    }
+}

@@ -1,0 +1,541 @@
+//! Releases of software that a contract admits: those that its clean rooms have run, those that a party has withdrawn, and the ledgers
+//! whose receipts count.
+//!
+//! A policy can name the maker of the software in place of its digest. `attested::statements` verifies what the maker has signed;
+//! `attested::admission` asks [`judge`] whether a party has stopped the release, by any policy. The constitution writes the
+//! rules (`constitution/software.js`).
+
+use attestation::{Claims, EvidenceKind, did};
+use handler::{Caller, Input, List, Output, Result, to_js_text};
+use kv::{Tx, TxId};
+pub use protocol::tables::TRANSPARENCY_LEDGERS as LEDGERS;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use crate::{
+    attested::matching::{self, PolicyMismatch},
+    authorisation::authorise,
+    records::{self, JsonFields, RELEASES, invalid_record},
+    terms::{self, InForce},
+};
+
+/// Contract id to what its parties have stopped, `{withdrawn?, heldBy?}`.
+pub const RULES: &str = "public:ccf.gov.software_rules";
+
+/// Contract id to the releases that its clean rooms have run, by their first use, the last one last.
+pub const CURRENT: &str = "public:cgs.current_software";
+
+/// Releases that a contract remembers. While new ones wait for a vote, those that it has forgotten wait too.
+const MAX_CURRENT: usize = 100;
+
+/// Seconds for which parties find a new release in their inbox.
+const NEWS_SECONDS: i64 = 30 * 86_400;
+
+/// Parts of a claim about a signed release, as `EvidenceKind::release_claim` takes them.
+const PARTS: [&str; 4] = ["issuer", "feed", "svn", "ledgers"];
+
+/// A software version signed by its publisher.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct SignedRelease {
+    /// The publisher, as a did:x509 identifier.
+    issuer: String,
+    /// The product line.
+    feed: String,
+    /// The security version number.
+    svn: u64,
+    /// The hex-encoded software digest.
+    digest: String,
+    /// A space-separated list of the trusted ledgers that registered this version.
+    ledgers: String,
+    /// When a clean room first ran this version under the contract, in Unix seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    since: Option<i64>,
+    /// Whether a party has withdrawn this version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    withdrawn: bool,
+}
+
+/// The software that evidence proves. Records of releases have it if the policy is about its maker, or a party has stopped some.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ProvenSoftware {
+    digest: String,
+    /// What its maker says about it, if the policy is about that.
+    release: Option<SignedRelease>,
+}
+
+/// What the parties of a contract have stopped.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(crate) struct Rules {
+    withdrawn: Vec<Withdrawal>,
+    held_by: Option<String>,
+    /// The releases that the contract knows, if something is withdrawn: they say which version a digest is.
+    #[serde(skip)]
+    known: Vec<SignedRelease>,
+}
+
+/// Software that a party has withdrawn, identified by its digest or by its publisher's signed statement.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Withdrawal {
+    /// The hex-encoded software digest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    digest: Option<String>,
+    /// The publisher, as a did:x509 identifier.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    issuer: Option<String>,
+    /// The product line.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    feed: Option<String>,
+    /// The security version number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    svn: Option<u64>,
+    /// Whether earlier versions are also withdrawn.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    and_earlier: Option<bool>,
+    /// The proposal that withdrew the software.
+    proposal_id: String,
+    /// The member who withdrew the software.
+    #[serde(default, skip_serializing)]
+    #[schemars(skip)]
+    proposer: Option<String>,
+}
+
+/// Software whose withdrawal keeps the clean rooms of a contract out.
+pub(crate) struct Stop {
+    pub(crate) contract: String,
+    /// The product line, or the digest.
+    pub(crate) subject: String,
+    pub(crate) version: Option<u64>,
+    pub(crate) by: Option<String>,
+}
+
+/// A contract's software versions.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct SoftwareStatus {
+    /// The versions that clean rooms have run, newest first.
+    value: Vec<SignedRelease>,
+    withdrawn: Vec<Withdrawal>,
+    /// The proposal that requires a vote on each new version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    held_by: Option<String>,
+}
+
+/// A ledger whose receipts are trusted.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct TrustedLedger {
+    /// The issuer name in the ledger's receipts.
+    name: String,
+    /// The ledger's keys, as JSON Web Keys.
+    keys: Vec<Map<String, Value>>,
+}
+
+/// `GET /app/contracts/{contractId}/software`: the releases that the clean rooms of a contract have run, and what its parties have
+/// stopped.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<SoftwareStatus>> {
+    authorise(tx, caller)?;
+    let contract = input.param("contractId");
+    let rules = Rules::read(tx, contract)?.unwrap_or_default();
+    let mut value = known(tx, contract)?;
+    value.reverse();
+    for release in &mut value {
+        release.withdrawn = rules.has_withdrawn(&ProvenSoftware::from(release.clone()));
+    }
+    Output::of(&SoftwareStatus {
+        value,
+        withdrawn: rules.withdrawn,
+        held_by: rules.held_by,
+    })
+}
+
+/// `GET /app/ledgers`: the ledgers whose receipts count, with their keys.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn list_ledgers(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Output<List<TrustedLedger>>> {
+    authorise(tx, caller)?;
+    let mut value = Vec::new();
+    for (name, record) in tx.entries(LEDGERS) {
+        let record = records::parse(LEDGERS, &record)?;
+        let keys = record.list("keys").iter();
+        value.push(TrustedLedger {
+            name: records::lossy(&name),
+            keys: keys.filter_map(Value::as_object).cloned().collect(),
+        });
+    }
+    Output::of(&List { value })
+}
+
+/// Returns the software of evidence that meets a policy, for the record of a release; or why it gets nothing all the same.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn judge(
+    tx: &mut Tx,
+    contract: &str,
+    policy: &Map<String, Value>,
+    (kind, claims): (&EvidenceKind, &Claims),
+) -> Result<Result<Option<ProvenSoftware>, PolicyMismatch>> {
+    let rules = Rules::read(tx, contract)?;
+    let Some(software) = ProvenSoftware::of(kind, claims) else {
+        let names = kind.software_claims();
+        let is_in_doubt = !names.is_empty() && rules.is_some_and(|rules| !rules.withdrawn.is_empty());
+        return Ok(if is_in_doubt {
+            Err(PolicyMismatch::NotIdentified(names))
+        } else {
+            Ok(None)
+        });
+    };
+    if rules.as_ref().is_some_and(|rules| rules.has_withdrawn(&software)) {
+        return Ok(Err(PolicyMismatch::Withdrawn));
+    }
+    if !demands_release(policy, kind) {
+        return Ok(Ok(rules.map(|_| ProvenSoftware {
+            release: None,
+            ..software
+        })));
+    }
+    if rules.is_some_and(|rules| rules.held_by.is_some()) && !was_current(tx, contract, &software)? {
+        return Ok(Err(PolicyMismatch::Held));
+    }
+    Ok(Ok(Some(software)))
+}
+
+/// Returns whether a policy names the maker of the software, so that a clean room has to bring what that has signed.
+pub(crate) fn demands_release(policy: &Map<String, Value>, kind: &EvidenceKind) -> bool {
+    kind.release_claim("issuer")
+        .is_some_and(|claim| policy.contains_key(&claim))
+}
+
+/// Returns whether a policy that is older than a transaction admits software by the signature of its maker. If the service is recovered
+/// up to there, what a party has withdrawn since is admitted again.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn was_by_maker(tx: &mut Tx, contract: &str, seqno: u64) -> Result<bool> {
+    let makers: Vec<String> = EvidenceKind::of_policies()
+        .filter_map(|kind| kind.release_claim("issuer"))
+        .collect();
+    let is_older = |written: Option<TxId>| written.is_some_and(|written| written.seqno < seqno);
+    let table = matching::policy_table(contract);
+    if makers
+        .iter()
+        .any(|claim| is_older(tx.written(&table, claim.as_bytes())))
+    {
+        return Ok(true);
+    }
+    if !is_older(tx.written(matching::NEXT_POLICIES, contract.as_bytes())) {
+        return Ok(false);
+    }
+    let next = matching::stored_next(tx, contract)?;
+    Ok(next.is_some_and(|next| makers.iter().any(|claim| next.claims.contains_key(claim))))
+}
+
+/// Notes the first use of a signed release. `is_by_maker` tells whether the policy admits it by its maker. Under other policies only
+/// those of known product lines are noted, as anybody can sign something about the software, and none while new ones wait for a vote,
+/// which they would pass by. `clock` is that of the node, in milliseconds since 1970.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn note_use(
+    tx: &mut Tx,
+    contract: &str,
+    (kind, claims): (&EvidenceKind, &Claims),
+    is_by_maker: bool,
+    clock: u64,
+) -> Result {
+    let Some(release) = ProvenSoftware::of(kind, claims).and_then(|software| software.release) else {
+        return Ok(());
+    };
+    let known = known(tx, contract)?;
+    if known.iter().any(|one| one.is(&release)) {
+        return Ok(());
+    }
+    let is_of_known_line = known.iter().any(|one| one.is_of_line(&release));
+    if !is_by_maker && (!is_of_known_line || is_held(tx, contract)?) {
+        return Ok(());
+    }
+    let since = terms::of_clock(clock).0;
+    let mut noted = noted(tx, contract)?;
+    noted.push(SignedRelease {
+        since: Some(since),
+        ..release
+    });
+    let forgotten = noted.len().saturating_sub(MAX_CURRENT);
+    noted.drain(..forgotten);
+    tx.put(CURRENT, contract.to_owned(), to_js_text(&json!(noted)));
+    Ok(())
+}
+
+/// Returns the releases that clean rooms have run first a short time ago, under contracts of a member, each with its contract.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn news(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, SignedRelease)>> {
+    let from = terms::of_clock(clock).0 - NEWS_SECONDS;
+    let mut news = Vec::new();
+    for (earlier, _) in tx.entries(CURRENT) {
+        let earlier = records::lossy(&earlier);
+        // A contract that cannot be read releases nothing, and must not hide the others.
+        let Ok(contract) = terms::latest(tx, &earlier) else {
+            continue;
+        };
+        let Ok(in_force) = InForce::read(tx, &contract) else {
+            continue;
+        };
+        if !terms::deciders(tx, &in_force.terms)?.iter().any(|id| id == member) {
+            continue;
+        }
+        let rules = Rules::read(tx, &contract)?.unwrap_or_default();
+        for release in noted(tx, &earlier)?.into_iter().rev() {
+            let is_new = release.since.is_some_and(|since| since >= from);
+            if is_new && !rules.has_withdrawn(&ProvenSoftware::from(release.clone())) {
+                news.push((contract.clone(), release));
+            }
+        }
+    }
+    Ok(news)
+}
+
+/// Returns the withdrawals since which nothing was released, under contracts of a member who has not made them. Those of contracts that
+/// were idle before need no attention.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn stops(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<Stop>> {
+    let now = terms::of_clock(clock);
+    let mut stops = Vec::new();
+    for (contract, _) in tx.entries(RULES) {
+        let contract = records::lossy(&contract);
+        let changed = tx.written(RULES, contract.as_bytes());
+        let is_stopped = tx.written(RELEASES, contract.as_bytes()) < changed;
+        if !is_stopped || !terms::has_recent_record(tx, RELEASES, &contract, now)? {
+            continue;
+        }
+        // A contract that cannot be read releases nothing, and must not hide the others.
+        let Ok(in_force) = InForce::read(tx, &contract) else {
+            continue;
+        };
+        let is_asked = terms::deciders(tx, &in_force.terms)?.iter().any(|id| id == member);
+        let last = Rules::read(tx, &contract)?.unwrap_or_default().withdrawn.pop();
+        let last = last.filter(|last| last.proposer.as_deref() != Some(member));
+        if let Some(last) = last.filter(|_| is_asked && in_force.replaced_by.is_none()) {
+            stops.push(Stop {
+                contract,
+                subject: last.feed.or(last.digest).unwrap_or_default(),
+                version: last.svn,
+                by: last.proposer,
+            });
+        }
+    }
+    Ok(stops)
+}
+
+/// Compares the software in the record of a release with the policy that it met and with what the parties had stopped. Returns a
+/// description of the difference.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn difference(
+    tx: &mut Tx,
+    contract: &str,
+    (kind, policy): (&EvidenceKind, &Map<String, Value>),
+    record: &Value,
+) -> Result<Option<String>> {
+    let rules = Rules::read(tx, contract)?;
+    let needs_release = demands_release(policy, kind);
+    if kind.software_claims().is_empty() || (rules.is_none() && !needs_release) {
+        return Ok(None);
+    }
+    let Some(software) = record.get("software").and_then(ProvenSoftware::from_json) else {
+        // Not all evidence says it. That is good enough until a party withdraws something.
+        let is_in_doubt = needs_release || rules.is_some_and(|rules| !rules.withdrawn.is_empty());
+        return Ok(is_in_doubt.then(|| "the record does not identify the software that the clean room ran".into()));
+    };
+    if rules.as_ref().is_some_and(|rules| rules.has_withdrawn(&software)) {
+        return Ok(Some("a party had withdrawn the clean room's software".into()));
+    }
+    if !needs_release {
+        return Ok(None);
+    }
+    if !matching::for_kind(policy, kind)?.admits_release(kind, &software.claims(kind)) {
+        return Ok(Some("the policy did not allow this software version".into()));
+    }
+    let is_held = rules.is_some_and(|rules| rules.held_by.is_some());
+    let waits = is_held && !was_current(tx, contract, &software)?;
+    Ok(waits.then(|| "this software version was still waiting for a vote".into()))
+}
+
+/// Returns whether new releases wait for a vote, so that none becomes current.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub fn is_held(tx: &mut Tx, contract: &str) -> Result<bool> {
+    Ok(Rules::read(tx, contract)?.is_some_and(|rules| rules.held_by.is_some()))
+}
+
+/// Returns the releases that clean rooms have run under a contract, or under those that it has replaced; the last one last.
+fn known(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
+    let mut known = Vec::new();
+    for contract in terms::lineage(tx, contract)?.iter().rev() {
+        known.extend(noted(tx, contract)?);
+    }
+    Ok(known)
+}
+
+/// Returns those under this contract alone.
+fn noted(tx: &mut Tx, contract: &str) -> Result<Vec<SignedRelease>> {
+    let record = records::get(tx, CURRENT, contract.as_bytes())?;
+    let list = record.map(Vec::deserialize).transpose();
+    list.map(Option::unwrap_or_default)
+        .map_err(|why| invalid_record(CURRENT, why))
+}
+
+fn was_current(tx: &mut Tx, contract: &str, software: &ProvenSoftware) -> Result<bool> {
+    let known = known(tx, contract)?;
+    Ok(software
+        .release
+        .as_ref()
+        .is_some_and(|release| known.iter().any(|one| one.is(release))))
+}
+
+impl SignedRelease {
+    fn is_of_line(&self, other: &Self) -> bool {
+        (&self.issuer, &self.feed) == (&other.issuer, &other.feed)
+    }
+
+    fn is(&self, other: &Self) -> bool {
+        self.is_of_line(other) && (self.svn, &self.digest) == (other.svn, &other.digest)
+    }
+
+    /// Returns the product line.
+    pub(crate) fn feed(&self) -> &str {
+        &self.feed
+    }
+
+    /// Returns the security version.
+    pub(crate) fn svn(&self) -> u64 {
+        self.svn
+    }
+
+    /// Returns the digest of the software, in hexadecimal.
+    pub(crate) fn digest(&self) -> &str {
+        &self.digest
+    }
+}
+
+impl ProvenSoftware {
+    /// Returns the software that evidence with these claims proves; `None` for kinds of evidence that do not identify it.
+    fn of(kind: &EvidenceKind, claims: &Claims) -> Option<Self> {
+        let digest = hex::encode(kind.software_digest(claims)?);
+        let claim = |part: &str| claims.get(&kind.release_claim(part)?);
+        let text = |part: &str| Some(claim(part)?.as_str()?.to_owned());
+        let release = || {
+            Some(SignedRelease {
+                issuer: text("issuer")?,
+                feed: text("feed")?,
+                svn: claim("svn")?.as_u64()?,
+                digest: digest.clone(),
+                ledgers: text("ledgers")?,
+                since: None,
+                withdrawn: false,
+            })
+        };
+        Some(Self {
+            release: release(),
+            digest,
+        })
+    }
+
+    /// Returns whether the maker has signed a release, and the policy is about that.
+    pub(crate) fn is_signed(&self) -> bool {
+        self.release.is_some()
+    }
+
+    /// Returns the member `software` of a record.
+    pub(crate) fn to_json(&self) -> Value {
+        match &self.release {
+            Some(release) => json!(release),
+            None => json!({ "digest": self.digest }),
+        }
+    }
+
+    fn from_json(json: &Value) -> Option<Self> {
+        Some(Self {
+            digest: json.text("digest")?.to_owned(),
+            release: SignedRelease::deserialize(json).ok(),
+        })
+    }
+
+    /// Returns the claims about the signed release.
+    fn claims(&self, kind: &EvidenceKind) -> Claims {
+        let release = self.release.as_ref().map(|release| json!(release)).unwrap_or_default();
+        let claim = |part: &str| Some((kind.release_claim(part)?, release.get(part)?.clone()));
+        PARTS.into_iter().filter_map(claim).collect()
+    }
+}
+
+impl From<SignedRelease> for ProvenSoftware {
+    fn from(release: SignedRelease) -> Self {
+        Self {
+            digest: release.digest.clone(),
+            release: Some(release),
+        }
+    }
+}
+
+impl Rules {
+    /// Reads what the parties of a contract have stopped; `None` if they never have.
+    ///
+    /// # Errors
+    /// 500 if the record is invalid.
+    pub(crate) fn read(tx: &mut Tx, contract: &str) -> Result<Option<Self>> {
+        let record = records::get(tx, RULES, contract.as_bytes())?;
+        let rules = record.map(Self::deserialize).transpose();
+        let mut rules = rules.map_err(|why| invalid_record(RULES, why))?;
+        if let Some(rules) = rules.as_mut().filter(|rules| !rules.withdrawn.is_empty()) {
+            rules.known = known(tx, contract)?;
+        }
+        Ok(rules)
+    }
+
+    /// Returns whether the software of a clean room with these claims is withdrawn, or may be since they do not identify it.
+    pub(crate) fn stops(&self, claims: &Claims) -> bool {
+        let is_stopped = |kind: &EvidenceKind| match ProvenSoftware::of(kind, claims) {
+            Some(software) => self.has_withdrawn(&software),
+            None => !kind.software_claims().is_empty() && claims.keys().all(|name| kind.has(name)),
+        };
+        !self.withdrawn.is_empty() && EvidenceKind::of_policies().any(is_stopped)
+    }
+
+    /// Returns whether software is withdrawn: by its digest, or as any release that its maker has signed for this digest.
+    fn has_withdrawn(&self, software: &ProvenSoftware) -> bool {
+        let same = self.known.iter().filter(|one| one.digest == software.digest);
+        let releases: Vec<&SignedRelease> = software.release.iter().chain(same).collect();
+        self.withdrawn.iter().any(|withdrawal| {
+            withdrawal.digest.as_ref() == Some(&software.digest)
+                || releases.iter().any(|release| withdrawal.is_about(release))
+        })
+    }
+}
+
+impl Withdrawal {
+    /// Returns whether it names a release by its maker, product line and version.
+    fn is_about(&self, release: &SignedRelease) -> bool {
+        let is_earlier = |svn: u64| self.and_earlier == Some(true) && release.svn < svn;
+        self.svn.is_some_and(|svn| release.svn == svn || is_earlier(svn))
+            && self.feed.as_ref() == Some(&release.feed)
+            && self
+                .issuer
+                .as_deref()
+                .is_some_and(|issuer| did::canonical(issuer) == release.issuer)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,446 @@
+//! The service as a transparency ledger (SCITT architecture, RFC 9943): it registers signed statements, and returns receipts.
+//!
+//! There are two kinds of statements, and both are in the ledger as a whole:
+//!
+//! - *Decisions*: what the members have accepted. The service itself composes and signs them, from its own state, so they cannot be
+//!   false.
+//! - Statements of others, such as releases of software. An active member may register any that its issuer has signed; a
+//!   publisher that the members have admitted needs no member for its own.
+//!
+//! The claims digest of the transaction is the SHA-256 of the statement with an empty unprotected header. This is what a receipt
+//! proves to the tools of others.
+
+use std::collections::BTreeMap;
+
+use attestation::statement::Statement;
+use crypto::{Certificate, Digest, PublicKey, cose::Sign1, sha256};
+use handler::{ApiError, Caller, Input, Output, Result, to_js_text};
+use kv::{State, Tx, TxId, UNIT_KEY};
+use ledger::tables::{PROPOSALS, PROPOSALS_INFO, SERVICE_INFO};
+use protocol::actions_in;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, value::RawValue};
+
+use crate::{
+    authorisation::{Principal, authorise, authorise_write, require_active_member},
+    history::{encode, number},
+    records::{self, JsonFields, MEMBERS_INFO, RawObject, add_some, lossy},
+    terms::RECOVERIES,
+};
+
+/// Registered statements: the digest of a statement of others, or the id of the proposal that a decision is about, to
+/// `{digest, issuer, subject, svn?, issuedAt?, by?, byType?}`.
+pub const STATEMENTS: &str = "public:cgs.statements";
+
+/// The last registered statement, a COSE_Sign1 message; earlier ones are in the ledger.
+pub const REGISTERED_STATEMENT: &str = "public:cgs.registered_statement";
+
+/// Publishers that the members have admitted: did:x509 to `{subjects}`, where an empty list stands for all.
+pub const PUBLISHERS: &str = "public:ccf.gov.statement_publishers";
+
+/// Content type of decisions.
+pub const DECISION_TYPE: &str = "application/json";
+
+/// Longest statement of others, in bytes. With its receipt, it has to fit into what verifiers accept.
+pub const MAX_STATEMENT_BYTES: usize = 48 * 1024;
+
+/// Longest text of a proposal that its decision contains, in bytes. Of longer ones, it has the digest.
+const MAX_ACTIONS_BYTES: usize = 24 * 1024;
+
+/// Most statements on a page of the list.
+const MAX_PER_PAGE: usize = 500;
+
+/// Seconds that the clock of an issuer may be ahead.
+const MAX_SECONDS_AHEAD: i64 = 300;
+
+/// The place of a statement in the ledger.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Registration {
+    /// An earlier transaction has it.
+    Known(TxId),
+    /// This transaction writes it.
+    New {
+        /// The claims digest that the transaction has to have.
+        claims: Digest,
+        /// SHA-256 of the name of its admitted publisher, if no member has sent it: the number of such statements is limited.
+        publisher: Option<Digest>,
+    },
+}
+
+/// Registers a statement that its issuer has signed: the request body, a COSE_Sign1 message. Receipts in it are dropped.
+///
+/// # Errors
+/// 400 `InvalidStatement` with the failed check; 403 `CallerNotAuthorized` for issuers that need a member; 403 `StatementRefused`
+/// for a statement in the name of the service.
+pub fn register(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Registration> {
+    if input.body.len() > MAX_STATEMENT_BYTES {
+        return Err(invalid(format!(
+            "It is {} bytes long, but the limit is {MAX_STATEMENT_BYTES} bytes. For a large document, sign its \
+             digest instead",
+            input.body.len()
+        )));
+    }
+    // What is registered has to prove itself, without the unprotected header.
+    let bytes = registered_bytes(&input.body)?;
+    let statement = Statement::from_bytes(&bytes).map_err(invalid)?;
+    if statement.feed().is_none_or(str::is_empty) {
+        return Err(invalid(
+            "It has no subject (CWT claim sub), which is required to look it up",
+        ));
+    }
+    // Before the signature is verified, which costs more than a stranger may ask for.
+    let publisher = authorise_issuer(tx, caller, &statement)?;
+    check_not_own(tx, &bytes)?;
+    let now = i64::try_from(input.now / 1000).unwrap_or(i64::MAX);
+    statement.check_issued(Some(now)).map_err(invalid)?;
+    if statement.issued_at().is_some_and(|time| time > now + MAX_SECONDS_AHEAD) {
+        return Err(invalid("Its signing time (CWT claim iat) is in the future"));
+    }
+    let digest = sha256(&bytes);
+    let key = hex::encode(digest);
+    if let Some(known) = tx.written(STATEMENTS, key.as_bytes()) {
+        return Ok(Registration::Known(known));
+    }
+    put(tx, key, describe(&statement, &digest), caller, bytes);
+    Ok(Registration::New {
+        claims: digest,
+        publisher,
+    })
+}
+
+/// What the service signs about a decision.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Decision {
+    /// `contracts/ID` if the proposal is about one contract, otherwise `proposals/ID`.
+    pub subject: String,
+    /// JSON with the proposal, its votes, and its actions.
+    pub payload: Vec<u8>,
+}
+
+/// Registers the decision of the members on a proposal that they have accepted, once. `sign` returns the statement of the service
+/// about it.
+///
+/// # Errors
+/// As [`authorise_write`]; 404 `ProposalNotFound`; 409 `ProposalNotAccepted`; that of `sign`.
+pub fn state_decision(
+    tx: &mut Tx,
+    caller: &Caller,
+    proposal: &str,
+    sign: impl FnOnce(&State, &Decision) -> Result<Vec<u8>>,
+) -> Result<Registration> {
+    authorise_write(tx, caller)?;
+    if let Some(known) = tx.written(STATEMENTS, proposal.as_bytes()) {
+        return Ok(Registration::Known(known));
+    }
+    let decision = decision(tx, proposal)?;
+    let message = sign(tx.base(), &decision)?;
+    let statement = Statement::from_bytes(&message).map_err(ApiError::internal)?;
+    let bytes = registered_bytes(&message)?;
+    let digest = sha256(&bytes);
+    put(tx, proposal.to_owned(), describe(&statement, &digest), caller, bytes);
+    Ok(Registration::New {
+        claims: digest,
+        publisher: None,
+    })
+}
+
+/// Returns whether this ledger has registered a statement of others.
+///
+/// # Errors
+/// The reason why `message` is no statement.
+pub fn is_registered(tx: &mut Tx, message: &[u8]) -> Result<bool> {
+    let digest = sha256(&registered_bytes(message)?);
+    Ok(tx.has(STATEMENTS, hex::encode(digest).as_bytes()))
+}
+
+/// Compares the record about a registered statement with the statement, whose signature is verified. For audits.
+///
+/// # Errors
+/// What is wrong.
+pub fn check_record(statement: &[u8], record: &Value) -> Result<(), String> {
+    let parsed = Statement::from_bytes(statement).map_err(|why| why.to_string())?;
+    // At the time of the registration, which no record proves, its certificates were valid.
+    parsed.check_registered().map_err(|why| why.to_string())?;
+    let expected = describe(&parsed, &sha256(statement));
+    // Earlier releases did not read every form of these two claims, and then left them out.
+    let differs = |(name, value): &(&String, &Value)| match record.get(name.as_str()) {
+        Some(found) => found != *value,
+        None => !matches!(name.as_str(), "svn" | "issuedAt"),
+    };
+    match expected.iter().find(differs) {
+        Some((name, value)) => Err(format!("a record whose {name} is not {value}")),
+        None => Ok(()),
+    }
+}
+
+/// Composes what the service states about an accepted proposal. It depends on the state alone, so audits can compose it again.
+///
+/// # Errors
+/// As [`state_decision`].
+pub fn decision(tx: &mut Tx, proposal: &str) -> Result<Decision> {
+    let missing = || ApiError::not_found("ProposalNotFound", format!("Could not find proposal {proposal}."));
+    let info = records::get(tx, PROPOSALS_INFO, proposal.as_bytes())?.ok_or_else(missing)?;
+    let state = info.text("state").unwrap_or_default();
+    if state != "Accepted" {
+        let text =
+            format!("Proposal {proposal} is {state}. The service only issues statements for accepted proposals.");
+        return Err(ApiError::new(409, "ProposalNotAccepted", text));
+    }
+    let text = tx.get(PROPOSALS, proposal.as_bytes()).ok_or_else(missing)?;
+    let signed = records::parse(PROPOSALS, &text)?;
+    let decided = tx.written(PROPOSALS_INFO, proposal.as_bytes());
+    let actions = if text.len() <= MAX_ACTIONS_BYTES {
+        RawObject::read(PROPOSALS, &text)?.stored::<Value>("actions")
+    } else {
+        None
+    };
+    let stated = Stated {
+        proposal_id: proposal,
+        state,
+        transaction_id: decided.map(|id| id.to_string()).unwrap_or_default(),
+        proposer: info.text("proposer_id").unwrap_or_default(),
+        votes: votes(tx, &info)?,
+        proposal_digest: hex::encode(sha256(&text)),
+        actions: actions.map(Into::into),
+    };
+    let payload = serde_json::to_vec(&stated).map_err(ApiError::internal)?;
+    Ok(Decision {
+        subject: subject(&signed, proposal),
+        payload,
+    })
+}
+
+/// The payload of a decision.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Stated<'a> {
+    proposal_id: &'a str,
+    state: &'a str,
+    /// The transaction that decided it.
+    transaction_id: String,
+    proposer: &'a str,
+    votes: BTreeMap<String, Vote>,
+    /// SHA-256 of the proposal as its proposer has signed it.
+    proposal_digest: String,
+    /// Missing in the decision on a long proposal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    actions: Option<Box<RawValue>>,
+}
+
+/// The vote of a member, by its id.
+#[derive(Serialize)]
+struct Vote {
+    /// The name that the members know it by.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
+    accepts: bool,
+}
+
+fn votes(tx: &mut Tx, info: &Value) -> Result<BTreeMap<String, Vote>> {
+    let counted = info.get("final_votes").and_then(Value::as_object);
+    let mut votes = BTreeMap::new();
+    for (member, vote) in counted.into_iter().flatten() {
+        let record = records::get(tx, MEMBERS_INFO, member.as_bytes())?.unwrap_or_default();
+        let name = |field: &str| {
+            record
+                .pointer(&format!("/member_data/{field}"))?
+                .as_str()
+                .map(str::to_owned)
+        };
+        let vote = Vote {
+            name: name("identifier").or_else(|| name("name")),
+            accepts: *vote == Value::Bool(true),
+        };
+        votes.insert(member.clone(), vote);
+    }
+    Ok(votes)
+}
+
+fn subject(proposal: &Value, id: &str) -> String {
+    let mut contracts: Vec<_> = actions_in(proposal).map(|action| action.text("contractId")).collect();
+    contracts.dedup();
+    match contracts.as_slice() {
+        [Some(contract)] => format!("contracts/{contract}"),
+        _ => format!("proposals/{id}"),
+    }
+}
+
+/// Returns the keys with which the service has signed receipts: the present one first, then those before each recovery.
+///
+/// # Errors
+/// 500 for an invalid record.
+pub fn service_keys(tx: &mut Tx) -> Result<Vec<PublicKey>> {
+    let of = |table: &str, record: &Value, name: &str| {
+        let pem = record.text(name).unwrap_or_default();
+        let key = Certificate::from_pem(pem).and_then(|certificate| certificate.public_key());
+        key.map_err(|why| records::invalid_record(table, why))
+    };
+    let service = records::get(tx, SERVICE_INFO, &UNIT_KEY)?.unwrap_or_default();
+    let mut keys = vec![of(SERVICE_INFO, &service, "cert")?];
+    for (_, value) in tx.entries(RECOVERIES).into_iter().rev() {
+        let key = of(
+            RECOVERIES,
+            &records::parse(RECOVERIES, &value)?,
+            "previousServiceIdentity",
+        )?;
+        if !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
+    Ok(keys)
+}
+
+/// A registered statement.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct StatementEntry {
+    /// The transaction that registered the statement. Use this ID to fetch the receipt.
+    transaction_id: String,
+    /// The hex-encoded SHA-256 hash of the statement with an empty unprotected header. This is the claims digest in its
+    /// receipt.
+    digest: String,
+    /// The issuer, as a did:x509 identifier.
+    issuer: String,
+    /// The artifact or its product line. For a governance decision, this is `contracts/ID` or `proposals/ID`.
+    subject: String,
+    /// The security version number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    svn: Option<u64>,
+    /// The accepted proposal, if the statement records a governance decision.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proposal_id: Option<String>,
+}
+
+/// The registered statements.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct StatementList {
+    value: Vec<StatementEntry>,
+    /// The path of the next page. Absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_link: Option<String>,
+}
+
+/// `GET /app/entries?subject=&to_seqno=`: lists the registered statements, the last one first.
+///
+/// # Errors
+/// As [`authorise`]; 400 `InvalidQueryParameterValue`.
+pub fn list(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<StatementList>> {
+    authorise(tx, caller)?;
+    let wanted = input.query.get("subject").filter(|subject| !subject.is_empty());
+    let to = number(input, "to_seqno")?.unwrap_or(u64::MAX);
+    let mut found = Vec::new();
+    for (key, value) in tx.entries(STATEMENTS) {
+        let written = tx.written(STATEMENTS, &key).unwrap_or_default();
+        if written.seqno > to {
+            continue;
+        }
+        let record = records::parse(STATEMENTS, &value)?;
+        let text = |name: &str| record.text(name).unwrap_or_default().to_owned();
+        if wanted.is_some_and(|wanted| text("subject") != wanted) {
+            continue;
+        }
+        let key = lossy(&key);
+        let entry = StatementEntry {
+            transaction_id: written.to_string(),
+            issuer: text("issuer"),
+            subject: text("subject"),
+            svn: record.number("svn"),
+            proposal_id: Some(key).filter(|key| *key != text("digest")),
+            digest: text("digest"),
+        };
+        found.push((written.seqno, entry));
+    }
+    found.sort_by_key(|(seqno, _)| std::cmp::Reverse(*seqno));
+    let next_link = found.get(MAX_PER_PAGE).map(|(next, _)| {
+        let subject = wanted.map(|subject| format!("&subject={}", encode(&subject.replace('%', "%25"))));
+        format!("/app/entries?to_seqno={next}{}", subject.unwrap_or_default())
+    });
+    let value = found.into_iter().take(MAX_PER_PAGE).map(|(_, entry)| entry).collect();
+    Output::of(&StatementList { value, next_link })
+}
+
+/// Refuses a statement that claims to be of the service: its own are composed from its state.
+fn check_not_own(tx: &mut Tx, message: &[u8]) -> Result {
+    let message = Sign1::from_bytes(message).map_err(invalid)?;
+    let keys = service_keys(tx)?;
+    let chain = message.x5chain().unwrap_or_default();
+    let is_own = |der: &&[u8]| {
+        let key = Certificate::from_der(der).and_then(|certificate| certificate.public_key());
+        key.is_ok_and(|key| keys.contains(&key))
+    };
+    if chain.iter().any(is_own) {
+        let text = "Only this service can issue statements in its own name. To get a statement about a governance \
+             decision, run `cgs receipt get --format statement` or call POST /app/proposals/{proposalId}/statement.";
+        return Err(ApiError::forbidden("StatementRefused", text));
+    }
+    Ok(())
+}
+
+/// Checks that the caller is an active member, or the issuer an admitted publisher of this subject, and returns SHA-256 of the name of
+/// the latter.
+fn authorise_issuer(tx: &mut Tx, caller: &Caller, statement: &Statement) -> Result<Option<Digest>> {
+    let Err(why) = require_active_member(tx, caller) else {
+        return Ok(None);
+    };
+    let issuer = statement.issuer();
+    let subject = statement.feed().unwrap_or_default();
+    let admitted = records::get(tx, PUBLISHERS, issuer.as_bytes())?;
+    let Some(admitted) = admitted else {
+        if let Some(refused) = &caller.refused {
+            return Err(*refused.clone());
+        }
+        let mut text = format!(
+            "The members have not approved the publisher {issuer} (action set_statement_publisher), so its \
+             statements must be registered by a member."
+        );
+        if !caller.id.is_empty() {
+            text = format!("{text} {}", why.message);
+        }
+        return Err(ApiError::forbidden("CallerNotAuthorized", text));
+    };
+    let subjects = admitted.list("subjects");
+    if subjects.is_empty() || subjects.iter().any(|allowed| allowed == subject) {
+        return Ok(Some(sha256(issuer.as_bytes())));
+    }
+    let text = format!("The members have approved {issuer} as a publisher, but not for the subject {subject:?}.");
+    Err(ApiError::forbidden("CallerNotAuthorized", text))
+}
+
+fn registered_bytes(message: &[u8]) -> Result<Vec<u8>> {
+    Sign1::from_bytes(message)
+        .and_then(|message| message.registered())
+        .map_err(invalid)
+}
+
+fn describe(statement: &Statement, digest: &Digest) -> Map<String, Value> {
+    let mut record = Map::new();
+    record.insert("digest".into(), hex::encode(digest).into());
+    record.insert("issuer".into(), statement.issuer().into());
+    record.insert("subject".into(), statement.feed().unwrap_or_default().into());
+    add_some(&mut record, "svn", statement.svn());
+    add_some(&mut record, "issuedAt", statement.issued_at());
+    record
+}
+
+/// Writes a statement, and the record about it. A publisher that the members have admitted has no credentials.
+fn put(tx: &mut Tx, key: String, mut record: Map<String, Value>, caller: &Caller, statement: Vec<u8>) {
+    if !caller.id.is_empty() {
+        let Principal { kind, id } = caller.principal();
+        record.insert("by".into(), id.into());
+        record.insert("byType".into(), kind.name().into());
+    }
+    tx.put(STATEMENTS, key, to_js_text(&record.into()));
+    tx.put(REGISTERED_STATEMENT, UNIT_KEY.to_vec(), statement);
+}
+
+fn invalid(why: impl std::fmt::Display) -> ApiError {
+    let why = why.to_string();
+    let why = why.trim_end_matches('.');
+    let text = format!("The request body is not a signed statement that can be registered. {why}.");
+    ApiError::bad_request("InvalidStatement", text)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,306 @@
+//! Limits of releases (`limits`): what was released is counted in the transaction that releases more.
+
+use handler::{ApiError, Result, to_js_text};
+use kv::Tx;
+use serde_json::{Map, Value, json};
+
+use super::{
+    CONTRACT_TERMS, InForce, Limit, Lineage, Moment, deciders, has_recent_record, in_force_with, of_clock, time_under,
+};
+use crate::{
+    attested::matching::NEXT_POLICIES,
+    records::{self, JsonFields, RELEASES},
+    repeats::{self, Effect},
+    uptime::{Instant, Uptime},
+};
+
+/// Contract and limit to what was released: `{total, since?, window?, inWindow?, uptime?}`. Limits with `perSeconds` have the last four.
+/// Contract and budget to what was charged: `{spent}`, in thousandths.
+pub const BUDGETS: &str = "public:cgs.budgets";
+
+/// Used share of a limit, in percent, from which on the parties are warned.
+const WARNING_SHARE: u64 = 80;
+
+/// Releases in a window from which on a limit warns of its end. Fewer are used up as agreed, for example one token an hour.
+const LEAST_IN_WINDOW: u64 = 5;
+
+/// Result of counting a release.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct CountedRelease {
+    /// The time of [`judged_at`].
+    pub(crate) judged_at: Option<Moment>,
+    /// Whether a limit counts the release.
+    pub(crate) is_limited: bool,
+    /// Whether the release was counted for an earlier request for the same.
+    pub(crate) is_repeat: bool,
+}
+
+/// Releases that a limit has counted.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+struct Spent {
+    /// All of them.
+    total: u64,
+    /// When the present window began. In records of earlier releases that is the first one, from which all are counted.
+    since: Option<Instant>,
+    /// The number of the present window, from [`Self::since`] on.
+    window: u64,
+    /// Releases in it.
+    in_window: u64,
+}
+
+/// Returns the time by which a release under a contract is judged, which its record names; `None` if nothing depends on it. That
+/// is the case without terms and without a policy that is replaced from a date on.
+///
+/// # Errors
+/// 500 if the record is invalid.
+pub(crate) fn judged_at(tx: &mut Tx, lineage: &Lineage, clock: u64) -> Result<Option<Moment>> {
+    let is_judged = [CONTRACT_TERMS, NEXT_POLICIES]
+        .into_iter()
+        .any(|table| tx.has(table, lineage.contract.as_bytes()));
+    if is_judged {
+        time_under(tx, &lineage.in_force.terms, clock).map(Some)
+    } else {
+        Ok(None)
+    }
+}
+
+/// Counts a release under all limits that it matches, unless that was done for an earlier request for the same. `item` is the kind
+/// and the id of the released item, and `request` the digest of the request in the release record, if it has an id. `clock` is that of
+/// the node, in milliseconds since 1970.
+///
+/// # Errors
+/// 403 `LimitReached` that names the limit; 500 if a record is invalid.
+pub(crate) fn charge(
+    tx: &mut Tx,
+    lineage: &Lineage,
+    item: (&str, &str),
+    request: Option<&str>,
+    (clock, uptime): (u64, Option<Uptime>),
+) -> Result<CountedRelease> {
+    let Some(date) = judged_at(tx, lineage, clock)? else {
+        return Ok(CountedRelease::default());
+    };
+    let now = Instant { date, uptime };
+    let contract = lineage.contract.as_str();
+    let terms = &lineage.in_force.terms;
+    let is_limited = terms.limits.iter().any(|limit| limit.counts(item));
+    let charge = CountedRelease {
+        judged_at: Some(date),
+        is_limited,
+        is_repeat: false,
+    };
+    let request = request.filter(|_| is_limited);
+    if let Some(request) = request
+        && repeats::find_earlier(tx, Effect::Release, contract, request, &now)?.is_some()
+    {
+        return Ok(CountedRelease {
+            is_repeat: true,
+            ..charge
+        });
+    }
+    for (at, limit) in terms.limits.iter().enumerate().filter(|(_, limit)| limit.counts(item)) {
+        let key = limit_key(contract, limit);
+        let spent = Spent::read(tx, &key)?.at(limit, &now);
+        if spent.left(limit, terms.valid_until) == 0 {
+            return Err(reached(contract, at, limit));
+        }
+        let spent = Spent {
+            total: spent.total + 1,
+            in_window: spent.in_window + 1,
+            ..spent
+        };
+        tx.put(BUDGETS, key, to_js_text(&spent.record(limit)));
+    }
+    if let Some(request) = request {
+        repeats::remember(tx, Effect::Release, contract, request, &now);
+    }
+    Ok(charge)
+}
+
+/// Returns how many releases each limit allows now, in the order of the limits.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn left(tx: &mut Tx, contract: &str, in_force: &InForce, now: &Instant) -> Result<Vec<u64>> {
+    let mut left = Vec::new();
+    for limit in &in_force.terms.limits {
+        let spent = Spent::read(tx, &limit_key(contract, limit))?.at(limit, now);
+        left.push(spent.left(limit, in_force.terms.valid_until));
+    }
+    Ok(left)
+}
+
+/// A limit of which little is left.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct LowLimit {
+    pub(crate) contract: String,
+    pub(crate) limit: Limit,
+    /// Releases that it still allows.
+    pub(crate) left: u64,
+}
+
+/// Returns the limits of which most is used, in the contracts that a member decides on. `clock` is that of the node, in milliseconds
+/// since 1970. Those of contracts that are over, or under which nothing was released for long, need no attention.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<LowLimit>> {
+    let now = of_clock(clock);
+    let mut low = Vec::new();
+    for (contract, in_force) in in_force_with(tx, "limits", now) {
+        low.extend(low_of(tx, &contract, &in_force, member, now).unwrap_or_default());
+    }
+    Ok(low)
+}
+
+/// Returns those of [`low`] that belong to one contract.
+fn low_of(tx: &mut Tx, contract: &str, in_force: &InForce, member: &str, now: Moment) -> Result<Vec<LowLimit>> {
+    let is_asked = deciders(tx, &in_force.terms)?.iter().any(|party| party == member);
+    if !is_asked || !has_recent_record(tx, RELEASES, contract, now)? {
+        return Ok(Vec::new());
+    }
+    let now = Instant {
+        date: now,
+        uptime: None,
+    };
+    let left = left(tx, contract, in_force, &now)?;
+    let limits = in_force.terms.limits.iter().zip(left);
+    let low = limits.filter(|(limit, left)| limit.is_low(*left));
+    let describe = |(limit, left): (&Limit, u64)| LowLimit {
+        contract: contract.to_owned(),
+        limit: limit.clone(),
+        left,
+    };
+    Ok(low.map(describe).collect())
+}
+
+/// Returns the key of a limit. Its second part is the JSON of what identifies the limit, so keys cannot collide.
+fn limit_key(contract: &str, limit: &Limit) -> Vec<u8> {
+    let (kind, item, seconds) = limit.identity();
+    records::composite_key(contract, &json!([kind.name(), item, seconds]).to_string())
+}
+
+fn reached(contract: &str, at: usize, limit: &Limit) -> ApiError {
+    let Limit {
+        kind,
+        item,
+        most,
+        per_seconds,
+    } = limit;
+    let item = item.as_ref().map(|item| format!(" for '{item}'")).unwrap_or_default();
+    let window = per_seconds
+        .map(|seconds| format!(" per {seconds} seconds"))
+        .unwrap_or_default();
+    let message = format!(
+        "Contract '{contract}' has reached its limit of {most} {} releases{item}{window} (terms.limits[{at}]). \
+         Raising the limit requires the approval of all parties.",
+        kind.name()
+    );
+    ApiError::forbidden("LimitReached", message)
+}
+
+impl Limit {
+    /// Returns whether the limit counts the release of an item.
+    fn counts(&self, (kind, id): (&str, &str)) -> bool {
+        self.kind.name() == kind && self.item.as_ref().is_none_or(|item| item == id)
+    }
+
+    /// Returns whether so much is used that the parties are warned.
+    fn is_low(&self, left: u64) -> bool {
+        let used = self.most.saturating_sub(left);
+        let is_regular = self.per_seconds.is_some() && self.most < LEAST_IN_WINDOW;
+        !is_regular && used > 0 && used.saturating_mul(100) >= self.most.saturating_mul(WARNING_SHARE)
+    }
+}
+
+impl Spent {
+    fn read(tx: &mut Tx, key: &[u8]) -> Result<Self> {
+        let record = records::get(tx, BUDGETS, key)?.unwrap_or_default();
+        let number = |name: &str| record.number(name).unwrap_or_default();
+        let since = record.get("since").and_then(Value::as_i64);
+        Ok(Self {
+            total: number("total"),
+            since: since.map(|since| Instant::of_record(Moment(since), &record)),
+            window: number("window"),
+            in_window: number("inWindow"),
+        })
+    }
+
+    /// Returns the same at another time, which may belong to another window.
+    fn at(self, limit: &Limit, now: &Instant) -> Self {
+        let Some(seconds) = limit.per_seconds else { return self };
+        let seconds = i64::try_from(seconds.max(1)).unwrap_or(i64::MAX);
+        if now.uptime.is_none() {
+            return self.at_date(seconds, now);
+        }
+        let is_current = self.begin(seconds).is_some_and(|begin| {
+            let passed = now.seconds_since(&begin);
+            passed.is_some_and(|passed| passed < seconds)
+        });
+        let is_counted_so = self.since.as_ref().is_some_and(|since| since.uptime.is_some());
+        if is_current && is_counted_so {
+            return self;
+        }
+        Self {
+            total: self.total,
+            since: Some(now.clone()),
+            window: 0,
+            in_window: if is_current { self.in_window } else { 0 },
+        }
+    }
+
+    /// Returns when the present window began.
+    fn begin(&self, seconds: i64) -> Option<Instant> {
+        let since = self.since.clone()?;
+        let earlier = i64::try_from(self.window).unwrap_or(i64::MAX).saturating_mul(seconds);
+        Some(Instant {
+            date: Moment(since.date.0.saturating_add(earlier)),
+            ..since
+        })
+    }
+
+    /// As [`Self::at`], by dates alone: so did earlier releases, whose ledgers are audited.
+    fn at_date(self, seconds: i64, now: &Instant) -> Self {
+        let since = self.since.unwrap_or_else(|| now.clone());
+        let passed = now.date.0.saturating_sub(since.date.0);
+        let window = u64::try_from(passed / seconds).unwrap_or_default();
+        let in_window = if window == self.window { self.in_window } else { 0 };
+        Self {
+            since: Some(since),
+            window,
+            in_window,
+            total: self.total,
+        }
+    }
+
+    /// Returns how many releases are left. Where windows go by dates, the host can set the clock to one window and back to another, so the
+    /// total is capped as well: at the number for all windows from the first release to the end.
+    fn left(&self, limit: &Limit, end: Option<Moment>) -> u64 {
+        let Some(seconds) = limit.per_seconds else {
+            return limit.most.saturating_sub(self.total);
+        };
+        let left = limit.most.saturating_sub(self.in_window);
+        match (&self.since, end) {
+            (Some(since), Some(end)) if since.uptime.is_none() => {
+                let span = u64::try_from(end.0.saturating_sub(since.date.0)).unwrap_or_default();
+                let windows = span.div_ceil(seconds.max(1));
+                left.min(limit.most.saturating_mul(windows).saturating_sub(self.total))
+            }
+            _ => left,
+        }
+    }
+
+    fn record(&self, limit: &Limit) -> Value {
+        let mut record = Map::from_iter([("total".to_owned(), self.total.into())]);
+        if limit.per_seconds.is_some() {
+            let since = self.since.as_ref();
+            record.extend(since.map(|since| ("since".to_owned(), since.date.0.into())));
+            record.insert("window".into(), self.window.into());
+            record.insert("inWindow".into(), self.in_window.into());
+            if let Some(since) = since {
+                since.note_in(&mut record);
+            }
+        }
+        record.into()
+    }
+}

@@ -1,0 +1,76 @@
+//! The time by which a contract is judged, and the dates that members have signed.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::cose::Sign1;
+use handler::Result;
+use kv::Tx;
+
+use super::{Moment, Terms, deciders, of_contract};
+use crate::records::{self, COSE_HISTORY, JsonFields, MEMBERS_ACKS};
+
+/// Header with the time at which a member has signed, in seconds since 1970.
+const CREATED_AT: &str = "ccf.gov.msg.created_at";
+
+/// Returns the time by which a contract is judged: the later of the node's clock and the last date that one of those has signed who decide
+/// on it. The host sets the clock, so it could otherwise go on with a contract that has ended. A date that was wrong counts until the same
+/// member signs another one.
+///
+/// # Errors
+/// 500 if a record of a member is invalid.
+pub(crate) fn time(tx: &mut Tx, contract: &str, clock: u64) -> Result<Moment> {
+    // Nothing is released under terms that cannot be read.
+    let terms = of_contract(tx, contract).unwrap_or_default();
+    time_under(tx, &terms, clock)
+}
+
+/// As [`time()`], for a contract with these terms.
+///
+/// # Errors
+/// As [`time()`].
+pub(crate) fn time_under(tx: &mut Tx, terms: &Terms, clock: u64) -> Result<Moment> {
+    let clock = of_clock(clock);
+    Ok(last_signed(tx, terms)?.map_or(clock, |(_, date)| date.max(clock)))
+}
+
+/// Returns the time of the node's clock, which is in milliseconds since 1970.
+pub(crate) fn of_clock(clock: u64) -> Moment {
+    Moment(i64::try_from(clock / 1000).unwrap_or(i64::MAX))
+}
+
+/// Returns the member whose last signed date is the latest of all who decide on a contract with these terms, and that date.
+///
+/// # Errors
+/// 500 if a record of a member is invalid.
+pub(crate) fn last_signed(tx: &mut Tx, terms: &Terms) -> Result<Option<(String, Moment)>> {
+    let mut latest: Option<(String, Moment)> = None;
+    for member in deciders(tx, terms)? {
+        let date = last_date_of(tx, &member);
+        if let Some(date) = date.filter(|date| latest.as_ref().is_none_or(|(_, latest)| date > latest)) {
+            latest = Some((member, date));
+        }
+    }
+    Ok(latest)
+}
+
+/// Returns the date of the last request that a member has signed, by its own clock: a decision, or an acknowledgement.
+pub(crate) fn last_date_of(tx: &mut Tx, member: &str) -> Option<Moment> {
+    let key = member.as_bytes();
+    let decided = tx.written(COSE_HISTORY, key);
+    let acknowledged = tx.written(MEMBERS_ACKS, key);
+    let decided_last = decided > acknowledged;
+    let in_history = |tx: &mut Tx| date_in(records::get(tx, COSE_HISTORY, key).ok()??.as_str()?);
+    let in_ack = |tx: &mut Tx| {
+        let ack = records::get(tx, MEMBERS_ACKS, key).ok()??;
+        date_in(ack.text("cose_sign1_req")?)
+    };
+    if decided_last {
+        in_history(tx).or_else(|| in_ack(tx))
+    } else {
+        in_ack(tx).or_else(|| in_history(tx))
+    }
+}
+
+fn date_in(message: &str) -> Option<Moment> {
+    let message = Sign1::from_bytes(&STANDARD.decode(message).ok()?).ok()?;
+    message.int_header(CREATED_AT).map(Moment)
+}

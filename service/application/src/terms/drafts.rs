@@ -1,0 +1,179 @@
+//! Terms in drafts and proposals: who may write and propose them, and whether the service enforces them.
+
+use std::collections::BTreeSet;
+
+use handler::{ApiError, Caller, Result, to_js_text};
+use kv::{Tx, UNIT_KEY};
+use protocol::actions_in;
+use serde_json::Value;
+
+use super::model::{ENFORCED, Terms, invalid};
+use crate::{
+    authorisation::is_counted,
+    records::{self, CONSTITUTION, CONTRACTS, JsonFields, RawObject},
+};
+
+const NO_FEATURES: &str = "this service's constitution has no features() function, so it would accept the contract \
+     without enforcing its terms. Propose the constitution that ships with this cgs version";
+
+const NOT_IN_RULES: &str = "this service's constitution does not enforce this term. Propose the constitution that \
+     ships with this cgs version";
+
+/// A part of a term that earlier constitutions do not know; later ones list it in their features.
+const FIRST_REVIEWERS: &str = "results.firstReviewers";
+
+/// As [`FIRST_REVIEWERS`].
+const EXACT_BUDGETS: &str = "budgets.exactMost";
+
+/// Returns the terms in a stored draft or a request; `None` without terms, which an empty object means too.
+pub(crate) fn of_draft(terms: Option<&Value>) -> Option<&Value> {
+    terms.filter(|terms| !terms.is_null() && terms.as_object().is_none_or(|terms| !terms.is_empty()))
+}
+
+/// Checks the terms of a new draft, and whether the caller may write it: once a draft has parties, they alone change it, and
+/// a draft without parties cannot gain them. Others may have relied on their vote when they stored secrets for it.
+///
+/// # Errors
+/// 400 `InvalidTerms` or `TermsNotSupported`, 403 `NotParty`.
+pub(crate) fn check_author(tx: &mut Tx, caller: &Caller, id: &str, terms: Option<&Value>) -> Result {
+    let stored = tx.get(CONTRACTS, id.as_bytes());
+    let before = stored.as_ref().map(|draft| terms_of(draft)).transpose()?;
+    if before
+        .as_ref()
+        .is_some_and(|before| before.has_party(&caller.id) == Some(false))
+    {
+        return Err(not_party(&caller.id, id, "change the draft"));
+    }
+    let Some(terms) = terms else { return Ok(()) };
+    check_enforced(tx, terms)?;
+    let terms = Terms::parse(terms)?;
+    terms.check_reviewable()?;
+    if before.is_some_and(|before| before.parties.is_none()) && terms.parties.is_some() {
+        let text = "parties cannot be added to a draft that had none, because other members may be relying on having a \
+             vote. Create the contract with a different ID.";
+        return Err(invalid(format!("terms.parties: {text}")));
+    }
+    for party in terms.parties.iter().flatten() {
+        if !is_counted(tx, party)? {
+            return Err(invalid(format!("terms.parties: {party} is not a voting member.")));
+        }
+    }
+    Ok(())
+}
+
+/// 403 `NotParty`: the caller is no party of a contract.
+pub(crate) fn not_party(caller: &str, contract: &str, action: &str) -> ApiError {
+    let message =
+        format!("m[{caller}] cannot {action} because it is not a party to contract '{contract}' (terms.parties).");
+    ApiError::forbidden("NotParty", message)
+}
+
+fn terms_of(draft: &[u8]) -> Result<Terms> {
+    let terms = RawObject::read(CONTRACTS, draft)?.get("terms");
+    of_draft(terms.as_ref()).map_or_else(|| Ok(Terms::default()), Terms::parse)
+}
+
+/// Refuses terms that this program does not enforce, and all terms if the constitution has no `features()`. Whether that
+/// lists them is known when the contract is proposed, as only then the constitution is run.
+fn check_enforced(tx: &mut Tx, terms: &Value) -> Result {
+    let names = terms.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
+    // An unknown name gets a better error from the parser.
+    let known = |name: &&str| Terms::is_known(name);
+    if let Some(name) = names.filter(known).find(|name| !ENFORCED.contains(name)) {
+        return Err(not_supported(name, "this cgs version does not enforce this term"));
+    }
+    let rules = tx.get(CONSTITUTION, &UNIT_KEY).unwrap_or_default();
+    let mentions = |word: &str| std::str::from_utf8(&rules).is_ok_and(|rules| rules.contains(word));
+    if !mentions("features") {
+        return Err(not_supported("*", NO_FEATURES));
+    }
+    if terms.pointer("/results/firstReviewers").is_some() && !mentions("firstReviewers") {
+        return Err(not_supported(FIRST_REVIEWERS, NOT_IN_RULES));
+    }
+    if terms.get("budgets").is_some_and(|budgets| !budgets.is_null()) && !mentions("budgets") {
+        return Err(not_supported("budgets", NOT_IN_RULES));
+    }
+    let mut budgets = terms.list("budgets").iter();
+    if budgets.any(|budget| budget.get("exactMost").is_some()) && !mentions("exactMost") {
+        return Err(not_supported(EXACT_BUDGETS, NOT_IN_RULES));
+    }
+    Ok(())
+}
+
+// Proposals for contracts with terms. Audits do not repeat this check, so it may become stricter.
+
+/// Checks the contracts in a proposal against their drafts: one with terms must be the stored draft, and a party must propose
+/// it. Returns the names of all their terms, which the constitution must know ([`check_features`]).
+///
+/// # Errors
+/// 400 `InvalidTerms` or `ProposalFailedToValidate`, 403 `NotParty`.
+pub fn check_proposal(tx: &mut Tx, proposer: &str, proposal: &Value) -> Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for (at, action) in actions_in(proposal).enumerate() {
+        let Some(id) = action.text("contractId").filter(|_| action.name == "set_contract") else {
+            continue;
+        };
+        let contract = action.arguments.get("contract").unwrap_or(&Value::Null);
+        let stored = records::get(tx, CONTRACTS, id.as_bytes())?.unwrap_or_default();
+        let given = of_draft(contract.get("terms"));
+        let kept = of_draft(stored.get("terms"));
+        if given.is_none() && kept.is_none() {
+            continue;
+        }
+        for field in ["terms", "data"] {
+            if text(contract, field) != text(&stored, field) {
+                return Err(differs(at, field, id));
+            }
+        }
+        let Some(given) = given else { continue };
+        let terms = Terms::parse(given)?;
+        terms.check_reviewable()?;
+        if terms.has_party(proposer) == Some(false) {
+            return Err(not_party(proposer, id, "propose the contract"));
+        }
+        names.extend(given.as_object().into_iter().flatten().map(|(name, _)| name.clone()));
+        if terms.budgets.iter().any(|budget| budget.exact_most.is_some()) {
+            names.insert(EXACT_BUDGETS.to_owned());
+        }
+        if terms.results.is_some_and(|results| results.first_reviewers.is_some()) {
+            names.insert(FIRST_REVIEWERS.to_owned());
+        }
+    }
+    Ok(names)
+}
+
+/// Refuses terms that the constitution does not know. `features` is the result of its function `features()`; `None` if it has
+/// none.
+///
+/// # Errors
+/// 400 `TermsNotSupported` that names the first such term.
+pub fn check_features(names: &BTreeSet<String>, features: Option<&Value>) -> Result {
+    let known = features.and_then(|features| features.get("terms")?.as_array());
+    let is_known = |name: &String| known.is_some_and(|known| known.iter().any(|one| one.as_str() == Some(name)));
+    match names.iter().find(|name| !is_known(name)) {
+        None => Ok(()),
+        Some(name) if known.is_some() => Err(not_supported(name, NOT_IN_RULES)),
+        Some(_) => Err(not_supported("*", NO_FEATURES)),
+    }
+}
+
+/// 400 `TermsNotSupported`
+fn not_supported(name: &str, why: &str) -> ApiError {
+    ApiError::bad_request("TermsNotSupported", format!("terms.{name}: {why}."))
+}
+
+fn text(contract: &Value, field: &str) -> String {
+    to_js_text(of_draft(contract.get(field)).unwrap_or(&Value::Null))
+}
+
+fn differs(at: usize, field: &str, id: &str) -> ApiError {
+    let message = format!(
+        "Proposal failed to validate: actions[{at}].args.contract.{field} does not match the draft of contract \
+         '{id}'. A contract with terms must be proposed exactly as drafted, so fetch the current draft and propose \
+         that."
+    );
+    ApiError::bad_request("ProposalFailedToValidate", message)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,240 @@
+//! Sums of the budgets (`budgets`): what programs have charged, and what is left.
+//!
+//! A new text does not renew a budget: a contract that replaces another one goes on with the sums of the budgets
+//! that have the same names.
+
+use std::collections::BTreeMap;
+
+use handler::{ApiError, Result, to_js_text};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+use strict_input::amount::Amount;
+
+use super::{BUDGETS, Budget, Lineage, Moment, Terms, deciders, has_recent_record, in_force_with};
+use crate::records::{self, CHARGES};
+
+/// Amounts by the names of budgets.
+pub(crate) type Amounts = BTreeMap<String, Amount>;
+
+/// A budget in an accepted contract, and its remaining amount.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "BudgetStatus")]
+pub struct RemainingBudget {
+    /// The budget's name.
+    pub name: String,
+    /// The total amount, in thousandths.
+    pub most: u64,
+    /// The remaining amount, in thousandths.
+    pub left: u64,
+    /// The exact total, such as `0.000010`, if it cannot be expressed in thousandths.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exact_most: Option<String>,
+    /// The exact remaining amount, if it cannot be expressed in thousandths.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exact_left: Option<String>,
+    /// The percentage spent at which the budget's owners are warned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warn_at: Option<u64>,
+}
+
+impl RemainingBudget {
+    fn new(budget: &Budget, spent: Amount) -> Self {
+        let most = budget.total();
+        let left = most.minus(spent);
+        let is_finer = most.finer().or(left.finer()).is_some();
+        let exact = |amount: Amount| is_finer.then(|| amount.to_string());
+        Self {
+            name: budget.name.clone(),
+            most: budget.most,
+            left: left.thousandths(),
+            exact_most: exact(most),
+            exact_left: exact(left),
+            warn_at: budget.warn_at,
+        }
+    }
+
+    /// Returns the amount that can still be charged.
+    #[must_use]
+    pub fn rest(&self) -> Amount {
+        Amount::of_record(self.left, self.exact_left.as_deref())
+    }
+
+    /// Returns the whole amount.
+    #[must_use]
+    pub fn agreed(&self) -> Amount {
+        Amount::of_record(self.most, self.exact_most.as_deref())
+    }
+
+    /// Returns the share that the terms name, in percent, once it is spent.
+    fn spent_share(&self) -> Option<u64> {
+        let total = self.agreed();
+        let spent = total.minus(self.rest());
+        self.warn_at.filter(|share| spent.is_share_of(total, *share))
+    }
+
+    /// Returns a sentence once the share is spent from which on the owners are warned.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let share = self.spent_share()?;
+        Some(format!(
+            "At least {share}% of budget '{}' has been spent, leaving {} of {}.",
+            self.name,
+            self.rest(),
+            self.agreed()
+        ))
+    }
+}
+
+/// Returns the budgets of a contract in the order of its terms.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn status(tx: &mut Tx, lineage: &Lineage) -> Result<Vec<RemainingBudget>> {
+    let status = |budget: &Budget| Ok(RemainingBudget::new(budget, spent(tx, lineage, &budget.name)?));
+    lineage.in_force.terms.budgets.iter().map(status).collect()
+}
+
+/// Adds amounts to the sums of their budgets, and returns these budgets. Nothing may be written if one of them is too small.
+///
+/// # Errors
+/// 404 `BudgetNotFound`; 403 `BudgetExhausted` that names the budget and what is left; 500 if a record is invalid.
+pub(crate) fn spend(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts) -> Result<Vec<RemainingBudget>> {
+    let contract = lineage.contract.as_str();
+    let mut charged = Vec::new();
+    for (name, amount) in amounts {
+        let budget = find(contract, &lineage.in_force.terms, name)?;
+        let spent = spent(tx, lineage, name)?;
+        let left = budget.total().minus(spent);
+        if *amount > left {
+            return Err(exhausted(contract, budget, left, *amount));
+        }
+        let total = spent.plus(*amount);
+        tx.put(BUDGETS, key(contract, name), to_js_text(&json!({ "spent": total })));
+        charged.push(RemainingBudget::new(budget, total));
+    }
+    Ok(charged)
+}
+
+/// Refuses amounts that their budgets do not have beside `reserved`.
+///
+/// # Errors
+/// As [`spend`].
+pub(crate) fn check_left(tx: &mut Tx, lineage: &Lineage, amounts: &Amounts, reserved: &Amounts) -> Result {
+    let contract = lineage.contract.as_str();
+    for (name, amount) in amounts {
+        let budget = find(contract, &lineage.in_force.terms, name)?;
+        let left = budget.total().minus(spent(tx, lineage, name)?);
+        let reserved = reserved.get(name).copied().unwrap_or_default();
+        if *amount > left {
+            return Err(exhausted(contract, budget, left, *amount));
+        }
+        if *amount > left.minus(reserved) {
+            let message = format!(
+                "Budget '{name}' in contract '{contract}' has {left} left, of which {reserved} is reserved for \
+                 pending questions, but this request needs {amount}. Try again after those questions are answered, \
+                 or ask all parties to approve a larger budget."
+            );
+            return Err(ApiError::forbidden("BudgetExhausted", message));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the budget of a name.
+///
+/// # Errors
+/// 404 `BudgetNotFound` that names those of the contract.
+pub(crate) fn find<'a>(contract: &str, terms: &'a Terms, name: &str) -> Result<&'a Budget> {
+    terms.budget(name).ok_or_else(|| {
+        let known: Vec<String> = terms
+            .budgets
+            .iter()
+            .map(|budget| format!("'{}'", budget.name))
+            .collect();
+        let known = if known.is_empty() {
+            "The contract has no budgets (terms.budgets).".to_owned()
+        } else {
+            format!("Available budgets: {}.", known.join(", "))
+        };
+        let name: String = name.chars().take(MAX_SHOWN_CHARS).collect();
+        ApiError::not_found(
+            "BudgetNotFound",
+            format!("Contract '{contract}' has no budget '{name}'. {known}"),
+        )
+    })
+}
+
+/// Returns the members whose data a budget protects: those that it names, or all who decide on the contract.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn owners(tx: &mut Tx, terms: &Terms, budget: &Budget) -> Result<Vec<String>> {
+    match &budget.owners {
+        Some(owners) => Ok(owners.clone()),
+        None => deciders(tx, terms),
+    }
+}
+
+/// Returns the budgets that protect data of a member, and of which the share is spent that the terms name, each with its contract.
+/// Those of contracts that are over, or that nobody spends any more, need no attention. `clock` is that of the node, in milliseconds
+/// since 1970.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn low(tx: &mut Tx, member: &str, clock: u64) -> Result<Vec<(String, RemainingBudget)>> {
+    let now = super::of_clock(clock);
+    let mut low = Vec::new();
+    for (contract, _) in in_force_with(tx, "warnAt", now) {
+        let budgets = low_of(tx, &contract, member, now).unwrap_or_default();
+        low.extend(budgets.into_iter().map(|budget| (contract.clone(), budget)));
+    }
+    Ok(low)
+}
+
+/// Returns those of [`low`] that belong to one contract.
+fn low_of(tx: &mut Tx, contract: &str, member: &str, now: Moment) -> Result<Vec<RemainingBudget>> {
+    let mut low = Vec::new();
+    if !has_recent_record(tx, CHARGES, contract, now)? {
+        return Ok(low);
+    }
+    let lineage = Lineage::read(tx, contract)?;
+    let terms = &lineage.in_force.terms;
+    for budget in &terms.budgets {
+        let status = RemainingBudget::new(budget, spent(tx, &lineage, &budget.name)?);
+        if status.spent_share().is_some() && owners(tx, terms, budget)?.iter().any(|owner| owner == member) {
+            low.push(status);
+        }
+    }
+    Ok(low)
+}
+
+/// Longest name of an unknown budget in an error, in characters.
+const MAX_SHOWN_CHARS: usize = 100;
+
+/// Returns the sum of a budget: that of the latest contract in the lineage which has one, since it includes those before.
+pub(crate) fn spent(tx: &mut Tx, lineage: &Lineage, name: &str) -> Result<Amount> {
+    for (contract, _) in lineage.all() {
+        if let Some(record) = records::get(tx, BUDGETS, &key(contract, name))? {
+            let spent = record.get("spent").cloned().unwrap_or_default();
+            return serde_json::from_value(spent).map_err(|why| records::invalid_record(BUDGETS, why));
+        }
+    }
+    Ok(Amount::default())
+}
+
+/// Returns the key of a sum. Limits have JSON arrays of three items, so the keys differ.
+fn key(contract: &str, name: &str) -> Vec<u8> {
+    records::composite_key(contract, &json!(["budget", name]).to_string())
+}
+
+fn exhausted(contract: &str, budget: &Budget, left: Amount, amount: Amount) -> ApiError {
+    let message = format!(
+        "Budget '{}' in contract '{contract}' has {left} left out of {}, but this request needs {amount}. Increasing \
+         the budget requires the approval of all parties.",
+        budget.name,
+        budget.total(),
+    );
+    ApiError::forbidden("BudgetExhausted", message)
+}

@@ -1,0 +1,409 @@
+//! Proposals to accept a user document: made by any caller that may write, decided by the approvers that they name.
+//!
+//! One rejection rejects the proposal; it is accepted when all approvers have accepted. A proposal refers to a stored draft at
+//! a version, and must name the approvers of the draft, if it has any (D13). Approvers that were members or users when the
+//! proposal was made and have been removed since are not waited for.
+
+mod ballots;
+
+use handler::{ApiError, Caller, Input, Nullable, Output, Request, Result, Sent, Stored, is_truthy, to_js_text};
+use kv::Tx;
+use protocol::Approver;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    analyses,
+    authorisation::{Principal, approvers, authorise, authorise_write, stored_approvers},
+    drafts::{USER_DOCUMENT, check_version},
+    records::{self, JsonFields, invalid},
+    schemas::{ApproverBallot, Labels},
+};
+pub(crate) use ballots::awaiting;
+pub use ballots::{UserBallot, reconsider, submit_ballot};
+
+/// Proposal id to `{actions:[…]}`, the proposal as it was sent.
+pub(crate) const PROPOSALS: &str = "public:user_proposals";
+
+/// Proposal id to `{proposerId, proposerIdType, state, ballots:[{approverId, approverIdType, ballot}], present:[{approverId,
+/// approverIdType}]}`. `present` lists the approvers that were members or users when the proposal was made.
+pub(crate) const PROPOSALS_INFO: &str = "public:user_proposals_info";
+
+/// Document id to the id of its Open proposal: an index of the records, which decide.
+const OPEN_PROPOSALS: &str = "public:cgs.open_user_proposals";
+
+const OPEN: &str = "Open";
+
+/// A proposal to accept a user document. It is stored exactly as sent.
+#[derive(JsonSchema)]
+pub struct NewUserProposal {
+    /// The kind of proposal.
+    #[schemars(extend("enum" = ["set_user_document"]))]
+    pub name: String,
+    /// The approvers. If the draft lists approvers, these must match.
+    #[schemars(length(min = 1))]
+    pub approvers: Vec<Approver>,
+    /// The document.
+    pub args: UserProposalArgs,
+}
+
+/// The document being proposed.
+#[derive(JsonSchema)]
+#[schemars(rename_all = "camelCase")]
+pub struct UserProposalArgs {
+    /// The document ID.
+    pub document_id: String,
+    /// The stored draft, including its version.
+    pub document: UserDocumentAtVersion,
+}
+
+/// A stored draft.
+#[derive(JsonSchema)]
+#[schemars(rename_all = "camelCase")]
+pub struct UserDocumentAtVersion {
+    /// The contract that the document belongs to.
+    pub contract_id: String,
+    /// Any JSON value except null, false, 0 or an empty string.
+    pub data: Value,
+    /// The draft version, as `<view>.<seqno>`.
+    pub version: String,
+    /// The draft's labels.
+    pub labels: Option<Nullable<Labels>>,
+}
+
+/// A proposal ID.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct UserProposalId {
+    proposal_id: String,
+}
+
+/// A proposal, exactly as it was sent.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct UserProposal {
+    proposal_id: String,
+    name: Stored<String>,
+    approvers: Stored<Vec<Approver>>,
+    args: Stored<Map<String, Value>>,
+}
+
+/// The state of a proposal and its ballots.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct UserProposalStatus {
+    proposer_id: Stored<String>,
+    #[schemars(extend("enum" = ["Open", "Accepted", "Rejected", "Withdrawn"]))]
+    state: Stored<String>,
+    ballots: Vec<ApproverBallot>,
+}
+
+/// `PUT /app/users/proposals/{proposalId}`: proposes the draft of a document. The caller chooses the id.
+///
+/// # Errors
+/// As [`authorise_write`]; 409 `ProposalAlreadyExists`, 400 `InvalidInput` (D4), `ApproversMissing`, `EmptyApprovers`,
+/// `InvalidProposalType` or `InvalidUserDocumentId`, 405 `UserDocumentAlreadyAccepted`, 409 `UserDocumentAlreadyProposed`; if
+/// the proposal differs from the draft (D13): 404 `UserDocumentNotFound`, 400 `VersionMissing`, 412 `PreconditionFailed`, 400
+/// `UserDocumentMismatch` or `ApproversMismatch`; 400 `InvalidAnalysis`.
+pub fn put_proposal(
+    tx: &mut Tx,
+    caller: &Caller,
+    request: Request<'_, Sent<NewUserProposal>>,
+) -> Result<Output<UserProposalId>> {
+    authorise_write(tx, caller)?;
+    let id = request.param("proposalId");
+    if tx.has(PROPOSALS, id.as_bytes()) {
+        let message = "The specified proposal already exists.";
+        return Err(ApiError::new(409, "ProposalAlreadyExists", message));
+    }
+    let action = request.read()?.into_value();
+    let document_id = check_action(tx, &action)?;
+    let proposer = caller.principal();
+    let info = json!({
+        "proposerId": proposer.id, "proposerIdType": proposer.kind.name(), "state": OPEN, "ballots": [],
+        "present": ballots::registered_approvers(tx, &action)?,
+    });
+    tx.put(PROPOSALS, id.to_owned(), to_js_text(&json!({ "actions": [action] })));
+    tx.put(PROPOSALS_INFO, id.to_owned(), to_js_text(&info));
+    tx.put(OPEN_PROPOSALS, document_id, id.to_owned());
+    Output::of(&UserProposalId {
+        proposal_id: id.to_owned(),
+    })
+}
+
+/// `POST /app/users/proposals/{proposalId}`: the proposal as it was sent.
+///
+/// # Errors
+/// As [`authorise`]; 404 `ProposalNotFound`.
+pub fn get_proposal(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserProposal>> {
+    authorise(tx, caller)?;
+    let Proposal { id, action, .. } = require_proposal(tx, input.param("proposalId"))?;
+    Output::of(&UserProposal {
+        proposal_id: id,
+        name: stored(&action, "name"),
+        approvers: stored(&action, "approvers"),
+        args: stored(&action, "args"),
+    })
+}
+
+/// Returns a field of a record; null if it is absent.
+fn stored<T>(record: &Value, name: &str) -> Stored<T> {
+    record.get(name).unwrap_or(&Value::Null).into()
+}
+
+/// `POST /app/users/proposals/{proposalId}/status`: proposer, state and ballots of a proposal.
+///
+/// # Errors
+/// As [`get_proposal`].
+pub fn get_status(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserProposalStatus>> {
+    authorise(tx, caller)?;
+    Output::of(&require_proposal(tx, input.param("proposalId"))?.status())
+}
+
+/// `POST /app/users/proposals/{proposalId}/withdraw`: withdraws an Open proposal of the caller.
+///
+/// # Errors
+/// As [`authorise_write`]; 404 `ProposalNotFound`, 403 `NotProposalOwner`, 409 `ProposalNotOpen`.
+pub fn withdraw(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<UserProposalStatus>> {
+    authorise_write(tx, caller)?;
+    let mut proposal = require_proposal(tx, input.param("proposalId"))?;
+    if Principal::from_record(&proposal.info, "proposerId", "proposerIdType") != Some(caller.principal()) {
+        let message = "Only the proposal owner can withdraw the proposal.";
+        return Err(ApiError::forbidden("NotProposalOwner", message));
+    }
+    proposal.require_open()?;
+    proposal.set_state(tx, "Withdrawn");
+    Output::of(&proposal.status())
+}
+
+// Validation of new proposals.
+
+/// Validates a proposal and returns the id of its document.
+fn check_action(tx: &mut Tx, action: &Value) -> Result<String> {
+    let approvers = parse_approvers(action)?;
+    check_type(action)?;
+    let args = action.get("args").filter(|args| args.is_object());
+    let args = args.ok_or_else(|| invalid("args must be an object with documentId and document."))?;
+    let Some(id) = records::truthy_field(args, "documentId") else {
+        let message = "The UserDocumentId is required for set_user_document action.";
+        return Err(ApiError::bad_request("InvalidUserDocumentId", message));
+    };
+    let id = records::text(id, "args.documentId")?;
+    USER_DOCUMENT.check_changeable(tx, id)?;
+    check_not_proposed(tx, id)?;
+    check_matches_draft(tx, id, args.get("document").unwrap_or(&Value::Null), &approvers)?;
+    Ok(id.to_owned())
+}
+
+fn parse_approvers(action: &Value) -> Result<Vec<Principal>> {
+    let Some(list) = action.get("approvers").filter(|list| !list.is_null()) else {
+        let message = "The approvers field is required in the proposal.";
+        return Err(ApiError::bad_request("ApproversMissing", message));
+    };
+    if list.as_array().is_some_and(Vec::is_empty) {
+        return Err(ApiError::bad_request(
+            "EmptyApprovers",
+            "The approvers field cannot be empty.",
+        ));
+    }
+    approvers(list)
+}
+
+fn check_type(action: &Value) -> Result {
+    let name = action.get("name").unwrap_or(&Value::Null);
+    if name == "set_user_document" {
+        return Ok(());
+    }
+    let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
+    Err(ApiError::bad_request(
+        "InvalidProposalType",
+        format!("A proposal of type '{name}' is not supported."),
+    ))
+}
+
+fn check_not_proposed(tx: &mut Tx, document_id: &str) -> Result {
+    let Some(other) = open_proposal_for(tx, document_id)? else {
+        return Ok(());
+    };
+    let message = format!(
+        "Proposal {} for the specified documentId already exists.",
+        json!([other.id])
+    );
+    Err(ApiError::new(409, "UserDocumentAlreadyProposed", message))
+}
+
+/// Checks that the proposal equals the stored draft and names its approvers (D13).
+fn check_matches_draft(tx: &mut Tx, id: &str, document: &Value, named: &[Principal]) -> Result {
+    let Some(draft) = records::get(tx, USER_DOCUMENT.drafts, id.as_bytes())? else {
+        return Err(USER_DOCUMENT.not_found());
+    };
+    let Some(read) = document.get("version").filter(|version| is_truthy(version)) else {
+        let message = "args.document.version must be the version of the draft being proposed.";
+        return Err(ApiError::bad_request("VersionMissing", message));
+    };
+    let current = records::version(tx, USER_DOCUMENT.drafts, id).unwrap_or_default();
+    check_version(read, &current)?;
+    for name in ["contractId", "data", "labels"] {
+        if as_stored(document, name) != as_stored(&draft, name) {
+            let message = format!("args.document.{name} does not match the stored draft at version {current}.");
+            return Err(ApiError::bad_request("UserDocumentMismatch", message));
+        }
+    }
+    check_approvers(named, stored_approvers(&draft)?)?;
+    let contract = draft.text("contractId").unwrap_or_default();
+    analyses::check_document(tx, contract, draft.get("data").unwrap_or(&Value::Null), named)
+}
+
+/// Returns a field in the form in which it is stored. Null counts as absent.
+fn as_stored(value: &Value, name: &str) -> Option<Value> {
+    let value = value.get(name).filter(|value| !value.is_null())?;
+    serde_json::from_str(&to_js_text(value)).ok()
+}
+
+/// Checks that the proposal names the approvers of the draft. If the draft has none, the proposer chooses them.
+fn check_approvers(named: &[Principal], mut required: Vec<Principal>) -> Result {
+    let mut named = named.to_vec();
+    for list in [&mut named, &mut required] {
+        list.sort();
+        list.dedup();
+    }
+    if required.is_empty() || named == required {
+        return Ok(());
+    }
+    let message = "The proposal's approvers must match the approvers listed in the document.";
+    Err(ApiError::bad_request("ApproversMismatch", message))
+}
+
+// Records.
+
+/// A proposal and its status.
+pub(crate) struct Proposal {
+    pub(crate) id: String,
+    /// The proposal as it was sent: name, approvers, arguments.
+    pub(crate) action: Value,
+    /// The status record: proposer, state, ballots.
+    pub(crate) info: Value,
+}
+
+impl Proposal {
+    /// Returns the document to accept.
+    pub(crate) fn document(&self) -> &Value {
+        self.action
+            .get("args")
+            .and_then(|args| args.get("document"))
+            .unwrap_or(&Value::Null)
+    }
+
+    fn document_id(&self) -> &str {
+        let id = self.action.get("args").and_then(|args| args.get("documentId"));
+        id.and_then(Value::as_str).unwrap_or_default()
+    }
+
+    fn state(&self) -> &str {
+        self.info.text("state").unwrap_or_default()
+    }
+
+    /// Requires the state Open.
+    ///
+    /// # Errors
+    /// 409 `ProposalNotOpen`
+    fn require_open(&self) -> Result {
+        if self.state() == OPEN {
+            return Ok(());
+        }
+        let message = format!("The proposal is not in an open state. State is: '{}'.", self.state());
+        Err(ApiError::new(409, "ProposalNotOpen", message))
+    }
+
+    /// Sets the state and writes the status record.
+    fn set_state(&mut self, tx: &mut Tx, state: &str) {
+        if let Some(known) = self.info.get_mut("state") {
+            *known = state.into();
+        }
+        tx.put(PROPOSALS_INFO, self.id.clone(), to_js_text(&self.info));
+        if state != OPEN {
+            tx.remove(OPEN_PROPOSALS, self.document_id().to_owned());
+        }
+    }
+
+    /// Returns the status for a response. Ballots have no kind of approver, which is in the proposal.
+    fn status(&self) -> UserProposalStatus {
+        UserProposalStatus {
+            proposer_id: stored(&self.info, "proposerId"),
+            state: stored(&self.info, "state"),
+            ballots: self.ballots_summary(),
+        }
+    }
+
+    /// Returns the ballots with the approvers that cast them.
+    fn ballots(&self) -> impl Iterator<Item = (Principal, &str)> {
+        let ballots = self.info.list("ballots").iter();
+        ballots.filter_map(|ballot| {
+            let approver = Principal::from_record(ballot, "approverId", "approverIdType")?;
+            Some((approver, ballot.text("ballot")?))
+        })
+    }
+
+    /// Returns the ballots for a response.
+    fn ballots_summary(&self) -> Vec<ApproverBallot> {
+        let shown = |(approver, ballot): (Principal, &str)| ApproverBallot {
+            approver_id: approver.id,
+            ballot: ballot.to_owned(),
+        };
+        self.ballots().map(shown).collect()
+    }
+}
+
+/// Returns the principal who caused the last change of a status record: the proposer of a new or withdrawn proposal, or the
+/// last voter.
+pub(crate) fn last_actor(info: &Value) -> Option<Principal> {
+    let is_withdrawn = info.get("state").is_some_and(|state| state == "Withdrawn");
+    match info.list("ballots").last().filter(|_| !is_withdrawn) {
+        Some(ballot) => Principal::from_record(ballot, "approverId", "approverIdType"),
+        None => Principal::from_record(info, "proposerId", "proposerIdType"),
+    }
+}
+
+/// Returns the Open proposal for a document, if there is one.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn open_proposal_for(tx: &mut Tx, document_id: &str) -> Result<Option<Proposal>> {
+    let Some(id) = tx.get(OPEN_PROPOSALS, document_id.as_bytes()) else {
+        return Ok(None);
+    };
+    let proposal = find_proposal(tx, &records::lossy(&id))?;
+    Ok(proposal.filter(|proposal| proposal.state() == OPEN && proposal.document_id() == document_id))
+}
+
+/// Returns a proposal that must exist.
+///
+/// # Errors
+/// 404 `ProposalNotFound`
+fn require_proposal(tx: &mut Tx, id: &str) -> Result<Proposal> {
+    let message = "A proposal with the specified id was not found.";
+    find_proposal(tx, id)?.ok_or_else(|| ApiError::not_found("ProposalNotFound", message))
+}
+
+/// Returns a proposal, if it exists.
+///
+/// # Errors
+/// 500 if a record is invalid.
+fn find_proposal(tx: &mut Tx, id: &str) -> Result<Option<Proposal>> {
+    let Some(mut proposal) = records::get(tx, PROPOSALS, id.as_bytes())? else {
+        return Ok(None);
+    };
+    let Some(info) = records::get(tx, PROPOSALS_INFO, id.as_bytes())? else {
+        return Ok(None);
+    };
+    let action = proposal.pointer_mut("/actions/0").map(Value::take).unwrap_or_default();
+    Ok(Some(Proposal {
+        id: id.to_owned(),
+        action,
+        info,
+    }))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,190 @@
+//! Ballots of approvers and the decision that follows from them.
+
+use handler::{ApiError, Caller, Output, Request, Result, Sent, to_js_text};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use super::{OPEN, OPEN_PROPOSALS, Proposal, UserProposalStatus};
+use crate::{
+    authorisation::{Principal, authorise_write, is_registered, stored_approvers},
+    drafts::USER_DOCUMENT,
+    records::{self, JsonFields},
+    user_proposals,
+};
+
+const ACCEPTED: &str = "accepted";
+const REJECTED: &str = "rejected";
+
+/// A ballot on a proposal for a user document.
+#[derive(Deserialize, JsonSchema)]
+pub struct UserBallot {
+    #[schemars(extend("enum" = [ACCEPTED, REJECTED]))]
+    ballot: Sent<String>,
+}
+
+/// `POST /app/users/proposals/{proposalId}/ballots/submit`: accepts or rejects a proposal. Each approver has one ballot.
+///
+/// # Errors
+/// As [`authorise_write`]; 404 `ProposalNotFound`, 403 `NotProposalApprover`, 409 `ProposalNotOpen` or
+/// `BallotAlreadySubmitted`, 400 `InvalidInput` (D4) or `InvalidBallotValue`.
+pub fn submit_ballot(
+    tx: &mut Tx,
+    caller: &Caller,
+    request: Request<'_, UserBallot>,
+) -> Result<Output<UserProposalStatus>> {
+    authorise_write(tx, caller)?;
+    let mut proposal = user_proposals::require_proposal(tx, request.param("proposalId"))?;
+    let approvers = stored_approvers(&proposal.action)?;
+    let voter = caller.principal();
+    if !approvers.contains(&voter) {
+        let message = "The caller is not an approver for this proposal.";
+        return Err(ApiError::forbidden("NotProposalApprover", message));
+    }
+    proposal.require_open()?;
+    if proposal.ballots().any(|(other, _)| other == voter) {
+        return Err(ApiError::new(
+            409,
+            "BallotAlreadySubmitted",
+            "The ballot has already been submitted.",
+        ));
+    }
+    add_ballot(&mut proposal.info, &voter, parse_ballot(&request.read()?)?);
+    let state = decide(&proposal, &remaining_approvers(tx, &proposal.info, approvers));
+    conclude(tx, &mut proposal, state);
+    Output::of(&proposal.status())
+}
+
+/// Decides Open proposals again after a member or user was removed. A proposal is accepted if all remaining approvers have
+/// accepted it. It is withdrawn if neither an approver nor the proposer remains, since otherwise its document could never
+/// change again.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub fn reconsider(tx: &mut Tx) -> Result<Output> {
+    for (_, id) in tx.entries(OPEN_PROPOSALS) {
+        let proposal =
+            user_proposals::find_proposal(tx, &records::lossy(&id))?.filter(|proposal| proposal.state() == OPEN);
+        let Some(mut proposal) = proposal else { continue };
+        let approvers = stored_approvers(&proposal.action)?;
+        let remaining = remaining_approvers(tx, &proposal.info, approvers);
+        let state = match decide(&proposal, &remaining) {
+            OPEN if remaining.is_empty() && is_proposer_removed(tx, &proposal.info) => "Withdrawn",
+            state => state,
+        };
+        if state != OPEN {
+            conclude(tx, &mut proposal, state);
+        }
+    }
+    Ok(Output::no_content())
+}
+
+/// Returns the Open proposals that an approver has not decided on, as items of its inbox.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn awaiting(tx: &mut Tx, approver: &Principal) -> Result<Vec<Value>> {
+    let mut items = Vec::new();
+    for (_, id) in tx.entries(OPEN_PROPOSALS) {
+        let proposal =
+            user_proposals::find_proposal(tx, &records::lossy(&id))?.filter(|proposal| proposal.state() == OPEN);
+        let Some(proposal) = proposal else { continue };
+        let is_approver = stored_approvers(&proposal.action)?.contains(approver);
+        if is_approver && !proposal.ballots().any(|(other, _)| other == *approver) {
+            items.push(json!({
+                "kind": "userDocument",
+                "id": proposal.document_id(),
+                "contractId": proposal.document().get("contractId"),
+                "by": proposal.info.get("proposerId"),
+            }));
+        }
+    }
+    Ok(items)
+}
+
+/// Returns the approvers of a proposal that are members or users now, as the status record has them.
+pub(super) fn registered_approvers(tx: &mut Tx, action: &Value) -> Result<Value> {
+    let approvers = stored_approvers(action)?;
+    let registered = approvers.iter().filter(|approver| is_registered(tx, approver));
+    let entry = |approver: &Principal| json!({ "approverId": approver.id, "approverIdType": approver.kind.name() });
+    Ok(registered.map(entry).collect())
+}
+
+/// Returns the approvers except those removed since the proposal was made. Approvers that are not registered yet remain.
+fn remaining_approvers(tx: &mut Tx, info: &Value, mut approvers: Vec<Principal>) -> Vec<Principal> {
+    let present = info.list("present").iter();
+    let present: Vec<Principal> = present
+        .filter_map(|approver| Principal::from_record(approver, "approverId", "approverIdType"))
+        .collect();
+    approvers.retain(|approver| !present.contains(approver) || is_registered(tx, approver));
+    approvers
+}
+
+fn is_proposer_removed(tx: &mut Tx, info: &Value) -> bool {
+    let proposer = Principal::from_record(info, "proposerId", "proposerIdType");
+    proposer.is_some_and(|proposer| !is_registered(tx, &proposer))
+}
+
+fn conclude(tx: &mut Tx, proposal: &mut Proposal, state: &str) {
+    proposal.set_state(tx, state);
+    if state == "Accepted" {
+        accept(tx, proposal);
+    }
+}
+
+fn parse_ballot(body: &UserBallot) -> Result<&'static str> {
+    let ballot = body.ballot.as_str();
+    [ACCEPTED, REJECTED]
+        .into_iter()
+        .find(|known| ballot == Some(known))
+        .ok_or_else(|| {
+            let message = "The ballot value must be either 'accepted' or 'rejected'.";
+            ApiError::bad_request("InvalidBallotValue", message)
+        })
+}
+
+fn add_ballot(info: &mut Value, voter: &Principal, ballot: &str) {
+    let ballot = json!({ "approverId": voter.id, "approverIdType": voter.kind.name(), "ballot": ballot });
+    if let Some(ballots) = info.get_mut("ballots").and_then(Value::as_array_mut) {
+        ballots.push(ballot);
+    }
+}
+
+/// Returns the state that follows from the ballots. Without approvers, nothing is accepted (D7).
+fn decide(proposal: &Proposal, approvers: &[Principal]) -> &'static str {
+    let has_accepted = |approver: &Principal| {
+        proposal
+            .ballots()
+            .any(|(voter, ballot)| voter == *approver && ballot == ACCEPTED)
+    };
+    if proposal.ballots().any(|(_, ballot)| ballot == REJECTED) {
+        "Rejected"
+    } else if !approvers.is_empty() && approvers.iter().all(has_accepted) {
+        "Accepted"
+    } else {
+        OPEN
+    }
+}
+
+/// Writes the accepted document.
+fn accept(tx: &mut Tx, proposal: &Proposal) {
+    let mut record = Map::new();
+    let mut copy = |from: &Value, names: &[&str]| {
+        record.extend(
+            names
+                .iter()
+                .filter_map(|name| Some(((*name).to_owned(), from.get(*name)?.clone()))),
+        );
+    };
+    copy(proposal.document(), &["contractId", "data", "labels"]);
+    copy(&json!({ "proposalId": proposal.id }), &["proposalId"]);
+    copy(&proposal.info, &["proposerId"]);
+    copy(&proposal.action, &["approvers"]);
+    copy(&json!({ "finalVotes": proposal.ballots_summary() }), &["finalVotes"]);
+    tx.put(
+        USER_DOCUMENT.accepted,
+        proposal.document_id().to_owned(),
+        to_js_text(&record.into()),
+    );
+}

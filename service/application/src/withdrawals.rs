@@ -1,0 +1,99 @@
+//! Withdrawals of access, and the precondition that keeps a delayed request from undoing them (D56).
+//!
+//! Giving consent and storing a secret are unsigned requests without a deadline, so a node can receive one long after its sender has
+//! given up. The sender therefore states the transaction at which it read the service, and the request is refused if the sender has
+//! withdrawn the same grant in a later transaction.
+//!
+//! The records of consent and secrets cannot show this. All parties share one consent record, and a deleted secret has no record.
+
+use handler::{ApiError, Input, Result};
+use kv::{Tx, TxId};
+use serde_json::json;
+
+use crate::{authorisation::Principal, records};
+
+/// Private table with an entry for each grant that was ever withdrawn. The version of the entry is the latest withdrawal.
+const WITHDRAWALS: &str = "withdrawals";
+
+/// Query parameter with the transaction at which the caller read the service.
+const PARAMETER: &str = "if_unchanged_since";
+
+/// Access that one member or user can grant and withdraw.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Grant<'a> {
+    /// Consent to the execution of a contract.
+    Contract { contract: &'a str, by: &'a Principal },
+    /// Consent to a runtime option of a user document.
+    Document {
+        document: &'a str,
+        option: &'a str,
+        by: &'a Principal,
+    },
+    /// A secret, whose id includes its owner.
+    Secret { contract: &'a str, id: &'a str },
+}
+
+impl Grant<'_> {
+    /// Records a withdrawal. A repeated withdrawal is recorded too, because a request to restore the grant may be in transit.
+    pub(crate) fn record_withdrawal(self, tx: &mut Tx) {
+        tx.put(WITHDRAWALS, self.key(), "{}");
+    }
+
+    /// Returns the transaction of the latest withdrawal.
+    pub(crate) fn last_withdrawal(self, tx: &mut Tx) -> Option<TxId> {
+        tx.written(WITHDRAWALS, self.key().as_bytes())
+    }
+
+    fn key(self) -> String {
+        let parts = match self {
+            Self::Contract { contract, by } => json!(["contract", contract, by.kind.name(), by.id]),
+            Self::Document { document, option, by } => json!(["document", document, option, by.kind.name(), by.id]),
+            Self::Secret { contract, id } => json!(["secret", contract, id]),
+        };
+        parts.to_string()
+    }
+}
+
+/// The transaction at which the caller read the service. Clients of Azure CGS send none, and their requests are unconditional.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Precondition(Option<TxId>);
+
+impl Precondition {
+    /// Reads the precondition from the query of a request.
+    ///
+    /// # Errors
+    /// 400 `InvalidInput` if the value is not a transaction id.
+    pub(crate) fn from_query(input: &Input) -> Result<Self> {
+        let parse = |text: &str| {
+            text.parse().map_err(|_| {
+                let shown: String = text.chars().take(50).collect();
+                records::invalid(format!(
+                    "{PARAMETER} must be a transaction ID such as 2.17, but is {shown:?}. Use the \
+                     x-ms-ccf-transaction-id header from the response that you read."
+                ))
+            })
+        };
+        input.query.get(PARAMETER).map(parse).transpose().map(Self)
+    }
+
+    /// Refuses the request if `change` is later than the caller's read. `what` describes the change, as the start of a sentence.
+    ///
+    /// # Errors
+    /// 412 `PreconditionFailed`
+    pub(crate) fn check(self, change: Option<TxId>, what: &str) -> Result {
+        match (self.0, change) {
+            (Some(read), Some(change)) if change > read => {
+                let message = format!(
+                    "{what} in transaction {change}, after this request was prepared at transaction {read}. The \
+                     request was not applied. Check the current state, and send a new request if you still want this \
+                     change."
+                );
+                Err(ApiError::new(412, "PreconditionFailed", message))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,95 @@
+//! Private keys in public tables. They are refused on submission, but ledgers written by earlier versions can contain
+//! some.
+
+use crypto::ExposedKey;
+use handler::Output;
+use kv::{State, is_public};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::stored::{self, answer};
+
+/// Maximum number of records in a response. `cgs ledger verify` lists all.
+const MAX_RECORDS: usize = 100;
+
+/// Public records that contain a private key.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct ExposedKeys {
+    value: Vec<ExposedRecord>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+struct ExposedRecord {
+    table: String,
+    key: String,
+    /// The last transaction that wrote the record.
+    transaction_id: String,
+    /// How the private key is encoded.
+    form: &'static str,
+}
+
+/// `GET /gov/service/private-keys`: the public records that contain a private key, with the transactions that wrote
+/// them. Covers the current state only; `cgs ledger verify` also finds overwritten records.
+#[must_use]
+pub fn private_keys(state: &State) -> Output<ExposedKeys> {
+    let public = state.maps().filter(|(table, _)| is_public(table));
+    let records = public.flat_map(|(table, map)| map.iter().map(move |(key, record)| (table, key, record)));
+    let found = records.filter_map(|(table, key, record)| {
+        let exposed = ExposedKey::find(&record.value)?;
+        Some(ExposedRecord {
+            table: table.to_owned(),
+            key: stored::lossy(key),
+            transaction_id: record.written.to_string(),
+            form: exposed.form,
+        })
+    });
+    answer(&ExposedKeys {
+        value: found.take(MAX_RECORDS).collect(),
+    })
+}
+
+/// Removes private keys from a stored PEM text, leaving its certificates and public keys.
+pub(crate) fn without_private_keys(stored: String) -> String {
+    if ExposedKey::find(stored.as_bytes()).is_none() {
+        return stored;
+    }
+    let blocks = stored.split("-----BEGIN ").skip(1).filter(|block| {
+        let label = block.split("-----").next().unwrap_or_default();
+        !label.contains("PRIVATE KEY")
+    });
+    blocks
+        .map(|block| format!("-----BEGIN {}\n", block.trim_end()))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{Curve, SigningKey};
+    use kv::{TxId, WriteSet};
+    use ledger::tables;
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::body;
+
+    #[test]
+    fn private_keys_are_withheld() {
+        let key = SigningKey::generate(Curve::P256).unwrap().to_pem().unwrap();
+        let mut writes = WriteSet::default();
+        writes.put(tables::MEMBERS_CERTS, "ada", key.as_bytes().to_vec());
+        writes.put("private", "p", key.as_bytes().to_vec());
+        writes.put(tables::MEMBERS_INFO, "ada", "{}");
+        let mut state = State::default();
+        state.apply(TxId::new(2, 7), &writes);
+        let found = body(&private_keys(&state));
+        let named = json!({"table": tables::MEMBERS_CERTS, "key": "ada", "transactionId": "2.7", "form": "PEM"});
+        assert_eq!(found, json!({"value": [named]}));
+        let certificate = "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n";
+        assert_eq!(without_private_keys(certificate.to_owned()), certificate);
+        assert_eq!(without_private_keys(format!("{}{certificate}", &*key)), certificate);
+        assert_eq!(without_private_keys(format!("{certificate}{}", &*key)), certificate);
+        assert_eq!(without_private_keys(key.to_string()), "");
+    }
+}

@@ -1,0 +1,256 @@
+//! Nodes that ask to join the service.
+//!
+//! The service verifies the evidence of such a node before, and records the proven [`Claims`], which the join policy of the
+//! members must allow. The node is then Pending until it is admitted by a vote, or by an operator under that policy (D32).
+//! While the service has never been open, proven evidence that meets the policy is enough, as in CCF. Evidence of the
+//! `virtual` platform proves nothing, so such a node always waits: otherwise any host that can reach the service would get
+//! its keys.
+
+mod policy;
+
+use crypto::{
+    Certificate, PublicKey,
+    issue::{self, Validity},
+};
+use handler::{ApiError, Result};
+use kv::Tx;
+use ledger::tables;
+use protocol::JsonFields;
+use serde_json::{Value, json};
+
+use crate::{
+    Issuer, nodes,
+    service::{self, ServiceStatus},
+    stored,
+};
+pub use policy::{
+    CLAIMS, Claims, HostDataStatement, JOIN_PROGRAM, Platform, UvmClaims, join_program, judge_statements,
+};
+
+/// Maximum number of nodes that wait for admission.
+pub const MAX_PENDING: usize = 32;
+
+/// The request of a node whose evidence was verified.
+#[derive(Debug, Clone)]
+pub struct JoinRequest {
+    /// The key that the evidence binds, and that the caller has proven to hold.
+    pub key: PublicKey,
+    /// The record for `nodes.info`, without a status.
+    pub info: Value,
+    /// The proven claims.
+    pub claims: Claims,
+}
+
+/// The node that answers.
+pub struct Host<'a> {
+    /// Its id.
+    pub node_id: &'a str,
+    /// Its RSA key for ledger secrets, PEM. It is recorded if the ledger has none, since a service of one node needs none.
+    pub encryption_key: &'a str,
+    /// Issues the certificate of an admitted node.
+    pub issuer: &'a dyn Issuer,
+    /// Validity of that certificate.
+    pub validity: Validity,
+    /// First seqno of the latest ledger secret.
+    pub secret_version: u64,
+}
+
+/// Records the request of a node, or finds the earlier record of this request. Returns the status of the node.
+///
+/// # Errors
+/// 401 `InvalidQuote` for claims outside the join policy; 400 `CSRPublicKeyInvalid`; 403 `NodeRetired`; 503 `ServiceRecovering` or
+/// `TooManyPendingNodes`.
+pub fn join(tx: &mut Tx, request: &JoinRequest, host: &Host<'_>) -> Result<NodeStatus> {
+    let id = request.key.id();
+    match status(tx, &id)? {
+        None => {}
+        Some(NodeStatus::Retired) => return Err(retired(&id)),
+        Some(NodeStatus::Trusted) => return renew(tx, request, host).map(|()| NodeStatus::Trusted),
+        Some(NodeStatus::Pending) => return Ok(NodeStatus::Pending),
+    }
+    let service = service::record(tx)?;
+    if service.status.is_recovering() {
+        let text = "The service is being recovered. Nodes can join after the members have reopened it.";
+        return Err(ApiError::new(503, "ServiceRecovering", text).with_header("retry-after", "10"));
+    }
+    request
+        .claims
+        .check(tx)
+        .map_err(|why| ApiError::new(401, "InvalidQuote", why))?;
+    let signing_request = check_signing_request(&request.info, &request.key)?;
+    let is_trusted = service.status == ServiceStatus::Opening && request.claims.platform != Platform::Virtual;
+    let status = if is_trusted {
+        NodeStatus::Trusted
+    } else {
+        NodeStatus::Pending
+    };
+    let mut info = request.info.clone();
+    let members = info
+        .as_object_mut()
+        .ok_or_else(|| ApiError::internal("the node record is not a JSON object"))?;
+    members.insert("status".into(), json!(status.name()));
+    if is_trusted {
+        members.insert("ledger_secret_seqno".into(), host.secret_version.into());
+        let service = Certificate::from_pem(&service.cert).map_err(ApiError::internal)?;
+        let certificate = host
+            .issuer
+            .endorse(signing_request, host.validity, &service)
+            .map_err(ApiError::internal)?;
+        tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.clone(), certificate.to_pem());
+    } else {
+        replace_pending(tx, &info)?;
+        check_pending_limit(tx)?;
+    }
+    tx.put(tables::NODES_INFO, id.clone(), info.to_string());
+    tx.put(CLAIMS, id, json!(request.claims).to_string());
+    record_encryption_key(tx, host)?;
+    Ok(status)
+}
+
+/// Brings the record of a trusted node up to date, which has started again: its software, its addresses and its keys. The ledger
+/// keeps what the members have decided about it.
+fn renew(tx: &mut Tx, request: &JoinRequest, host: &Host<'_>) -> Result {
+    let id = request.key.id();
+    request
+        .claims
+        .check(tx)
+        .map_err(|why| ApiError::new(401, "InvalidQuote", why))?;
+    let signing_request = check_signing_request(&request.info, &request.key)?;
+    let stored: Option<Value> = stored::json(tx, tables::NODES_INFO, id.as_bytes())?;
+    let (Some(Value::Object(stored)), Value::Object(renewed)) = (stored, &request.info) else {
+        return Err(ApiError::internal("the node record is not a JSON object"));
+    };
+    let has_moved = stored.get("rpc_interfaces") != renewed.get("rpc_interfaces");
+    let mut info = renewed.clone();
+    for decided in ["status", "node_data", "ledger_secret_seqno"] {
+        if let Some(value) = stored.get(decided) {
+            info.insert(decided.to_owned(), value.clone());
+        }
+    }
+    if info == stored {
+        return Ok(());
+    }
+    if has_moved {
+        let service = Certificate::from_pem(&service::record(tx)?.cert).map_err(ApiError::internal)?;
+        let certificate = host
+            .issuer
+            .endorse(signing_request, host.validity, &service)
+            .map_err(ApiError::internal)?;
+        tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.clone(), certificate.to_pem());
+    }
+    tx.put(tables::NODES_INFO, id.clone(), Value::Object(info).to_string());
+    tx.put(CLAIMS, id, json!(request.claims).to_string());
+    Ok(())
+}
+
+/// Removes the request of an earlier process at the addresses of this node. It had another key, which is lost, so nobody can
+/// admit it.
+fn replace_pending(tx: &mut Tx, info: &Value) -> Result {
+    // The port for other nodes may be another one at each start.
+    let address = |info: &Value| info.get("rpc_interfaces").cloned();
+    for (id, other) in nodes::with_status(tx, "Pending")? {
+        if address(info).is_some() && address(&other) == address(info) {
+            tx.remove(tables::NODES_INFO, id.clone());
+            tx.remove(CLAIMS, id);
+        }
+    }
+    Ok(())
+}
+
+/// Status of a node in `nodes.info`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NodeStatus {
+    /// It waits for admission.
+    Pending,
+    /// It is part of the service, and may have its keys.
+    Trusted,
+    /// It was removed.
+    Retired,
+}
+
+impl NodeStatus {
+    /// Returns the name in the record.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Pending => "Pending",
+            Self::Trusted => "Trusted",
+            Self::Retired => "Retired",
+        }
+    }
+}
+
+/// Returns the status of a node; `None` if there is no record.
+///
+/// # Errors
+/// 500 if the record is invalid.
+pub fn status(tx: &mut Tx, node_id: &str) -> Result<Option<NodeStatus>> {
+    let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
+    let Some(info) = info else { return Ok(None) };
+    let known = [NodeStatus::Pending, NodeStatus::Trusted, NodeStatus::Retired];
+    let found = known.into_iter().find(|status| nodes::has_status(&info, status.name()));
+    let invalid = || {
+        ApiError::internal(format!(
+            "invalid record in {}: status of node {node_id}",
+            tables::NODES_INFO
+        ))
+    };
+    found.map(Some).ok_or_else(invalid)
+}
+
+/// Returns the refusal of a node that was removed.
+#[must_use]
+pub fn retired(node_id: &str) -> ApiError {
+    let text = format!(
+        "Node {node_id} was removed from the service. To run a node on this machine again, start a new node with \
+         empty directories and `command.type` set to Join."
+    );
+    ApiError::forbidden("NodeRetired", text)
+}
+
+/// Returns the certificate signing request in a record, which must be for the key of the node.
+fn check_signing_request<'a>(info: &'a Value, key: &PublicKey) -> Result<&'a str> {
+    let refused =
+        |why: String| ApiError::bad_request("CSRPublicKeyInvalid", format!("certificate_signing_request: {why}."));
+    let request = info.text("certificate_signing_request");
+    let request = request.ok_or_else(|| refused("the field is missing".into()))?;
+    match issue::requested_key(request) {
+        Ok(found) if found == *key => Ok(request),
+        Ok(found) => Err(refused(format!(
+            "the request is for key {}, but the node's key is {}",
+            found.id(),
+            key.id()
+        ))),
+        Err(why) => Err(refused(why.to_string())),
+    }
+}
+
+/// Checks that few nodes wait: everybody may ask to join.
+fn check_pending_limit(tx: &mut Tx) -> Result {
+    let pending = nodes::with_status(tx, "Pending")?.len();
+    if pending < MAX_PENDING {
+        return Ok(());
+    }
+    let text = format!(
+        "{pending} nodes are already waiting to be admitted. Ask the members or an operator to admit or remove them."
+    );
+    Err(ApiError::new(503, "TooManyPendingNodes", text).with_header("retry-after", "30"))
+}
+
+/// Records the encryption key of the node that answers, which may be the first one: from now on, a rekey must reach it.
+fn record_encryption_key(tx: &mut Tx, host: &Host<'_>) -> Result {
+    let own: Option<Value> = stored::json(tx, tables::NODES_INFO, host.node_id.as_bytes())?;
+    let Some(Value::Object(mut own)) = own.filter(|own| own.get("encryption_pub_key").is_none()) else {
+        return Ok(());
+    };
+    own.insert("encryption_pub_key".into(), host.encryption_key.into());
+    tx.put(
+        tables::NODES_INFO,
+        host.node_id.to_owned(),
+        Value::Object(own).to_string(),
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests;

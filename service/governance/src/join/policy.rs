@@ -1,0 +1,256 @@
+//! The members' join policy, and the proven claims of a node that it must allow.
+
+use crypto::sha256;
+use handler::{ApiError, Result};
+use kv::Tx;
+use ledger::tables;
+use protocol::JsonFields;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Map, Value};
+
+use crate::{Scripts, stored};
+
+/// Table of the proven claims of each node that has asked to join: node id to JSON. The constitution compares them with the
+/// join policy.
+pub const CLAIMS: &str = "public:ccf.gov.nodes.claims";
+
+/// Table of the program that [`join_program`] returns (CCF: node join policy).
+pub const JOIN_PROGRAM: &str = "public:ccf.gov.nodes.node_join_policy";
+
+/// Number of allowed values that a refusal names.
+const MAX_NAMED: usize = 8;
+
+/// The platform that a node runs on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Platform {
+    /// AMD SEV-SNP.
+    Snp,
+    /// No hardware protection. The claims are made up by the node itself.
+    Virtual,
+}
+
+/// The claims in the evidence of a node, as the service has verified them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claims {
+    /// Processor model, 8 hexadecimal digits; `None` for reports that do not name it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpuid: Option<String>,
+    /// Host data: on SEV-SNP, the digest of the policy that the host enforces.
+    pub host_data: String,
+    /// A signed statement about the host data that the members' program has accepted; `None` if the node brought none, or the
+    /// host data is listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host_data_statement: Option<HostDataStatement>,
+    /// Launch measurement.
+    pub measurement: String,
+    /// The platform.
+    pub platform: Platform,
+    /// Firmware versions of the processor, 16 hexadecimal digits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tcb_version: Option<String>,
+    /// The endorsement of the utility VM, whose measurement it proves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uvm_endorsement: Option<UvmClaims>,
+}
+
+/// An accepted statement about the host data of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HostDataStatement {
+    /// The issuer.
+    pub issuer: String,
+    /// SHA-256 of the program that has accepted it, in hexadecimal. Another program has to judge anew.
+    pub policy: String,
+    /// The product line.
+    pub subject: String,
+    /// The security version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub svn: Option<u64>,
+    /// The transaction that has registered it.
+    pub transaction: String,
+}
+
+/// The endorsement of a utility VM.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UvmClaims {
+    /// The issuer.
+    pub did: String,
+    /// The product.
+    pub feed: String,
+    /// The security version number.
+    pub svn: String,
+}
+
+impl Claims {
+    /// Compares the claims with the join policy.
+    ///
+    /// # Errors
+    /// The first claim outside the policy, with the allowed values and the action that adds one.
+    pub fn check(&self, tx: &mut Tx) -> Result<(), String> {
+        match self.platform {
+            Platform::Virtual => {
+                require(
+                    tx,
+                    tables::NODES_VIRTUAL_MEASUREMENTS,
+                    "measurement",
+                    &self.measurement,
+                    "",
+                )?;
+                require(tx, tables::NODES_VIRTUAL_HOST_DATA, "host data", &self.host_data, "")
+            }
+            Platform::Snp => {
+                self.check_measurement(tx)?;
+                self.check_host_data(tx)?;
+                self.check_firmware(tx)
+            }
+        }
+    }
+
+    /// The policy lists the host data, or its program has accepted a statement about it.
+    fn check_host_data(&self, tx: &mut Tx) -> Result<(), String> {
+        let listed = require(
+            tx,
+            tables::NODES_SNP_HOST_DATA,
+            "host data",
+            &self.host_data,
+            "add_snp_host_data",
+        );
+        let (Err(unlisted), Some(statement)) = (&listed, &self.host_data_statement) else {
+            return listed;
+        };
+        let program = join_program(tx).map_err(|why| why.to_string())?;
+        if program.is_some_and(|program| hex::encode(sha256(program.as_bytes())) == statement.policy) {
+            return Ok(());
+        }
+        Err(format!(
+            "{unlisted} The node presented a signed statement, but the members have since replaced the join program \
+             that accepted it."
+        ))
+    }
+
+    /// The policy allows the measurement itself, or the endorsement that proves it.
+    fn check_measurement(&self, tx: &mut Tx) -> Result<(), String> {
+        let listed = require(
+            tx,
+            tables::NODES_SNP_MEASUREMENTS,
+            "measurement",
+            &self.measurement,
+            "add_snp_measurement",
+        );
+        let (Err(unlisted), Some(UvmClaims { did, feed, svn })) = (&listed, &self.uvm_endorsement) else {
+            return listed;
+        };
+        let feeds: Option<Map<String, Value>> = read(tx, tables::NODES_SNP_UVM_ENDORSEMENTS, did)?;
+        let minimum = feeds.as_ref().and_then(|feeds| feeds.get(feed)?.text("svn"));
+        match minimum.map(str::parse::<u64>) {
+            Some(Ok(minimum)) if svn.parse::<u64>().is_ok_and(|svn| svn >= minimum) => Ok(()),
+            Some(Ok(minimum)) => Err(format!(
+                "The node's utility VM is version {svn} of {feed:?}, but the join policy requires version {minimum} \
+                 or later."
+            )),
+            _ => Err(format!(
+                "{unlisted} The node's utility VM is endorsed by {did} for {feed:?}, but the join policy does not \
+                 trust that endorsement (action add_snp_uvm_endorsement)."
+            )),
+        }
+    }
+
+    /// Each firmware component has at least the minimum version for this processor.
+    fn check_firmware(&self, tx: &mut Tx) -> Result<(), String> {
+        let (Some(cpuid), Some(version)) = (&self.cpuid, &self.tcb_version) else {
+            return Err(
+                "The node's attestation report does not include the processor model, so its TCB version cannot be \
+                 checked. Update the host's firmware."
+                    .into(),
+            );
+        };
+        let policy: Option<Value> = read(tx, tables::NODES_SNP_TCB_VERSIONS, cpuid)?;
+        let minimum = policy.as_ref().and_then(|policy| policy.text("hexstring"));
+        let Some(minimum) = minimum else {
+            return Err(format!(
+                "The join policy has no minimum TCB version for the node's processor model, {cpuid} (action \
+                 set_snp_minimum_tcb_version_hex)."
+            ));
+        };
+        let bytes = |text: &str| hex::decode(text).ok().filter(|bytes| bytes.len() == 8);
+        let is_met = bytes(version)
+            .zip(bytes(minimum))
+            .is_some_and(|(found, least)| found.iter().zip(&least).all(|(found, least)| found >= least));
+        let text = || {
+            format!(
+                "The node's firmware has TCB version {version}, but the join policy requires at least {minimum} in \
+                 every component."
+            )
+        };
+        if is_met { Ok(()) } else { Err(text()) }
+    }
+}
+
+/// Checks that a table of the join policy lists a value. `action` adds one.
+fn require(tx: &mut Tx, table: &'static str, what: &str, value: &str, action: &str) -> Result<(), String> {
+    const ALLOWED: &[u8] = br#""AllowedToJoin""#;
+    let is_set = matches!(table, tables::NODES_SNP_HOST_DATA | tables::NODES_VIRTUAL_HOST_DATA);
+    if tx
+        .get(table, value.as_bytes())
+        .is_some_and(|stored| is_set || stored == ALLOWED)
+    {
+        return Ok(());
+    }
+    let allowed: Vec<String> = tx
+        .entries(table)
+        .into_iter()
+        .map(|(key, _)| stored::lossy(&key))
+        .collect();
+    let mut named = allowed
+        .iter()
+        .take(MAX_NAMED)
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+        .join(", ");
+    if named.is_empty() {
+        named = "none".into();
+    } else if allowed.len() > MAX_NAMED {
+        named = format!("{named} and {} more", allowed.len() - MAX_NAMED);
+    }
+    let remedy = if action.is_empty() {
+        String::new()
+    } else {
+        format!(" Members can add a value with the {action} action.")
+    };
+    Err(format!(
+        "The join policy does not allow the node's {what} {value:?}. Allowed values: {named}.{remedy}"
+    ))
+}
+
+fn read<T: DeserializeOwned>(tx: &mut Tx, table: &'static str, key: &str) -> Result<Option<T>, String> {
+    stored::json(tx, table, key.as_bytes()).map_err(|why| why.to_string())
+}
+
+/// Returns the program with which the members judge statements about the host data of nodes: `apply(transparent_statements)`.
+///
+/// # Errors
+/// 500 if the record is invalid.
+pub fn join_program(tx: &mut Tx) -> Result<Option<String>> {
+    Ok(stored::single(tx, JOIN_PROGRAM)?)
+}
+
+/// Has the program of the members judge verified statements, in the form of CCF. Returns the SHA-256 of the program.
+///
+/// # Errors
+/// 401 `InvalidQuote` if there is no program, or with the reason that it gives.
+pub fn judge_statements(tx: &mut Tx, scripts: &mut Scripts<'_>, statements: Value, now: i64) -> Result<String> {
+    let refused = |why: String| {
+        let text = format!("The statement about the node's host data was rejected: {why}.");
+        ApiError::new(401, "InvalidQuote", text)
+    };
+    let missing = "the members have not approved a join program to evaluate it (action set_node_join_policy)";
+    let program = join_program(tx)?.ok_or_else(|| refused(missing.into()))?;
+    let policy = hex::encode(sha256(program.as_bytes()));
+    match scripts.join_program(tx, program, statements, now)? {
+        Ok(Value::Bool(true)) => Ok(policy),
+        Ok(Value::String(why)) | Err(why) => Err(refused(why)),
+        Ok(other) => Err(refused(format!(
+            "the join program must return true or a reason, but returned {other}"
+        ))),
+    }
+}

@@ -1,0 +1,286 @@
+//! Members and users: their records, and the API responses about them.
+
+mod records;
+
+use handler::{ApiError, Output, Result};
+use kv::Tx;
+use ledger::tables;
+use protocol::tables::{ACCEPTED_CONTRACTS, CONTRACT_TERMS};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::{
+    GovernanceError,
+    exposure::without_private_keys,
+    member_keys,
+    proposals::{self, Wait},
+    stored::{self, answer},
+};
+pub use records::{MemberInfo, RecoveryRole, Status, all, info, recovery_role};
+
+/// A member.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Member {
+    /// The member's PEM-encoded certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(required)]
+    certificate: Option<String>,
+    /// The accepted contracts that stop if the member leaves. Only returned with `contracts=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    contracts: Option<ContractsOfMember>,
+    /// Data attached by the consortium.
+    member_data: Value,
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    member_id: String,
+    /// The PEM-encoded public key that encrypts the member's recovery share.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    public_encryption_key: Option<String>,
+    recovery_role: RecoveryRole,
+    /// A pending decision by all other members to remove this member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    removal: Option<Removal>,
+    status: Status,
+}
+
+/// The members.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Members {
+    value: Vec<Member>,
+}
+
+/// The IDs of the accepted contracts to which a member is a party. Those in `ofAll` stop only if the member is removed
+/// without its own vote.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+struct ContractsOfMember {
+    /// Contracts that list the member as a party.
+    named: Vec<String>,
+    /// Contracts to which every voting member is a party.
+    of_all: Vec<String>,
+}
+
+/// A pending removal, with times in Unix seconds. CCF does not have this field.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+struct Removal {
+    proposal_id: String,
+    since: i64,
+    until: i64,
+}
+
+/// `GET /gov/service/members`
+///
+/// # Errors
+/// 500 if a record is damaged.
+pub fn list(tx: &mut Tx) -> Result<Output<Members>> {
+    let members = all(tx)?;
+    let waits = proposals::running_waits(tx)?;
+    let value = members
+        .iter()
+        .map(|(id, info)| describe(tx, id, info, &waits))
+        .collect();
+    Ok(answer(&Members { value }))
+}
+
+/// Describes the decision of all others to remove a member, if there is one.
+fn removal(member_id: &str, waits: &[(String, Wait)]) -> Option<Removal> {
+    let is_leaving = |(_, wait): &&(String, Wait)| wait.members.iter().any(|member| member == member_id);
+    let (proposal, wait) = waits.iter().filter(is_leaving).min_by_key(|(_, wait)| wait.until)?;
+    Some(Removal {
+        proposal_id: proposal.clone(),
+        since: wait.since,
+        until: wait.until,
+    })
+}
+
+/// `GET /gov/service/members/{memberId}[?contracts=true]`. `with_contracts` adds the contracts that stop if the member leaves, which
+/// CCF does not know.
+///
+/// # Errors
+/// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
+pub fn read(tx: &mut Tx, member_id: &str, with_contracts: bool) -> Result<Output<Member>> {
+    stored::check("member", member_id)?;
+    let member_id = &member_keys::named(tx, member_id);
+    let Some(info) = info(tx, member_id)? else {
+        return Err(ApiError::not_found(
+            "ResourceNotFound",
+            format!("Member m[{member_id}] does not exist."),
+        ));
+    };
+    let waits = proposals::running_waits(tx)?;
+    let mut member = describe(tx, member_id, &info, &waits);
+    if with_contracts {
+        member.contracts = Some(contracts_of(tx, member_id, &info)?);
+    }
+    Ok(answer(&member))
+}
+
+fn contracts_of(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> Result<ContractsOfMember, GovernanceError> {
+    let mut named = Vec::new();
+    let mut of_all = Vec::new();
+    for (contract, _) in tx.entries(ACCEPTED_CONTRACTS) {
+        let record: Value = stored::json(tx, CONTRACT_TERMS, &contract)?.unwrap_or_default();
+        if record.get("replacedBy").is_some() {
+            continue;
+        }
+        match record.pointer("/terms/parties").and_then(Value::as_array) {
+            Some(parties) if parties.iter().any(|party| party == member_id) => named.push(stored::lossy(&contract)),
+            None if info.decides() => of_all.push(stored::lossy(&contract)),
+            _ => {}
+        }
+    }
+    Ok(ContractsOfMember { named, of_all })
+}
+
+fn describe(tx: &mut Tx, member_id: &str, info: &MemberInfo, waits: &[(String, Wait)]) -> Member {
+    let mut pem = |table| stored::text(tx, table, member_id.as_bytes()).map(without_private_keys);
+    Member {
+        certificate: pem(tables::MEMBERS_CERTS),
+        contracts: None,
+        member_data: info.member_data.clone(),
+        member_id: member_id.to_owned(),
+        public_encryption_key: pem(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS),
+        recovery_role: recovery_role(tx, member_id, info),
+        removal: removal(member_id, waits),
+        status: info.status,
+    }
+}
+
+// API responses about users.
+
+/// A user who authenticates with a certificate.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct User {
+    /// The member's PEM-encoded certificate.
+    certificate: String,
+    /// The complete record, `{"user_data":…}`, as in CCF. Null if the user has no data.
+    user_data: Value,
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    user_id: String,
+}
+
+/// The users who authenticate with certificates.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Users {
+    value: Vec<User>,
+}
+
+/// `GET /gov/service/users`
+///
+/// # Errors
+/// 500 if a record is damaged.
+pub fn list_users(tx: &mut Tx) -> Result<Output<Users>> {
+    let mut value = Vec::new();
+    for (id, certificate) in tx.entries(tables::USERS_CERTS) {
+        value.push(describe_user(tx, stored::lossy(&id), stored::lossy(&certificate))?);
+    }
+    Ok(answer(&Users { value }))
+}
+
+/// `GET /gov/service/users/{userId}`
+///
+/// # Errors
+/// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
+pub fn read_user(tx: &mut Tx, user_id: &str) -> Result<Output<User>> {
+    stored::check("user", user_id)?;
+    let Some(certificate) = stored::text(tx, tables::USERS_CERTS, user_id.as_bytes()) else {
+        return Err(ApiError::not_found(
+            "ResourceNotFound",
+            format!("User u[{user_id}] does not exist."),
+        ));
+    };
+    Ok(answer(&describe_user(tx, user_id.to_owned(), certificate)?))
+}
+
+fn describe_user(tx: &mut Tx, user_id: String, certificate: String) -> Result<User> {
+    let data: Option<Value> = stored::json(tx, tables::USERS_INFO, user_id.as_bytes())?;
+    Ok(User {
+        certificate: without_private_keys(certificate),
+        user_data: data.unwrap_or_default(),
+        user_id,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use handler::Body;
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{Consortium, body};
+
+    #[test]
+    fn members_are_shown_with_roles_and_keys() {
+        let consortium = Consortium::accepted(2);
+        let list = body(&list(&mut consortium.tx()).unwrap());
+        let members = list["value"].as_array().unwrap();
+        assert_eq!(members.len(), 2);
+        let first = members
+            .iter()
+            .find(|member| member["memberId"] == consortium.member(0).id.as_str())
+            .unwrap();
+        assert_eq!(first["recoveryRole"], "Participant");
+        assert_eq!(first["status"], "Accepted");
+        assert_eq!(first["memberData"], json!({"identifier": "member0"}));
+        assert!(
+            first["publicEncryptionKey"]
+                .as_str()
+                .unwrap()
+                .starts_with("-----BEGIN PUBLIC KEY-----")
+        );
+        let second = body(&read(&mut consortium.tx(), &consortium.member(1).id, false).unwrap());
+        assert_eq!(second["recoveryRole"], "NonParticipant");
+        assert_eq!(second.get("publicEncryptionKey"), None);
+        assert_eq!(second["certificate"], consortium.member(1).certificate.as_str());
+    }
+
+    #[test]
+    fn errors_name_the_unknown_member() {
+        let consortium = Consortium::accepted(1);
+        let error = read(&mut consortium.tx(), &"0".repeat(64), false).unwrap_err();
+        assert_eq!((error.status, error.code), (404, "ResourceNotFound"));
+        assert_eq!(error.message, format!("Member m[{}] does not exist.", "0".repeat(64)));
+        assert_eq!(
+            read(&mut consortium.tx(), "abc", false).unwrap_err().code,
+            "InvalidResourceName"
+        );
+    }
+
+    #[test]
+    fn answers_have_ccfs_field_order() {
+        let consortium = Consortium::accepted(1);
+        let Body::Json(text) = read(&mut consortium.tx(), &consortium.member(0).id, false)
+            .unwrap()
+            .body
+        else {
+            panic!()
+        };
+        assert!(text.starts_with(r#"{"certificate":"-----BEGIN"#), "{text}");
+    }
+
+    #[test]
+    fn users_are_shown_with_their_record() {
+        let mut tx = Consortium::accepted(1).tx();
+        let id = "ab".repeat(32);
+        tx.put(tables::USERS_CERTS, id.clone(), "PEM");
+        assert_eq!(
+            body(&read_user(&mut tx, &id).unwrap()),
+            json!({"certificate": "PEM", "userData": null, "userId": id})
+        );
+        tx.put(tables::USERS_INFO, id.clone(), r#"{"user_data":{"a":1}}"#);
+        assert_eq!(
+            body(&list_users(&mut tx).unwrap())["value"][0]["userData"],
+            json!({"user_data": {"a": 1}})
+        );
+        assert_eq!(read_user(&mut tx, &"0".repeat(64)).unwrap_err().status, 404);
+        assert_eq!(
+            read_user(&mut tx, "x").unwrap_err().message,
+            "'x' is not a valid hex-encoded user ID"
+        );
+    }
+}

@@ -1,0 +1,91 @@
+//! Records of members, and their part in decisions and recoveries.
+
+use bytes::Bytes;
+use kv::Tx;
+use ledger::tables;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::{Result, stored};
+
+/// A member's status.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub enum Status {
+    /// Added by vote, but has not yet acknowledged the service state. The member has read-only access.
+    Accepted,
+    /// Can propose and vote.
+    Active,
+}
+
+/// A member's role in disaster recovery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub enum RecoveryRole {
+    /// Holds no recovery share.
+    NonParticipant,
+    /// Holds one recovery share.
+    Participant,
+    /// Holds the whole secret and can recover the service alone.
+    Owner,
+}
+
+/// A member's record in `members.info`.
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+pub struct MemberInfo {
+    /// Status.
+    pub status: Status,
+    /// Data attached by the consortium.
+    #[serde(default)]
+    pub member_data: Value,
+    /// Explicit role; by default it depends on the encryption key.
+    pub recovery_role: Option<RecoveryRole>,
+}
+
+impl MemberInfo {
+    /// Returns the name that the consortium has given the member.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        protocol::given_name(&self.member_data)
+    }
+
+    /// Returns whether the vote of this member counts.
+    #[must_use]
+    pub fn is_counted(&self) -> bool {
+        protocol::is_counted(&self.member_data)
+    }
+
+    /// Returns whether the member takes part in decisions: it is active and counted.
+    #[must_use]
+    pub fn decides(&self) -> bool {
+        self.status == Status::Active && self.is_counted()
+    }
+}
+
+/// Reads the record of a member.
+///
+/// # Errors
+/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
+pub fn info(tx: &mut Tx, member_id: &str) -> Result<Option<MemberInfo>> {
+    stored::json(tx, tables::MEMBERS_INFO, member_id.as_bytes())
+}
+
+/// Returns a member's role in a recovery: by default that of a participant if the member has an encryption key.
+pub fn recovery_role(tx: &mut Tx, member_id: &str, info: &MemberInfo) -> RecoveryRole {
+    let has_key = tx.has(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id.as_bytes());
+    info.recovery_role.unwrap_or(if has_key {
+        RecoveryRole::Participant
+    } else {
+        RecoveryRole::NonParticipant
+    })
+}
+
+/// Returns all members with their records, ordered by id.
+///
+/// # Errors
+/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
+pub fn all(tx: &mut Tx) -> Result<Vec<(String, MemberInfo)>> {
+    let parse = |(id, value): (Bytes, Bytes)| Ok((stored::lossy(&id), stored::parse(tables::MEMBERS_INFO, &value)?));
+    tx.entries(tables::MEMBERS_INFO).into_iter().map(parse).collect()
+}

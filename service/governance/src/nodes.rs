@@ -1,0 +1,474 @@
+//! Nodes: API responses about them and the join policy, removal, and checks of their records.
+
+use std::collections::BTreeSet;
+
+use base64::prelude::*;
+use crypto::{Certificate, PublicKey};
+use handler::{ApiError, Output};
+use kv::Tx;
+use ledger::tables;
+use protocol::JsonFields;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    GovernanceError, Result,
+    join::{self, CLAIMS},
+    stored::{self, answer},
+};
+
+/// A node.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Node {
+    /// The node's PEM-encoded certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    certificate: Option<String>,
+    /// Data attached by the operator.
+    node_data: Value,
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    node_id: String,
+    /// The node's attestation evidence. For a virtual node, the decoded evidence is also included.
+    #[schemars(with = "Map<String, Value>")]
+    quote_info: Value,
+    /// Whether the node has permanently left the service.
+    retired_committed: bool,
+    /// The node's addresses, keyed by interface name.
+    rpc_interfaces: Map<String, Value>,
+    #[schemars(with = "String")]
+    status: Value,
+}
+
+/// The nodes.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Nodes {
+    value: Vec<Node>,
+}
+
+/// `GET /gov/service/nodes`
+///
+/// # Errors
+/// 500 if a record is damaged.
+pub fn list(tx: &mut Tx) -> Result<Output<Nodes>, ApiError> {
+    let mut value = Vec::new();
+    for (id, record) in tx.entries(tables::NODES_INFO) {
+        let info = stored::parse(tables::NODES_INFO, &record)?;
+        value.push(describe(tx, &stored::lossy(&id), &info));
+    }
+    Ok(answer(&Nodes { value }))
+}
+
+/// `GET /gov/service/nodes/{nodeId}`
+///
+/// # Errors
+/// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
+pub fn read(tx: &mut Tx, node_id: &str) -> Result<Output<Node>, ApiError> {
+    stored::check("node", node_id)?;
+    let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
+    let Some(info) = info else {
+        return Err(ApiError::not_found(
+            "ResourceNotFound",
+            format!("Node n[{node_id}] does not exist."),
+        ));
+    };
+    Ok(answer(&describe(tx, node_id, &info)))
+}
+
+/// `DELETE /node/network/nodes/{nodeId}`: removes the records of a completely retired node.
+///
+/// # Errors
+/// 404 `ResourceNotFound`, 400 `NodeNotRetiredCommitted`.
+pub fn remove(tx: &mut Tx, node_id: &str) -> Result<Output<bool>, ApiError> {
+    let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
+    let info = info.ok_or_else(|| ApiError::not_found("ResourceNotFound", "No such node"))?;
+    let committed = info
+        .get("retired_committed")
+        .and_then(Value::as_bool)
+        .unwrap_or_default();
+    if !has_status(&info, "Retired") || !committed {
+        return Err(ApiError::bad_request(
+            "NodeNotRetiredCommitted",
+            "Node is not completely retired",
+        ));
+    }
+    tx.remove(tables::NODES_INFO, node_id.to_owned());
+    tx.remove(tables::NODES_ENDORSED_CERTIFICATES, node_id.to_owned());
+    if tx.has(CLAIMS, node_id.as_bytes()) {
+        tx.remove(CLAIMS, node_id.to_owned());
+    }
+    Ok(answer(&true))
+}
+
+/// Records that retired nodes have left the group for good, so that their records can be removed. Others are left as they are.
+///
+/// # Errors
+/// 500 if a record is damaged.
+pub fn record_retired(tx: &mut Tx, nodes: &BTreeSet<String>) -> Result<Output, ApiError> {
+    for id in nodes {
+        let info: Option<Value> = stored::json(tx, tables::NODES_INFO, id.as_bytes())?;
+        if let Some(Value::Object(mut info)) = info.filter(|info| has_status(info, "Retired")) {
+            info.insert("retired_committed".into(), true.into());
+            tx.put(tables::NODES_INFO, id.clone(), Value::Object(info).to_string());
+        }
+    }
+    Ok(Output::no_content())
+}
+
+/// Whether a node is trusted.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn is_trusted(tx: &mut Tx, node_id: &str) -> Result<bool> {
+    let info: Option<Value> = stored::json(tx, tables::NODES_INFO, node_id.as_bytes())?;
+    Ok(info.is_some_and(|info| has_status(&info, "Trusted")))
+}
+
+/// Checks that the service has a trusted node, without which it could not start again, and that each trusted node has a
+/// valid certificate for its key, without which its ledger signatures could not be verified.
+///
+/// # Errors
+/// [`GovernanceError::NoTrustedNode`], [`GovernanceError::Stored`].
+pub fn check(tx: &mut Tx) -> Result {
+    let trusted = with_status(tx, "Trusted")?;
+    if trusted.is_empty() {
+        return Err(GovernanceError::NoTrustedNode);
+    }
+    trusted
+        .iter()
+        .try_for_each(|(id, info)| check_certificate(tx, id, info))
+}
+
+fn check_certificate(tx: &mut Tx, id: &str, info: &Value) -> Result {
+    let table = tables::NODES_ENDORSED_CERTIFICATES;
+    let wrong = |why: String| GovernanceError::stored(table, format!("node {id}: {why}"));
+    let certificate = stored::text(tx, table, id.as_bytes()).ok_or_else(|| wrong("it has none".into()))?;
+    let certificate = Certificate::from_pem(&certificate).map_err(|why| wrong(why.to_string()))?;
+    let key = info.text("public_key").unwrap_or_default();
+    let key = PublicKey::from_pem(key).map_err(|why| wrong(why.to_string()))?;
+    match certificate.public_key() {
+        Ok(certified) if certified == key => Ok(()),
+        _ => Err(wrong("it is for another key".into())),
+    }
+}
+
+/// Returns the ids and records of all nodes with a status.
+pub(crate) fn with_status(tx: &mut Tx, status: &str) -> Result<Vec<(String, Value)>> {
+    let mut found = Vec::new();
+    for (id, info) in tx.entries(tables::NODES_INFO) {
+        let info = stored::parse(tables::NODES_INFO, &info)?;
+        if has_status(&info, status) {
+            found.push((stored::lossy(&id), info));
+        }
+    }
+    Ok(found)
+}
+
+pub(crate) fn has_status(info: &Value, status: &str) -> bool {
+    info.text("status") == Some(status)
+}
+
+fn describe(tx: &mut Tx, node_id: &str, info: &Value) -> Node {
+    let field = |name: &str| info.get(name).cloned().unwrap_or_default();
+    Node {
+        certificate: stored::text(tx, tables::NODES_ENDORSED_CERTIFICATES, node_id.as_bytes()),
+        node_data: field("node_data"),
+        node_id: node_id.to_owned(),
+        quote_info: describe_quote(&field("quote_info")),
+        retired_committed: field("retired_committed").as_bool().unwrap_or_default(),
+        rpc_interfaces: describe_interfaces(&field("rpc_interfaces")),
+        status: field("status"),
+    }
+}
+
+/// Describes the stored evidence with the field names of the API. Evidence of a virtual node is also decoded.
+fn describe_quote(stored: &Value) -> Value {
+    const NAMES: [(&str, &str); 5] = [
+        ("endorsed_tcb", "endorsedTcb"),
+        ("endorsements", "endorsements"),
+        ("format", "format"),
+        ("quote", "quote"),
+        ("uvm_endorsements", "uvmEndorsements"),
+    ];
+    let format = stored.text("format").unwrap_or_default();
+    if format == "Insecure_Virtual" {
+        return describe_virtual(stored);
+    }
+    let named = |(from, to): (&str, &str)| Some((to.to_owned(), stored.get(from)?.clone()));
+    Value::Object(NAMES.into_iter().filter_map(named).collect())
+}
+
+fn describe_virtual(stored: &Value) -> Value {
+    let raw = stored.get("quote").cloned().unwrap_or_default();
+    let quote = raw.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
+    let quote: Value = quote
+        .and_then(|quote| serde_json::from_slice(&quote).ok())
+        .unwrap_or_default();
+    let field = |name: &str| quote.get(name).cloned().unwrap_or_default();
+    json!({
+        "details": {
+            "hostData": field("host_data"),
+            "measurement": field("measurement"),
+            "reportData": field("report_data"),
+        },
+        "format": "Insecure_Virtual",
+        "rawQuote": raw,
+    })
+}
+
+fn describe_interfaces(stored: &Value) -> Map<String, Value> {
+    let describe = |(name, interface): (&String, &Value)| {
+        let mut shown = Map::new();
+        if let Some(protocol) = interface.get("app_protocol").filter(|protocol| !protocol.is_null()) {
+            shown.insert("protocol".into(), protocol.clone());
+        }
+        shown.insert(
+            "publishedAddress".into(),
+            interface.get("published_address").cloned().unwrap_or_default(),
+        );
+        (name.clone(), Value::Object(shown))
+    };
+    stored.as_object().into_iter().flatten().map(describe).collect()
+}
+
+/// The claims that a joining node's evidence must contain, for each platform.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct JoinPolicy {
+    sgx: SgxPolicy,
+    snp: SnpPolicy,
+    #[serde(rename = "virtual")]
+    unprotected: VirtualPolicy,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[schemars(inline)]
+struct SgxPolicy {
+    measurements: Vec<String>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+struct SnpPolicy {
+    /// Container policies, keyed by digest.
+    host_data: Map<String, Value>,
+    /// The join program, which evaluates signed statements about unlisted host data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    join_program: Option<String>,
+    measurements: Vec<String>,
+    /// The host data of trusted nodes that the current or a previous join program admitted based on a signed statement.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    signed_host_data: Option<BTreeSet<String>>,
+    /// The minimum firmware version for each processor model.
+    tcb_versions: Map<String, Value>,
+    /// The trusted issuers of utility VM endorsements, with their feeds.
+    uvm_endorsements: Map<String, Value>,
+}
+
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+struct VirtualPolicy {
+    host_data: Vec<String>,
+    measurements: Vec<String>,
+}
+
+/// `GET /gov/service/join-policy`
+///
+/// # Errors
+/// 500 if a record is damaged.
+pub fn join_policy(tx: &mut Tx) -> Result<Output<JoinPolicy>, ApiError> {
+    let plain = |record: Value| record;
+    Ok(answer(&JoinPolicy {
+        sgx: SgxPolicy {
+            measurements: allowed(tx, tables::NODES_CODE_IDS),
+        },
+        snp: SnpPolicy {
+            host_data: stored::object(tx, tables::NODES_SNP_HOST_DATA, &plain)?,
+            join_program: join::join_program(tx)?,
+            measurements: allowed(tx, tables::NODES_SNP_MEASUREMENTS),
+            signed_host_data: Some(signed_host_data(tx)?).filter(|signed| !signed.is_empty()),
+            tcb_versions: stored::object(tx, tables::NODES_SNP_TCB_VERSIONS, &plain)?,
+            uvm_endorsements: stored::object(tx, tables::NODES_SNP_UVM_ENDORSEMENTS, &plain)?,
+        },
+        unprotected: VirtualPolicy {
+            host_data: keys(tx, tables::NODES_VIRTUAL_HOST_DATA),
+            measurements: allowed(tx, tables::NODES_VIRTUAL_MEASUREMENTS),
+        },
+    }))
+}
+
+/// Returns the host data of trusted nodes that have joined by a signed statement. Clients accept them as those in the list.
+fn signed_host_data(tx: &mut Tx) -> Result<BTreeSet<String>, ApiError> {
+    let mut signed = BTreeSet::new();
+    for (id, record) in tx.entries(CLAIMS) {
+        let claims: Value = stored::parse(CLAIMS, &record)?;
+        let host_data = claims.text("host_data");
+        let has_statement = claims.get("host_data_statement").is_some();
+        if let Some(host_data) = host_data.filter(|_| has_statement)
+            && is_trusted(tx, &stored::lossy(&id))?
+        {
+            signed.insert(host_data.to_owned());
+        }
+    }
+    Ok(signed)
+}
+
+fn keys(tx: &mut Tx, table: &'static str) -> Vec<String> {
+    tx.entries(table).iter().map(|(key, _)| stored::lossy(key)).collect()
+}
+
+/// Returns the keys of a table with the value `AllowedToJoin`.
+fn allowed(tx: &mut Tx, table: &'static str) -> Vec<String> {
+    let entries = tx.entries(table);
+    entries
+        .iter()
+        .filter(|(_, value)| **value == *br#""AllowedToJoin""#)
+        .map(|(key, _)| stored::lossy(key))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Consortium, body};
+
+    #[test]
+    fn virtual_evidence_is_decoded() {
+        let consortium = Consortium::accepted(1);
+        let node = body(&list(&mut consortium.tx()).unwrap())["value"][0].clone();
+        assert_eq!(node["status"], "Trusted");
+        assert_eq!(node["retiredCommitted"], false);
+        assert_eq!(node["quoteInfo"]["format"], "Insecure_Virtual");
+        assert_eq!(
+            node["quoteInfo"]["details"],
+            json!({"hostData": "aa", "measurement": "Insecure hard-coded virtual measurement v1", "reportData": "cmQ="})
+        );
+        assert_eq!(
+            node["rpcInterfaces"],
+            json!({"primary_rpc_interface": {"publishedAddress": "127.0.0.1:8080"}})
+        );
+        let id = node["nodeId"].as_str().unwrap();
+        assert_eq!(body(&read(&mut consortium.tx(), id).unwrap()), node);
+        assert_eq!(read(&mut consortium.tx(), &"0".repeat(64)).unwrap_err().status, 404);
+    }
+
+    fn change(tx: &mut Tx, id: &str, change: impl Fn(&mut Value)) {
+        let mut info: Value = stored::json(tx, tables::NODES_INFO, id.as_bytes()).unwrap().unwrap();
+        change(&mut info);
+        tx.put(tables::NODES_INFO, id.to_owned(), info.to_string());
+    }
+
+    #[test]
+    fn node_data_is_shown() {
+        let consortium = Consortium::accepted(1);
+        let mut tx = consortium.tx();
+        let id = "cd".repeat(32);
+        assert_eq!(body(&read(&mut tx, &id).unwrap())["nodeData"], Value::Null);
+        change(&mut tx, &id, |info| info["node_data"] = json!({"rack": 7}));
+        assert_eq!(body(&read(&mut tx, &id).unwrap())["nodeData"], json!({"rack": 7}));
+    }
+
+    #[test]
+    fn only_retired_nodes_can_be_removed() {
+        let consortium = Consortium::accepted(1);
+        let mut tx = consortium.tx();
+        let id = "ef".repeat(32);
+        let error = remove(&mut tx, &id).unwrap_err();
+        assert_eq!(
+            (error.status, error.code, &*error.message),
+            (404, "ResourceNotFound", "No such node")
+        );
+        tx.put(tables::NODES_INFO, id.clone(), r#"{"status":"Trusted"}"#);
+        tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.clone(), "PEM");
+        for (status, committed) in [("Trusted", true), ("Retired", false)] {
+            change(&mut tx, &id, |info| {
+                *info = json!({"status": status, "retired_committed": committed})
+            });
+            let error = remove(&mut tx, &id).unwrap_err();
+            assert_eq!((error.status, error.code), (400, "NodeNotRetiredCommitted"));
+            assert_eq!(error.message, "Node is not completely retired");
+        }
+        let other = "cd".repeat(32);
+        let unknown = "12".repeat(32);
+        record_retired(&mut tx, &BTreeSet::from([id.clone(), other.clone(), unknown.clone()])).unwrap();
+        assert_eq!(
+            body(&read(&mut tx, &other).unwrap())["retiredCommitted"],
+            false,
+            "it is trusted"
+        );
+        assert!(!tx.has(tables::NODES_INFO, unknown.as_bytes()));
+        assert_eq!(body(&read(&mut tx, &id).unwrap())["retiredCommitted"], true);
+        assert_eq!(body(&remove(&mut tx, &id).unwrap()), true);
+        for table in [tables::NODES_INFO, tables::NODES_ENDORSED_CERTIFICATES] {
+            assert!(!tx.has(table, id.as_bytes()), "{table}");
+        }
+    }
+
+    #[test]
+    fn a_service_keeps_a_trusted_node_with_a_certificate_of_its_key() {
+        let consortium = Consortium::accepted(1);
+        let mut tx = consortium.tx();
+        let id = "cd".repeat(32);
+        assert_eq!(check(&mut tx), Ok(()));
+        let another = crate::testing::service_certificate();
+        for bad in ["nonsense", another] {
+            let mut tx = consortium.tx();
+            tx.put(tables::NODES_ENDORSED_CERTIFICATES, id.clone(), bad);
+            assert!(matches!(check(&mut tx), Err(GovernanceError::Stored { .. })), "{bad}");
+        }
+        change(&mut tx, &id, |info| info["status"] = "Retired".into());
+        assert_eq!(check(&mut tx), Err(GovernanceError::NoTrustedNode));
+        tx.remove(tables::NODES_INFO, id);
+        assert_eq!(check(&mut tx), Err(GovernanceError::NoTrustedNode));
+    }
+
+    #[test]
+    fn evidence_of_hardware_is_shown_as_stored() {
+        let stored = json!({"format": "AMD_SEV_SNP_v1", "quote": "cQ==", "endorsements": "ZQ==", "endorsed_tcb": "00"});
+        assert_eq!(
+            describe_quote(&stored),
+            json!({"format": "AMD_SEV_SNP_v1", "quote": "cQ==", "endorsements": "ZQ==", "endorsedTcb": "00"})
+        );
+    }
+
+    #[test]
+    fn the_measurement_of_the_first_node_is_trusted() {
+        let mut tx = Consortium::accepted(1).tx();
+        tx.put(tables::NODES_SNP_HOST_DATA, "ab", r#""package policy""#);
+        tx.put(tables::NODES_SNP_UVM_ENDORSEMENTS, "did:x", r#"{"feed":{"svn":"100"}}"#);
+        tx.put(tables::NODES_SNP_MEASUREMENTS, "cd", r#""Retired""#);
+        let policy = body(&join_policy(&mut tx).unwrap());
+        assert_eq!(
+            policy["virtual"]["measurements"],
+            json!(["Insecure hard-coded virtual measurement v1"])
+        );
+        assert_eq!(policy["virtual"]["hostData"], json!(["aa"]));
+        assert_eq!(policy["sgx"], json!({"measurements": []}));
+        assert_eq!(policy["snp"]["hostData"], json!({"ab": "package policy"}));
+        assert_eq!(policy["snp"]["measurements"], json!([]));
+        assert_eq!(
+            policy["snp"]["uvmEndorsements"],
+            json!({"did:x": {"feed": {"svn": "100"}}})
+        );
+    }
+
+    #[test]
+    fn the_join_program_and_the_host_data_that_it_has_admitted_are_shown() {
+        let mut tx = Consortium::accepted(1).tx();
+        let listed = body(&join_policy(&mut tx).unwrap())["snp"].clone();
+        assert!(listed.get("joinProgram").is_none() && listed.get("signedHostData").is_none());
+        tx.put(join::JOIN_PROGRAM, kv::UNIT_KEY.to_vec(), r#""the program""#);
+        let claims = |host_data: &str| json!({"host_data": host_data, "host_data_statement": {"policy": "ab"}});
+        let trusted = "cd".repeat(32);
+        let waiting = "12".repeat(32);
+        tx.put(CLAIMS, trusted, claims("aa").to_string());
+        tx.put(CLAIMS, waiting.clone(), claims("bb").to_string());
+        tx.put(tables::NODES_INFO, waiting, r#"{"status":"Pending"}"#);
+        let shown = body(&join_policy(&mut tx).unwrap())["snp"].clone();
+        assert_eq!(
+            (&shown["joinProgram"], &shown["signedHostData"]),
+            (&json!("the program"), &json!(["aa"]))
+        );
+    }
+}

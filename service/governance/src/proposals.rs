@@ -1,0 +1,241 @@
+//! Proposals: creation, ballots, withdrawal and resolution. Resolved proposals stay readable (D5).
+//!
+//! The constitution decides: `validate` checks a new proposal, `resolve` evaluates the votes, and `apply` carries out
+//! an accepted proposal. Ballots are scripts too.
+//!
+//! A failed script leaves the request undecided, with two exceptions: a failed ballot counts as no vote, and a failed
+//! `apply` makes the proposal Failed (D19).
+
+mod ballots;
+mod create;
+mod preview;
+mod records;
+mod replay;
+mod resolve;
+mod waits;
+
+use std::collections::BTreeMap;
+
+use handler::{ApiError, Body, Output, Result};
+use kv::Tx;
+use ledger::tables;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+use crate::{
+    NodeEffect,
+    envelope::Signed,
+    member_keys, signed_times,
+    stored::{self, answer},
+};
+pub use ballots::{check_quota as check_ballot_quota, is_known as is_known_ballot, submit as submit_ballot};
+pub use create::{Validated, check_numbers, create, validate};
+pub use preview::{Viewer, preview};
+pub(crate) use records::about;
+pub use records::{ProposalInfo, ProposalState, ScriptFailure, open_ids};
+pub use replay::check as check_new;
+pub use resolve::resolve_again;
+pub use waits::{WAITS, Wait, due, running as running_waits};
+pub(crate) use waits::{leaving, note_request};
+
+/// A decision.
+#[derive(Debug, Clone, PartialEq)]
+pub struct DecidedRequest {
+    /// The response.
+    pub output: Output,
+    /// Actions for the node after the commit.
+    pub effects: Vec<NodeEffect>,
+}
+
+/// Records the last signed request of a member (CCF, `cose_history`).
+fn record_history(tx: &mut Tx, signed: &Signed) {
+    use base64::prelude::*;
+    signed_times::put_history(tx, &signed.member_id, BASE64_STANDARD.encode(&signed.raw));
+}
+
+/// Checks that the path of a request names the proposal in the signed header.
+fn check_signed_id(signed: &Signed, proposal_id: &str) -> Result {
+    stored::check("proposal", proposal_id)?;
+    if signed.proposal_id.as_deref() == Some(proposal_id) {
+        return Ok(());
+    }
+    Err(ApiError::bad_request(
+        "InvalidResourceName",
+        "Authenticated proposal id does not match URL",
+    ))
+}
+
+/// Whether the proposal of a request is open.
+///
+/// # Errors
+/// 500 if its record is damaged.
+pub fn is_open(tx: &mut Tx, signed: &Signed) -> Result<bool> {
+    let info = ProposalInfo::read(tx, signed.proposal_id.as_deref().unwrap_or_default())?;
+    Ok(info.is_some_and(|info| info.state == ProposalState::Open))
+}
+
+fn not_found(proposal_id: &str) -> ApiError {
+    ApiError::not_found("ProposalNotFound", format!("Could not find proposal {proposal_id}."))
+}
+
+/// `POST /gov/members/proposals/{proposalId}:withdraw`: withdraws an open proposal. Repeatable.
+///
+/// # Errors
+/// 400 `InvalidResourceName`, 404 `ProposalNotFound` (D6), 403 `AuthorizationFailed` for others than the proposer, 400
+/// `ProposalNotOpen`.
+pub fn withdraw(tx: &mut Tx, signed: &Signed, proposal_id: &str) -> Result<Output> {
+    check_signed_id(signed, proposal_id)?;
+    let mut info = ProposalInfo::existing(tx, proposal_id)?;
+    if info.proposer_id != signed.member_id {
+        let message = format!(
+            "Proposal {proposal_id} can only be withdrawn by proposer m[{}], not caller m[{}].",
+            info.proposer_id, signed.member_id
+        );
+        return Err(ApiError::forbidden("AuthorizationFailed", message));
+    }
+    match info.state {
+        ProposalState::Withdrawn => {}
+        ProposalState::Open => {
+            info.state = ProposalState::Withdrawn;
+            info.put(tx, proposal_id);
+            record_history(tx, signed);
+            note_request(tx, signed)?;
+        }
+        state => {
+            let message = format!(
+                "Proposal {proposal_id} is currently in state {} and cannot be withdrawn.",
+                state.lower()
+            );
+            return Err(ApiError::bad_request("ProposalNotOpen", message));
+        }
+    }
+    Ok(info.answer(proposal_id).untyped())
+}
+
+impl ProposalInfo {
+    fn describe(&self, proposal_id: &str) -> Proposal {
+        Proposal {
+            ballot_count: self.ballots.len(),
+            ballot_submitters: self.ballots.keys().cloned().collect(),
+            failure: self.failure.clone(),
+            final_votes: self.final_votes.clone(),
+            proposal_id: proposal_id.to_owned(),
+            proposal_state: self.state,
+            proposer_id: self.proposer_id.clone(),
+            vote_failures: self.vote_failures.clone(),
+        }
+    }
+
+    fn answer(&self, proposal_id: &str) -> Output<Proposal> {
+        answer(&self.describe(proposal_id))
+    }
+}
+
+/// A proposal.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Proposal {
+    ballot_count: usize,
+    /// The IDs of the members who have voted.
+    ballot_submitters: Vec<String>,
+    /// The reason why an accepted proposal could not be applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<ScriptFailure>,
+    /// The votes, keyed by member ID. Present once the proposal is decided.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    final_votes: Option<BTreeMap<String, bool>>,
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    proposal_id: String,
+    proposal_state: ProposalState,
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    proposer_id: String,
+    /// The ballots that failed to produce a vote, keyed by member ID. Present once the proposal is decided.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    vote_failures: Option<BTreeMap<String, ScriptFailure>>,
+}
+
+/// A list of proposals.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Proposals {
+    value: Vec<Proposal>,
+}
+
+/// Writes the record of a proposal again, so that the transaction counts as a decision about it.
+fn rewrite(tx: &mut Tx, proposal_id: &str) {
+    if let Some(record) = tx.get(tables::PROPOSALS_INFO, proposal_id.as_bytes()) {
+        tx.put(tables::PROPOSALS_INFO, proposal_id.as_bytes().to_vec(), record);
+    }
+}
+
+/// Reads the text of a proposal.
+fn text(tx: &mut Tx, proposal_id: &str) -> Result<String> {
+    stored::text(tx, tables::PROPOSALS, proposal_id.as_bytes()).ok_or_else(|| not_found(proposal_id))
+}
+
+/// `GET /gov/members/proposals`: all proposals, including resolved ones (D5).
+///
+/// # Errors
+/// 500 if a record is damaged.
+pub fn list(tx: &mut Tx) -> Result<Output<Proposals>> {
+    let mut value = Vec::new();
+    for (id, record) in tx.entries(tables::PROPOSALS_INFO) {
+        let info: ProposalInfo = stored::parse(tables::PROPOSALS_INFO, &record)?;
+        value.push(info.describe(&stored::lossy(&id)));
+    }
+    Ok(answer(&Proposals { value }))
+}
+
+/// `GET /gov/members/proposals/{proposalId}`
+///
+/// # Errors
+/// 400 `InvalidResourceName`, 404 `ProposalNotFound`.
+pub fn get(tx: &mut Tx, proposal_id: &str) -> Result<Output<Proposal>> {
+    stored::check("proposal", proposal_id)?;
+    let info = ProposalInfo::existing(tx, proposal_id)?;
+    Ok(info.answer(proposal_id))
+}
+
+/// `GET /gov/members/proposals/{proposalId}/actions`: the signed text of the proposal, unchanged.
+///
+/// # Errors
+/// 400 `InvalidResourceName`, 404 `ProposalNotFound`.
+pub fn actions(tx: &mut Tx, proposal_id: &str) -> Result<Output> {
+    stored::check("proposal", proposal_id)?;
+    let text = tx
+        .get(tables::PROPOSALS, proposal_id.as_bytes())
+        .ok_or_else(|| not_found(proposal_id))?;
+    Ok(Output::new(200, Body::Raw(text)))
+}
+
+/// `GET /gov/members/proposals/{proposalId}/ballots/{memberId}`: the text of a ballot.
+///
+/// # Errors
+/// 400 `InvalidResourceName`, 404 `ProposalNotFound` or `VoteNotFound`.
+pub fn ballot(tx: &mut Tx, proposal_id: &str, member_id: &str) -> Result<Output> {
+    stored::check("proposal", proposal_id)?;
+    stored::check("member", member_id)?;
+    let Some(info) = ProposalInfo::read(tx, proposal_id)? else {
+        return Err(ApiError::not_found(
+            "ProposalNotFound",
+            format!("Proposal {proposal_id} does not exist."),
+        ));
+    };
+    let Some(ballot) = info.ballots.get(&member_keys::named(tx, member_id)) else {
+        let message = format!("Member m[{member_id}] has not voted for proposal {proposal_id}.");
+        return Err(ApiError::not_found("VoteNotFound", message));
+    };
+    Ok(Output::new(200, Body::JavaScript(ballot.clone())))
+}
+
+/// `GET /gov/proposals/{proposalId}` of CCF's classic API (D1): the record with all ballots.
+///
+/// # Errors
+/// 404 `ProposalNotFound`.
+pub fn classic(tx: &mut Tx, proposal_id: &str) -> Result<Output<Map<String, Value>>> {
+    let record: Option<Map<String, Value>> = stored::json(tx, tables::PROPOSALS_INFO, proposal_id.as_bytes())?;
+    Ok(answer(&record.ok_or_else(|| not_found(proposal_id))?))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,118 @@
+//! Ballots of members on open proposals.
+
+use handler::{ApiError, Result};
+use kv::Tx;
+
+use super::{
+    DecidedRequest, ProposalInfo, ProposalState, check_signed_id, note_request, record_history, records,
+    resolve::UndecidedProposal, waits::is_ended_by_repeat,
+};
+use crate::{ServiceContext, envelope::Signed, proposals, recovery, scripts::Scripts, stored};
+
+/// Maximum size of a ballot. Ballots are part of the proposal's record, which is read often while the proposal is open.
+const MAX_BYTES: usize = 32 << 10;
+
+/// `POST /gov/members/proposals/{proposalId}/ballots/{memberId}:submit`: records a ballot and resolves the proposal. A
+/// repeated ballot is not recorded again, but the proposal is resolved again (D6).
+///
+/// # Errors
+/// 400 `InvalidResourceName`, `ProposalNotOpen`, `InvalidInput`, `VoteAlreadyExists`; 404 `ProposalNotFound`; 500 if
+/// the constitution cannot resolve the proposal; 503 if no script host is free.
+pub fn submit(
+    tx: &mut Tx,
+    signed: &Signed,
+    proposal_id: &str,
+    member_id: &str,
+    scripts: &mut Scripts<'_>,
+    context: &ServiceContext<'_>,
+) -> Result<DecidedRequest> {
+    check_signed_id(signed, proposal_id)?;
+    check_member(signed, member_id)?;
+    let mut info = ProposalInfo::existing(tx, proposal_id)?;
+    info.check_open(proposal_id, "can receive votes")?;
+    let ballot = parse(&signed.payload)?;
+    let is_new = add(&mut info, member_id, ballot, proposal_id)?;
+    let request = (member_id, signed.created_at);
+    let proposal = UndecidedProposal::read(tx, proposal_id, info, request, scripts, context)?;
+    if is_new {
+        recovery::note_ballot(tx, member_id, proposal_id)?;
+        record_history(tx, signed);
+        recovery::keep_request(tx, signed, proposal_id, &proposal.text, None)?;
+    }
+    let decided = proposal.decide(tx, is_new.then_some(member_id))?;
+    if !is_new && is_ended_by_repeat(tx, signed, proposal_id)? {
+        proposals::rewrite(tx, proposal_id);
+    }
+    // Every reader of the ledger can repeat a ballot, which must not make the ledger grow. If it leads to a decision,
+    // however, the decision is recorded with it (D39).
+    if !is_new && !tx.is_read_only() {
+        record_history(tx, signed);
+    }
+    if !tx.is_read_only() {
+        note_request(tx, signed)?;
+    }
+    Ok(decided)
+}
+
+/// Checks the quota of a member for a new ballot. [`submit`] does not check it, since that would make ballots on
+/// different proposals conflict. Call this first, once the member's previous ballot is committed.
+///
+/// # Errors
+/// 400 `TooManyOpenProposals`, and the errors of [`submit`] for an unknown proposal, which may be created a moment
+/// later.
+pub fn check_quota(tx: &mut Tx, signed: &Signed, proposal_id: &str, member_id: &str) -> Result {
+    check_signed_id(signed, proposal_id)?;
+    check_member(signed, member_id)?;
+    let info = ProposalInfo::existing(tx, proposal_id)?;
+    if info.state != ProposalState::Open || info.ballots.contains_key(member_id) {
+        return Ok(());
+    }
+    records::check_ballot_quota(tx, member_id, signed.payload.len())
+}
+
+/// Whether a ballot has no effect: the member has voted already, or the proposal is not open.
+///
+/// # Errors
+/// 500 if the record is damaged.
+pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
+    let info = ProposalInfo::read(tx, signed.proposal_id.as_deref().unwrap_or_default())?;
+    Ok(info.is_none_or(|info| info.state != ProposalState::Open || info.ballots.contains_key(&signed.member_id)))
+}
+
+fn check_member(signed: &Signed, member_id: &str) -> Result {
+    stored::check("member", member_id)?;
+    if signed.member_id == member_id {
+        return Ok(());
+    }
+    Err(ApiError::bad_request(
+        "InvalidResourceName",
+        "Authenticated member id does not match URL",
+    ))
+}
+
+fn parse(payload: &[u8]) -> Result<String> {
+    let ballot = stored::signed_text(payload, "ballot")?;
+    if ballot.len() > MAX_BYTES {
+        let message = format!(
+            "The ballot is {} bytes long, but the limit is {MAX_BYTES} bytes",
+            ballot.len()
+        );
+        return Err(ApiError::bad_request("InvalidInput", message));
+    }
+    Ok(ballot)
+}
+
+/// Adds a ballot to the record. Returns false for a repeated ballot.
+fn add(info: &mut ProposalInfo, member_id: &str, ballot: String, proposal_id: &str) -> Result<bool> {
+    match info.ballots.get(member_id) {
+        None => {
+            info.ballots.insert(member_id.into(), ballot);
+            Ok(true)
+        }
+        Some(earlier) if *earlier == ballot => Ok(false),
+        Some(_) => {
+            let message = format!("Different ballot already submitted by m[{member_id}] for {proposal_id}.");
+            Err(ApiError::bad_request("VoteAlreadyExists", message))
+        }
+    }
+}

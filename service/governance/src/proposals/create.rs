@@ -1,0 +1,165 @@
+//! New proposals: their validation by the constitution, and their first decision.
+
+use std::fmt::Display;
+
+use bytes::Bytes;
+use handler::{ApiError, NotKept, Result, changed_number, from_kept_json, from_unique_json};
+use kv::Tx;
+use ledger::tables;
+use protocol::JsonFields;
+use serde_json::Value;
+
+use super::{
+    DecidedRequest, ProposalInfo, note_request, record_history, records::check_quota, replay,
+    resolve::UndecidedProposal,
+};
+use crate::{
+    ServiceContext,
+    envelope::Signed,
+    recovery,
+    scripts::{ScriptFault, ScriptRequest, Scripts},
+};
+
+/// Maximum size of the constitution's reason for a refusal, which may quote the whole proposal.
+const MAX_DESCRIPTION_BYTES: usize = 16 << 10;
+
+/// Proof that the constitution has validated a payload.
+#[derive(Debug, Clone)]
+pub struct Validated {
+    payload: Bytes,
+}
+
+/// Validates a new proposal with the constitution. Writes nothing.
+///
+/// The result is valid on another state only if this transaction's read set is; otherwise validate again.
+///
+/// # Errors
+/// 400 `ProposalFailedToValidate` with the constitution's reason; 400 `InvalidInput` for a payload that is not UTF-8;
+/// 500 for a defect of the constitution; 503 if no script host is free.
+pub fn validate(tx: &mut Tx, signed: &Signed, scripts: &mut Scripts<'_>) -> Result<Validated> {
+    let text = std::str::from_utf8(&signed.payload)
+        .map_err(|why| ApiError::bad_request("InvalidInput", format!("The proposal is not valid UTF-8: {why}.")))?;
+    let request = ScriptRequest {
+        member_id: &signed.member_id,
+        created_at: signed.created_at,
+        seed: crypto::sha256(&signed.signature),
+    };
+    let outcome = scripts
+        .constitution(tx, request, "validate", vec![text.into()])
+        .map_err(refused)?;
+    check_verdict(&outcome.value)?;
+    check_interoperable(text)?;
+    Ok(Validated {
+        payload: signed.payload.clone(),
+    })
+}
+
+/// Checks that all parsers agree on a proposal (as in I-JSON, RFC 7493). JavaScript accepts deep nesting and lone
+/// surrogates that other parsers reject, which would make proposals and records unreadable for them. It also uses the
+/// last of duplicate members and rounds large integers, so that members could vote on something else than what is
+/// applied.
+fn check_interoperable(text: &str) -> Result {
+    match from_kept_json(text.as_bytes()) {
+        Ok(_) => Ok(()),
+        Err(NotKept::Number(_)) if from_unique_json(text.as_bytes()).is_ok_and(|read| !has_rounded_integer(&read)) => {
+            Ok(())
+        }
+        Err(why) => Err(not_interoperable(&why)),
+    }
+}
+
+fn not_interoperable(why: &impl Display) -> ApiError {
+    let message = format!("Proposal failed to validate: the JSON is not interoperable: {why}");
+    ApiError::bad_request("ProposalFailedToValidate", message)
+}
+
+/// Whether a value contains an integer that JavaScript, where all numbers are doubles, rounds.
+fn has_rounded_integer(value: &Value) -> bool {
+    match value {
+        Value::Number(number) if !number.is_f64() => changed_number(number.to_string().as_bytes()).is_some(),
+        Value::Array(items) => items.iter().any(has_rounded_integer),
+        Value::Object(members) => members.values().any(has_rounded_integer),
+        _ => false,
+    }
+}
+
+/// Refuses a proposal with a number that JavaScript rounds, including fractions. Existing ledgers contain such
+/// fractions, so this is checked on submission only, and not by [`validate`], which audits repeat.
+///
+/// # Errors
+/// 400 `ProposalFailedToValidate` with the number.
+pub fn check_numbers(signed: &Signed) -> Result {
+    changed_number(&signed.payload).map_or(Ok(()), |number| Err(not_interoperable(&number)))
+}
+
+/// `POST /gov/members/proposals:create`: records a validated proposal and resolves it, which may decide it immediately.
+///
+/// The id of the proposal depends on `root`, the Merkle root of the transaction's base, so the transaction must
+/// directly follow it.
+///
+/// # Errors
+/// 400 `InvalidCreatedAt`, `ProposalReplay`, `ProposalCreatedTooLongAgo`, `TooManyOpenProposals`; 500 if the
+/// constitution cannot resolve the proposal; 503 if no script host is free.
+pub fn create(
+    tx: &mut Tx,
+    signed: &Signed,
+    validated: &Validated,
+    root: &[u8; 32],
+    scripts: &mut Scripts<'_>,
+    context: &ServiceContext<'_>,
+) -> Result<DecidedRequest> {
+    if validated.payload != signed.payload {
+        return Err(ApiError::internal(
+            "The proposal being created differs from the proposal that was validated.",
+        ));
+    }
+    tx.require_exact_base();
+    let digest = crypto::sha256(&signed.signature);
+    let id = hex::encode(crypto::sha256_parts(&[root, &digest]));
+    replay::remember(tx, signed, &replay::fingerprint(signed), &id)?;
+    check_quota(tx, &signed.member_id, signed.payload.len())?;
+    if tx.has(tables::PROPOSALS, id.as_bytes()) {
+        return Err(ApiError::internal("Proposal ID collision."));
+    }
+    tx.put(tables::PROPOSALS, id.clone().into_bytes(), signed.payload.clone());
+    let info = ProposalInfo::open(&signed.member_id);
+    info.put(tx, &id);
+    record_history(tx, signed);
+    let request = (signed.member_id.as_str(), signed.created_at);
+    let proposal = UndecidedProposal::read(tx, &id, info, request, scripts, context)?;
+    recovery::keep_request(tx, signed, &id, &proposal.text, Some(root))?;
+    let decided = proposal.decide(tx, None)?;
+    note_request(tx, signed)?;
+    Ok(decided)
+}
+
+/// Maps a failure of `validate`. An exception is caused by the proposal and answered 400 (D4); other failures are the
+/// constitution's.
+fn refused(fault: ScriptFault) -> ApiError {
+    match fault {
+        ScriptFault::Script(failure) | ScriptFault::Limit(failure) => {
+            let trace = failure.trace.unwrap_or_default();
+            let message = format!("Failed to execute validation: {} {trace}", failure.reason);
+            ApiError::bad_request("ProposalFailedToValidate", message.trim_end())
+        }
+        ScriptFault::Unusable(why) => {
+            ApiError::internal(format!("Failed to execute validation: the constitution {why}"))
+        }
+        ScriptFault::Service(error) => error,
+    }
+}
+
+fn check_verdict(verdict: &Value) -> Result {
+    if !verdict.is_object() {
+        return Err(ApiError::internal("Validation failed to return an object"));
+    }
+    if verdict.get("valid") == Some(&Value::Bool(true)) {
+        return Ok(());
+    }
+    let description = verdict.text("description").unwrap_or_default();
+    let description = description
+        .get(..description.floor_char_boundary(MAX_DESCRIPTION_BYTES))
+        .unwrap_or_default();
+    let message = format!("Proposal failed to validate: {description}");
+    Err(ApiError::bad_request("ProposalFailedToValidate", message))
+}

@@ -1,0 +1,280 @@
+//! Proposal preview: the effect of an open proposal, computed on the current state without committing it.
+
+use base64::prelude::*;
+use bytes::Bytes;
+use handler::{Output, Result};
+use kv::{Tx, UNIT_KEY};
+use ledger::tables;
+use sandbox::Effect;
+use serde_json::{Map, Value, json};
+
+use super::{
+    ProposalInfo, ProposalState, ScriptFailure,
+    resolve::{self, BallotResults, UndecidedProposal},
+};
+use crate::{
+    ServiceContext,
+    members::{self, Status},
+    scripts::Scripts,
+    stored::{self, answer},
+};
+
+/// Maximum number of missing voters for which the preview determines whose votes are needed. Each takes a call of
+/// `resolve`.
+const MAX_TRIALS: usize = 16;
+
+/// The requester and time of a preview.
+#[derive(Debug, Clone, Copy)]
+pub struct Viewer<'a> {
+    /// The requesting member, as the caller for the script queue.
+    pub member_id: &'a str,
+    /// The time of `Date` in scripts: seconds since 1970.
+    pub now: i64,
+}
+
+/// Predicted result of the votes.
+struct Prediction {
+    /// The state if all missing votes are yes.
+    would_be: ProposalState,
+    /// Members whose votes are needed for the acceptance. `None` if there are too many to determine.
+    waiting_for: Option<Vec<String>>,
+    /// Votes so far.
+    cast: BallotResults,
+}
+
+/// Predicted result of `apply`.
+#[derive(Default)]
+struct Changes {
+    writes: Vec<Value>,
+    effects: Vec<String>,
+    failure: Option<ScriptFailure>,
+}
+
+/// `GET /gov/members/proposals/{proposalId}/effect`, not part of CCF: runs the ballots, `resolve` and `apply` of an
+/// open proposal as if all needed votes were yes, and returns the resulting writes. The transaction must not be
+/// committed. The response stays valid as long as the transaction's read set does.
+///
+/// `context` must contain dummy secrets and an issuer with a key other than the service's, so that a preview creates no
+/// recovery shares or certificates without a vote. The response omits internal tables.
+///
+/// # Errors
+/// 400 `InvalidResourceName`, `ProposalNotOpen`; 404 `ProposalNotFound`; 500 if the constitution cannot resolve the
+/// proposal; 503 if no script host is free.
+pub fn preview(
+    tx: &mut Tx,
+    proposal_id: &str,
+    viewer: Viewer<'_>,
+    scripts: &mut Scripts<'_>,
+    context: &ServiceContext<'_>,
+) -> Result<Output> {
+    stored::check("proposal", proposal_id)?;
+    let info = ProposalInfo::existing(tx, proposal_id)?;
+    info.check_open(proposal_id, "can be previewed")?;
+    let request = (viewer.member_id, viewer.now);
+    let mut proposal = UndecidedProposal::read(tx, proposal_id, info, request, scripts, context)?;
+    let prediction = predict(tx, &mut proposal, viewer.now)?;
+    accept(&mut proposal.info, &prediction);
+    proposal.info.put(tx, proposal_id);
+    let changes = apply(tx, &mut proposal, context)?;
+    Ok(answer(&describe(proposal_id, prediction, changes)).untyped())
+}
+
+fn predict(tx: &mut Tx, proposal: &mut UndecidedProposal<'_, '_>, now: i64) -> Result<Prediction> {
+    let cast = proposal.count(tx, None)?;
+    let missing = missing_voters(tx, &proposal.info)?;
+    let mut decide = |yes: &[&String]| {
+        let votes = cast.with_yes(yes.iter().copied());
+        proposal.resolve(tx, &votes, now).map(|resolved| resolved.state)
+    };
+    let all: Vec<&String> = missing.iter().collect();
+    let would_be = decide(&all)?;
+    let waiting_for = if would_be != ProposalState::Accepted {
+        Some(missing)
+    } else if missing.len() > MAX_TRIALS {
+        None
+    } else {
+        let mut needed = Vec::new();
+        for member in &missing {
+            let others: Vec<&String> = missing.iter().filter(|other| *other != member).collect();
+            if decide(&others)? != ProposalState::Accepted {
+                needed.push(member.clone());
+            }
+        }
+        Some(needed)
+    };
+    Ok(Prediction {
+        would_be,
+        waiting_for,
+        cast,
+    })
+}
+
+/// Returns the active members who have not voted.
+fn missing_voters(tx: &mut Tx, info: &ProposalInfo) -> Result<Vec<String>> {
+    let active = members::all(tx)?
+        .into_iter()
+        .filter(|(_, member)| member.status == Status::Active);
+    Ok(active
+        .map(|(id, _)| id)
+        .filter(|id| !info.ballots.contains_key(id))
+        .collect())
+}
+
+/// Changes the record to the accepted state that `apply` would read.
+fn accept(info: &mut ProposalInfo, prediction: &Prediction) {
+    let votes = prediction.cast.with_yes(prediction.waiting_for.iter().flatten());
+    info.state = ProposalState::Accepted;
+    info.final_votes = Some(votes.votes);
+    info.vote_failures = Some(votes.failures);
+}
+
+fn apply(tx: &mut Tx, proposal: &mut UndecidedProposal<'_, '_>, context: &ServiceContext<'_>) -> Result<Changes> {
+    let applied = proposal.run_apply(tx).and_then(|outcome| {
+        let effects = outcome.effects.iter().map(effect_name).collect();
+        resolve::carry_out(tx, outcome, context)?;
+        Ok(effects)
+    });
+    Ok(match applied {
+        Ok(effects) => Changes {
+            writes: writes(tx, proposal),
+            effects,
+            failure: None,
+        },
+        Err(fault) => Changes {
+            failure: Some(fault.failure_of("the constitution")?),
+            ..Changes::default()
+        },
+    })
+}
+
+fn describe(proposal_id: &str, prediction: Prediction, changes: Changes) -> Value {
+    let failed = changes.failure.is_some() && prediction.would_be == ProposalState::Accepted;
+    let mut shown = Map::new();
+    shown.insert("effects".into(), changes.effects.into());
+    shown.extend(changes.failure.map(|failure| ("failure".to_owned(), json!(failure))));
+    shown.insert("proposalId".into(), proposal_id.into());
+    shown.insert("proposalState".into(), json!(ProposalState::Open));
+    shown.insert("voteFailures".into(), json!(prediction.cast.failures));
+    shown.insert("votes".into(), json!(prediction.cast.votes));
+    shown.extend(
+        prediction
+            .waiting_for
+            .map(|members| ("waitingFor".to_owned(), members.into())),
+    );
+    shown.insert(
+        "wouldBe".into(),
+        json!(if failed {
+            ProposalState::Failed
+        } else {
+            prediction.would_be
+        }),
+    );
+    shown.insert("writes".into(), changes.writes.into());
+    Value::Object(shown)
+}
+
+// JSON representation of writes and effects in a proposal preview.
+
+/// Prefixes of omitted tables: the service's internal records, including recovery shares and wrapped secrets.
+const HIDDEN: [&str; 2] = ["public:ccf.internal.", "public:cgs."];
+
+/// Representation of a record's values.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Format {
+    /// JSON, if it serializes to exactly these bytes.
+    Json,
+    /// Text.
+    Text,
+    /// Base64.
+    Base64,
+}
+
+/// Returns the changed records: table, key (omitted for tables with a single record), values before and after (omitted
+/// if absent), and the format of both. Omits unchanged records and that of the proposal itself.
+fn writes(tx: &Tx, proposal: &UndecidedProposal<'_, '_>) -> Vec<Value> {
+    let own = |table: &str, key: &Bytes| table == tables::PROPOSALS_INFO && **key == *proposal.id.as_bytes();
+    let mut shown = Vec::new();
+    for (table, writes) in tx.writes().maps().filter(|(table, _)| is_shown(table)) {
+        for (key, after) in writes.iter().filter(|(key, _)| !own(table, key)) {
+            let before = tx.base().get(table, key).map(|versioned| &versioned.value);
+            if before != after.as_ref() {
+                shown.push(record(table, key, before, after.as_ref()));
+            }
+        }
+    }
+    shown
+}
+
+fn is_shown(table: &str) -> bool {
+    kv::is_public(table) && !HIDDEN.iter().any(|prefix| table.starts_with(prefix))
+}
+
+fn record(table: &str, key: &Bytes, before: Option<&Bytes>, after: Option<&Bytes>) -> Value {
+    let format = [before, after]
+        .into_iter()
+        .flatten()
+        .map(|value| Format::of(value))
+        .max()
+        .unwrap_or(Format::Json);
+    let mut record = Map::new();
+    record.extend(after.map(|value| ("after".to_owned(), format.show(value))));
+    record.extend(before.map(|value| ("before".to_owned(), format.show(value))));
+    let name = match format {
+        Format::Json => "json",
+        Format::Text => "text",
+        Format::Base64 => "base64",
+    };
+    record.insert("format".into(), name.into());
+    record.extend((**key != UNIT_KEY).then(|| ("key".to_owned(), name_of(key))));
+    record.insert("table".into(), table.into());
+    Value::Object(record)
+}
+
+fn name_of(key: &Bytes) -> Value {
+    match std::str::from_utf8(key) {
+        Ok(text) => text.into(),
+        Err(_) => Value::Object(Map::from_iter([(
+            "base64".to_owned(),
+            BASE64_STANDARD.encode(key).into(),
+        )])),
+    }
+}
+
+impl Format {
+    fn of(value: &[u8]) -> Self {
+        let json = serde_json::from_slice::<Value>(value).ok();
+        // Duplicate members and other notations would be lost.
+        if json.is_some_and(|json| *json.to_string().as_bytes() == *value) {
+            Self::Json
+        } else if std::str::from_utf8(value).is_ok() {
+            Self::Text
+        } else {
+            Self::Base64
+        }
+    }
+
+    fn show(self, value: &[u8]) -> Value {
+        match self {
+            Self::Json => serde_json::from_slice(value).unwrap_or_default(),
+            Self::Text => String::from_utf8_lossy(value).into(),
+            Self::Base64 => BASE64_STANDARD.encode(value).into(),
+        }
+    }
+}
+
+/// Returns the name of an effect, for example `rekeyLedger`.
+fn effect_name(effect: &Effect) -> String {
+    let value = serde_json::to_value(effect).unwrap_or_default();
+    let name = value
+        .as_str()
+        .or_else(|| value.as_object()?.keys().next().map(String::as_str))
+        .unwrap_or("unknown");
+    let mut letters = name.chars();
+    letters
+        .next()
+        .map(|first| first.to_lowercase().chain(letters).collect())
+        .unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests;

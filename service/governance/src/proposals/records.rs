@@ -1,0 +1,369 @@
+//! Records of proposals, and the index of open ones.
+
+use std::{
+    collections::BTreeMap,
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::{Mutex, PoisonError},
+};
+
+use bytes::Bytes;
+use handler::{ApiError, Result};
+use kv::{Tx, UNIT_KEY};
+use ledger::tables;
+use protocol::actions_in;
+use sandbox::TableWrite;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use super::not_found;
+use crate::{GovernanceError, OPEN_PROPOSALS, stored};
+
+/// The state of a proposal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum ProposalState {
+    /// Open for votes. The proposer can still withdraw it.
+    Open,
+    /// Accepted and applied.
+    Accepted,
+    /// Withdrawn by its proposer.
+    Withdrawn,
+    /// Rejected by the votes.
+    Rejected,
+    /// Accepted, but the constitution's `apply` function failed.
+    Failed,
+    /// Dropped because another proposal was accepted, such as one that replaced the constitution.
+    Dropped,
+}
+
+impl ProposalState {
+    /// Returns the name in lower case.
+    pub(super) fn lower(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+}
+
+/// A script failure recorded in the ledger.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Failure")]
+pub struct ScriptFailure {
+    /// The exception that was thrown or the limit that was exceeded.
+    pub reason: String,
+    /// The stack trace, if available.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trace: Option<String>,
+}
+
+/// The record in `proposals_info`. The order of fields is that of CCF.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProposalInfo {
+    /// Member id to the text of its ballot.
+    #[serde(default)]
+    pub ballots: BTreeMap<String, String>,
+    /// The failure of `apply`, in state Failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<ScriptFailure>,
+    /// Votes by member id, once resolved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub final_votes: Option<BTreeMap<String, bool>>,
+    /// Ballots that exceeded a limit, by member id. They count as failed and are not run again (D41). Not in CCF.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub limited_ballots: BTreeMap<String, ScriptFailure>,
+    /// The proposer.
+    pub proposer_id: String,
+    /// State.
+    pub state: ProposalState,
+    /// Failures of ballots by member id, once resolved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub vote_failures: Option<BTreeMap<String, ScriptFailure>>,
+}
+
+impl ProposalInfo {
+    /// Reads the record of a proposal.
+    ///
+    /// # Errors
+    /// 404 `ProposalNotFound`; 500 if the record is damaged.
+    pub(super) fn existing(tx: &mut Tx, proposal_id: &str) -> Result<Self> {
+        Self::read(tx, proposal_id)?.ok_or_else(|| not_found(proposal_id))
+    }
+
+    /// Checks that a proposal is open: only such ones can do `what`.
+    pub(super) fn check_open(&self, proposal_id: &str, what: &str) -> Result {
+        if self.state == ProposalState::Open {
+            return Ok(());
+        }
+        let message = format!(
+            "Proposal {proposal_id} is currently in state {} - only open proposals {what}",
+            self.state.lower()
+        );
+        Err(ApiError::bad_request("ProposalNotOpen", message))
+    }
+
+    pub(super) fn open(proposer_id: &str) -> Self {
+        Self {
+            ballots: BTreeMap::new(),
+            failure: None,
+            final_votes: None,
+            limited_ballots: BTreeMap::new(),
+            proposer_id: proposer_id.into(),
+            state: ProposalState::Open,
+            vote_failures: None,
+        }
+    }
+
+    /// Reads the record of a proposal.
+    ///
+    /// # Errors
+    /// [`GovernanceError::Stored`]
+    pub fn read(tx: &mut Tx, proposal_id: &str) -> Result<Option<Self>, GovernanceError> {
+        stored::json(tx, tables::PROPOSALS_INFO, proposal_id.as_bytes())
+    }
+
+    /// Writes the record if it has changed, and updates the index of open proposals.
+    pub(super) fn put(&self, tx: &mut Tx, proposal_id: &str) {
+        let text = json!(self).to_string();
+        if tx
+            .get(tables::PROPOSALS_INFO, proposal_id.as_bytes())
+            .is_none_or(|stored| *stored != *text.as_bytes())
+        {
+            tx.put(tables::PROPOSALS_INFO, proposal_id.as_bytes().to_vec(), text);
+        }
+        update_index(tx, proposal_id.as_bytes(), Some(self.state));
+    }
+}
+
+// The index of open proposals, and the quotas of members for them.
+//
+// Resolved proposals are kept (D5), so a scan for open ones would become ever longer. Every write of a proposal's
+// record updates the index: through `ProposalInfo::put`, or through `reindex` for writes of `apply`. Readers still
+// check the state in the record.
+
+/// Maximum number of open proposals of a member.
+pub(super) const MAX_OPEN: usize = 100;
+
+/// Maximum total size of a member's open proposals: two of the maximum request size.
+pub(super) const MAX_OPEN_BYTES: usize = 2 << 20;
+
+/// Maximum total size of a member's ballots on open proposals, as JSON. A new constitution drops all open proposals, so
+/// one script must be able to write all their records.
+const MAX_BALLOT_BYTES: usize = 1 << 20;
+
+/// Adds an open proposal to the index, or removes any other. Writes only changes.
+fn update_index(tx: &mut Tx, proposal_id: &[u8], state: Option<ProposalState>) {
+    let is_open = state == Some(ProposalState::Open);
+    if tx.has(OPEN_PROPOSALS, proposal_id) == is_open {
+        return;
+    }
+    match is_open {
+        true => tx.put(OPEN_PROPOSALS, proposal_id.to_vec(), UNIT_KEY.to_vec()),
+        false => tx.remove(OPEN_PROPOSALS, proposal_id.to_vec()),
+    }
+}
+
+/// Returns the ids of all open proposals.
+pub(super) fn ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
+    let mut ids = Vec::new();
+    for (id, _) in tx.entries(OPEN_PROPOSALS) {
+        if Head::of_open(tx, &id)?.is_some() {
+            ids.push(stored::lossy(&id));
+        }
+    }
+    Ok(ids)
+}
+
+/// Returns the ids of all open proposals in order of creation. After a change of members each may be decidable (D20).
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn open_ids(tx: &mut Tx) -> Result<Vec<String>, GovernanceError> {
+    let mut ids = ids(tx)?;
+    ids.sort_by_cached_key(|id| {
+        tx.written(tables::PROPOSALS, id.as_bytes())
+            .map(|written| written.seqno)
+    });
+    Ok(ids)
+}
+
+/// Returns the ids of the open proposals that have an action about a subject, which is written `ACTION/FIELD/ID`.
+///
+/// # Errors
+/// [`GovernanceError::Stored`] for an invalid record.
+pub(crate) fn about(tx: &mut Tx, subject: &str) -> Result<Vec<String>, GovernanceError> {
+    let mut parts = subject.splitn(3, '/');
+    let (Some(name), Some(field), Some(id)) = (parts.next(), parts.next(), parts.next()) else {
+        return Ok(Vec::new());
+    };
+    let open = tx.entries(OPEN_PROPOSALS);
+    let mut known = SUBJECTS.lock().unwrap_or_else(PoisonError::into_inner);
+    known.make_room(open.len());
+    let mut found = Vec::new();
+    for (proposal, _) in open {
+        let Some(text) = tx.get(tables::PROPOSALS, &proposal) else {
+            continue;
+        };
+        // Hashes of two subjects can be equal.
+        if known.may_be_about(&proposal, &text, (name, field, id))
+            && subjects(&stored::parse(tables::PROPOSALS, &text)?).any(|own| own == (name, field, id))
+            && Head::of_open(tx, &proposal)?.is_some()
+        {
+            found.push(stored::lossy(&proposal));
+        }
+    }
+    Ok(found)
+}
+
+/// Name of an action, field of its arguments, and the text there.
+type Subject<'a> = (&'a str, &'a str, &'a str);
+
+/// Returns the subjects of a proposal.
+fn subjects(proposal: &Value) -> impl Iterator<Item = Subject<'_>> {
+    actions_in(proposal).flat_map(|action| {
+        let fields = action.arguments.as_object().into_iter().flatten();
+        fields.filter_map(move |(field, value)| Some((action.name, field.as_str(), value.as_str()?)))
+    })
+}
+
+/// Each decision about a contract looks for it in all open proposals. Their texts can have many megabytes together, so each is
+/// parsed once.
+static SUBJECTS: Mutex<KnownSubjects> = Mutex::new(KnownSubjects(BTreeMap::new()));
+
+/// Texts of proposals with the sorted hashes of their subjects, by proposal.
+struct KnownSubjects(BTreeMap<Bytes, (Bytes, Vec<u64>)>);
+
+impl KnownSubjects {
+    /// Returns false if no action of the proposal is about the subject.
+    fn may_be_about(&mut self, proposal: &Bytes, text: &Bytes, subject: Subject<'_>) -> bool {
+        let hash = hash_of(subject);
+        if let Some((parsed, hashes)) = self.0.get_mut(proposal)
+            && stored::is_same(parsed, text)
+        {
+            // The next comparison finds it at this place in memory.
+            parsed.clone_from(text);
+            return hashes.binary_search(&hash).is_ok();
+        }
+        // Only an earlier release has accepted a text that cannot be parsed. It is about nothing.
+        let parsed: Value = serde_json::from_slice(text).unwrap_or_default();
+        let mut hashes: Vec<u64> = subjects(&parsed).map(hash_of).collect();
+        hashes.sort_unstable();
+        let is_found = hashes.binary_search(&hash).is_ok();
+        self.0.insert(proposal.clone(), (text.clone(), hashes));
+        is_found
+    }
+
+    /// Forgets all proposals once there are many more than are open.
+    fn make_room(&mut self, open: usize) {
+        if self.0.len() > 2 * open + MAX_OPEN {
+            self.0.clear();
+        }
+    }
+}
+
+fn hash_of(subject: Subject<'_>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    subject.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Checks a member's quota for a new proposal of `text` bytes. Some scripts read all open proposals and have a read
+/// limit, so without a quota one member could block all decisions.
+///
+/// # Errors
+/// 400 `TooManyOpenProposals`; 500 if a record is damaged.
+pub(super) fn check_quota(tx: &mut Tx, member_id: &str, text: usize) -> Result {
+    let mut count = 1;
+    let mut bytes = text;
+    for (id, _) in tx.entries(OPEN_PROPOSALS) {
+        if Head::of_open(tx, &id)?.is_some_and(|head| head.proposer_id == member_id) {
+            count += 1;
+            bytes += tx.get(tables::PROPOSALS, &id).map_or(0, |text| text.len());
+        }
+    }
+    if count <= MAX_OPEN && bytes <= MAX_OPEN_BYTES {
+        return Ok(());
+    }
+    let message = format!(
+        "Member m[{member_id}] would have {count} open proposals totalling {bytes} bytes, but the limit is \
+         {MAX_OPEN} proposals and {MAX_OPEN_BYTES} bytes. Withdraw some proposals or wait until they are decided."
+    );
+    Err(ApiError::bad_request("TooManyOpenProposals", message))
+}
+
+/// Checks a member's quota for a new ballot of `bytes` bytes as JSON.
+///
+/// # Errors
+/// 400 `TooManyOpenProposals`; 500 if a record is damaged.
+pub(super) fn check_ballot_quota(tx: &mut Tx, member_id: &str, bytes: usize) -> Result {
+    let earlier = naming(tx, member_id)?
+        .into_iter()
+        .filter_map(|info| info.ballots.get(member_id).map(|ballot| json_size(ballot)));
+    let bytes = bytes + earlier.sum::<usize>();
+    if bytes <= MAX_BALLOT_BYTES {
+        return Ok(());
+    }
+    let message = format!(
+        "The ballots that member m[{member_id}] has submitted on open proposals would total {bytes} bytes, but the \
+         limit is {MAX_BALLOT_BYTES} bytes. Submit a shorter ballot or wait until some proposals are decided."
+    );
+    Err(ApiError::bad_request("TooManyOpenProposals", message))
+}
+
+/// Returns the size of a text as JSON, where escaping turns one byte into up to six.
+fn json_size(text: &str) -> usize {
+    Value::from(text).to_string().len().saturating_sub(2)
+}
+
+/// Returns the records of the open proposals that name a member, as their proposer or as a voter.
+fn naming(tx: &mut Tx, member_id: &str) -> Result<Vec<ProposalInfo>, GovernanceError> {
+    // Only texts that can name it are parsed.
+    let may_name = |text: &str| text.contains(member_id) || text.contains("\\u");
+    let mut found = Vec::new();
+    for (id, _) in tx.entries(OPEN_PROPOSALS) {
+        let Some(record) = tx.get(tables::PROPOSALS_INFO, &id) else {
+            continue;
+        };
+        if std::str::from_utf8(&record).is_ok_and(|text| !may_name(text)) {
+            continue;
+        }
+        let info: ProposalInfo = stored::parse(tables::PROPOSALS_INFO, &record)?;
+        if info.state == ProposalState::Open {
+            found.push(info);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the keys of the proposal records that a script wrote or removed.
+pub(super) fn written_by(writes: &[TableWrite]) -> Vec<Vec<u8>> {
+    writes
+        .iter()
+        .filter(|write| write.table == tables::PROPOSALS_INFO)
+        .map(|write| write.key.clone())
+        .collect()
+}
+
+/// Updates the index after writes of a script.
+///
+/// # Errors
+/// [`GovernanceError::Stored`] for an invalid record.
+pub(super) fn reindex(tx: &mut Tx, ids: &[Vec<u8>]) -> Result<(), GovernanceError> {
+    for id in ids {
+        let info: Option<ProposalInfo> = stored::json(tx, tables::PROPOSALS_INFO, id)?;
+        update_index(tx, id, info.map(|info| info.state));
+    }
+    Ok(())
+}
+
+/// The part of a stored [`ProposalInfo`] that does not grow with its ballots.
+#[derive(Deserialize)]
+struct Head {
+    proposer_id: String,
+    state: ProposalState,
+}
+
+impl Head {
+    /// Reads that of a proposal, if it is open.
+    fn of_open(tx: &mut Tx, proposal_id: &[u8]) -> Result<Option<Self>, GovernanceError> {
+        let head: Option<Self> = stored::json(tx, tables::PROPOSALS_INFO, proposal_id)?;
+        Ok(head.filter(|head| head.state == ProposalState::Open))
+    }
+}

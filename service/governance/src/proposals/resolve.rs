@@ -1,0 +1,385 @@
+//! Decisions about proposals: counts the ballots, asks the constitution, and applies an accepted proposal.
+
+use std::collections::BTreeMap;
+
+use handler::{ApiError, Result, is_truthy};
+use kv::Tx;
+use ledger::{ballots::constant_vote, tables};
+use protocol::JsonFields;
+use sandbox::{ScriptOutcome, TableWrite};
+use serde_json::{Value, json};
+
+use super::{
+    DecidedRequest, ProposalInfo, ProposalState, ScriptFailure,
+    records::{reindex, written_by as written_proposals},
+    waits,
+};
+use crate::{
+    GovernanceError, NodeEffect, ServiceContext, effects, members, nodes, proposals, recovery, rekey,
+    scripts::{self, ScriptFault, ScriptRequest, Scripts},
+    service, signed_times, stored,
+};
+
+/// A proposal being decided, and what its scripts need. Changes of `info` are not written yet.
+pub(super) struct UndecidedProposal<'a, 's> {
+    pub(super) id: String,
+    pub(super) text: String,
+    pub(super) info: ProposalInfo,
+    request: ScriptRequest<'a>,
+    scripts: &'a mut Scripts<'s>,
+    context: &'a ServiceContext<'a>,
+}
+
+/// Results of the ballots.
+#[derive(Clone, Default)]
+pub(super) struct BallotResults {
+    pub(super) votes: BTreeMap<String, bool>,
+    pub(super) failures: BTreeMap<String, ScriptFailure>,
+}
+
+impl BallotResults {
+    /// Returns these votes with an added yes of each of `members`.
+    pub(super) fn with_yes<'a>(&self, members: impl IntoIterator<Item = &'a String>) -> Self {
+        let mut votes = self.clone();
+        votes
+            .votes
+            .extend(members.into_iter().map(|member| (member.clone(), true)));
+        votes
+    }
+}
+
+/// Resolves a proposal again after a request of `member_id`, signed at `created_at`, has changed the voters or the
+/// rules: an acknowledgement that activated the member (D20), or a ballot or proposal that led to an acceptance.
+/// Returns `None` if the proposal is no longer open.
+///
+/// The decision is recorded with that request, so that an audit can repeat it (D39).
+///
+/// # Errors
+/// 404 `ProposalNotFound`; 500 if the constitution cannot resolve it; 503 if no script host is free.
+pub fn resolve_again(
+    tx: &mut Tx,
+    proposal_id: &str,
+    member_id: &str,
+    created_at: i64,
+    scripts: &mut Scripts<'_>,
+    context: &ServiceContext<'_>,
+) -> Result<Option<DecidedRequest>> {
+    let info = ProposalInfo::existing(tx, proposal_id)?;
+    if info.state != ProposalState::Open {
+        return Ok(None);
+    }
+    let recorded = recorded_request(tx, member_id, created_at)?;
+    let created_at = recorded.as_ref().map_or(created_at, |(_, created_at)| *created_at);
+    let request = (member_id, created_at);
+    let decided = UndecidedProposal::read(tx, proposal_id, info, request, scripts, context)?.decide(tx, None)?;
+    if let Some((message, _)) = recorded
+        && !tx.is_read_only()
+    {
+        signed_times::put_history(tx, member_id, message);
+    }
+    Ok(Some(decided))
+}
+
+/// Returns the recorded request of a member with this signing time, as base64 and with its time. It is an
+/// acknowledgement or the last request that led to a decision; the latter is also kept for removed members. If there is
+/// none, because a newer acknowledgement has replaced it, returns the last acknowledgement.
+fn recorded_request(tx: &mut Tx, member_id: &str, created_at: i64) -> Result<Option<(String, i64)>> {
+    let acknowledged = signed_times::last_acknowledgement(tx, member_id)?;
+    let decided: Option<String> = stored::json(tx, tables::COSE_HISTORY, member_id.as_bytes())?;
+    let decided = decided.filter(|message| signed_times::time_of(message) == Some(created_at));
+    let Some(decided) = decided else {
+        return Ok(acknowledged);
+    };
+    let [acknowledged_in, decided_in] = [tables::MEMBERS_ACKS, tables::COSE_HISTORY]
+        .map(|table| tx.written(table, member_id.as_bytes()).map(|written| written.seqno));
+    let is_acknowledged = acknowledged.as_ref().is_some_and(|(_, at)| *at == created_at);
+    if is_acknowledged && acknowledged_in > decided_in {
+        Ok(acknowledged)
+    } else {
+        Ok(Some((decided, created_at)))
+    }
+}
+
+impl<'a, 's> UndecidedProposal<'a, 's> {
+    /// Reads the text of a proposal. `request` is the one after which it is decided: its member and signing time.
+    pub(super) fn read(
+        tx: &mut Tx,
+        id: &str,
+        info: ProposalInfo,
+        request: (&'a str, i64),
+        scripts: &'a mut Scripts<'s>,
+        context: &'a ServiceContext<'a>,
+    ) -> Result<Self> {
+        let (member_id, created_at) = request;
+        // The seed of `Math.random` for all decisions about a proposal is its id (D39).
+        let mut seed = [0; 32];
+        hex::decode_to_slice(id, &mut seed).map_err(|why| ApiError::internal(format!("proposal ID {id}: {why}")))?;
+        Ok(Self {
+            text: proposals::text(tx, id)?,
+            id: id.into(),
+            info,
+            request: ScriptRequest {
+                member_id,
+                created_at,
+                seed,
+            },
+            scripts,
+            context,
+        })
+    }
+
+    /// Runs the ballots, resolves the proposal with the constitution, and applies it if accepted.
+    ///
+    /// `new_voter` is the member whose ballot is part of this request.
+    pub(super) fn decide(mut self, tx: &mut Tx, new_voter: Option<&str>) -> Result<DecidedRequest> {
+        let now = self.context.now;
+        let votes = self.count(tx, new_voter)?;
+        let resolved = self.resolve(tx, &votes, now)?;
+        self.info.state = resolved.state;
+        waits::follow(
+            tx,
+            &self.id,
+            (resolved.state, resolved.wait),
+            self.request.created_at,
+            now,
+        )?;
+        let mut effects = Vec::new();
+        if self.info.state != ProposalState::Open {
+            self.info.final_votes = Some(votes.votes);
+            self.info.vote_failures = Some(votes.failures);
+        }
+        // `apply` reads the record as accepted, with the final votes.
+        self.info.put(tx, &self.id);
+        if self.info.state == ProposalState::Accepted {
+            effects = self.apply(tx)?;
+        }
+        Ok(DecidedRequest {
+            output: self.info.answer(&self.id).untyped(),
+            effects,
+        })
+    }
+
+    /// Runs the ballots of current members (D18), except those marked as over a limit (D41). A truthy result is a yes, as
+    /// in CCF.
+    ///
+    /// Half of the budget is reserved for `resolve`. Each ballot gets an equal share of the rest, so that none can use up
+    /// the time of others.
+    pub(super) fn count(&mut self, tx: &mut Tx, new_voter: Option<&str>) -> Result<BallotResults> {
+        let (mut counted, to_run) = split(tx, &self.info);
+        let reserved = self.scripts.budget.remaining() / 2;
+        let mut left = u32::try_from(to_run.len()).unwrap_or(u32::MAX);
+        for (member, ballot) in to_run {
+            let share = self.scripts.budget.remaining().saturating_sub(reserved) / left.max(1);
+            left = left.saturating_sub(1);
+            let module = format!("{}[{}].ballots[m[{member}]]", tables::PROPOSALS_INFO, self.id);
+            let arguments = vec![self.text.as_str().into(), self.info.proposer_id.as_str().into()];
+            match self
+                .scripts
+                .ballot(tx, self.request, (module, ballot), arguments, share)
+            {
+                Ok(outcome) => {
+                    counted.votes.insert(member, is_truthy(&outcome.value));
+                }
+                Err(ScriptFault::Unusable(why)) if new_voter == Some(member.as_str()) => {
+                    return Err(unusable_ballot(&why));
+                }
+                Err(fault) => {
+                    let is_limit = matches!(fault, ScriptFault::Limit(_));
+                    let failure = fault.failure_of("The ballot")?;
+                    if is_limit {
+                        self.info.limited_ballots.insert(member.clone(), failure.clone());
+                    }
+                    counted.failures.insert(member, failure);
+                }
+            }
+        }
+        Ok(counted)
+    }
+
+    /// Evaluates the votes with `resolve` of the constitution. `now` is the node's clock, for decisions that wait.
+    pub(super) fn resolve(&mut self, tx: &mut Tx, votes: &BallotResults, now: i64) -> Result<ConstitutionAnswer> {
+        let list: Vec<Value> = votes
+            .votes
+            .iter()
+            .map(|(member, vote)| json!({ "member_id": member, "vote": vote }))
+            .collect();
+        let arguments = vec![
+            self.text.as_str().into(),
+            self.info.proposer_id.as_str().into(),
+            list.into(),
+            self.id.as_str().into(),
+            waits::progress(tx, &self.id, now)?.into(),
+        ];
+        let outcome = self
+            .scripts
+            .constitution(tx, self.request, "resolve", arguments)
+            .map_err(resolve_error)?;
+        let wait = outcome.value.get("wait").cloned();
+        let state = if wait.is_some() {
+            outcome.value.text("state")
+        } else {
+            outcome.value.as_str()
+        };
+        let state = match state {
+            Some("Open") => ProposalState::Open,
+            Some("Accepted") if wait.is_none() => ProposalState::Accepted,
+            Some("Rejected") if wait.is_none() => ProposalState::Rejected,
+            other => {
+                let status = other.map_or_else(|| outcome.value.to_string(), str::to_owned);
+                return Err(ApiError::internal(format!(
+                    "resolve() returned invalid status value: \"{status}\"\nTrace: N/A"
+                )));
+            }
+        };
+        Ok(ConstitutionAnswer { state, wait })
+    }
+
+    /// Applies an accepted proposal. If that fails, the proposal becomes Failed; its votes are kept and the writes of
+    /// `apply` dropped (D19).
+    fn apply(&mut self, tx: &mut Tx) -> Result<Vec<NodeEffect>> {
+        let before = tx.writes().clone();
+        let applied = self
+            .run_apply(tx)
+            .and_then(|outcome| carry_out(tx, outcome, self.context));
+        let failure = match applied {
+            Ok(effects) => return Ok(effects),
+            Err(fault) => fault.failure_of("the constitution")?,
+        };
+        tx.restore_writes(before);
+        self.info.state = ProposalState::Failed;
+        self.info.failure = Some(ScriptFailure {
+            reason: format!("Failed to apply(): {}", failure.reason),
+            trace: failure.trace,
+        });
+        self.info.put(tx, &self.id);
+        Ok(Vec::new())
+    }
+
+    /// Runs `apply` of the constitution.
+    pub(super) fn run_apply(&mut self, tx: &mut Tx) -> Result<ScriptOutcome, ScriptFault> {
+        let arguments = vec![self.text.as_str().into(), self.id.as_str().into()];
+        self.scripts.apply(tx, self.request, arguments, self.context)
+    }
+}
+
+/// Returns the ballots to run, the votes of those that need not be, and the failures of those marked as over a limit.
+fn split(tx: &mut Tx, info: &ProposalInfo) -> (BallotResults, Vec<(String, String)>) {
+    let mut counted = BallotResults::default();
+    let mut to_run = Vec::new();
+    for (member, ballot) in &info.ballots {
+        if !tx.has(tables::MEMBERS_INFO, member.as_bytes()) {
+            continue;
+        }
+        if let Some(limit) = info.limited_ballots.get(member) {
+            counted.failures.insert(member.clone(), limit.clone());
+        } else if let Some(vote) = constant_vote(ballot) {
+            counted.votes.insert(member.clone(), vote);
+        } else {
+            to_run.push((member.clone(), ballot.clone()));
+        }
+    }
+    (counted, to_run)
+}
+
+/// Builds the 400 for a ballot that does not compile or exports no `vote` (D4).
+fn unusable_ballot(why: &str) -> ApiError {
+    ApiError::bad_request(
+        "InvalidInput",
+        format!("The ballot {why}. It must be a JavaScript module that exports vote()."),
+    )
+}
+
+/// The answer of `resolve`.
+pub(super) struct ConstitutionAnswer {
+    pub(super) state: ProposalState,
+    /// The wait that the constitution asks for: see [`super::waits`].
+    wait: Option<Value>,
+}
+
+/// Maps a failure of `resolve`, which leaves the proposal undecided.
+fn resolve_error(fault: ScriptFault) -> ApiError {
+    match fault {
+        ScriptFault::Script(failure) | ScriptFault::Limit(failure) => {
+            let trace = failure.trace.as_deref().unwrap_or("N/A");
+            ApiError::internal(format!("Failed to resolve(): {}\nTrace: {trace}", failure.reason))
+        }
+        ScriptFault::Unusable(why) => ApiError::internal(format!("Failed to resolve(): the constitution {why}")),
+        ScriptFault::Service(error) => error,
+    }
+}
+
+/// Adds the writes of `apply` to the transaction and carries out its effects.
+pub(super) fn carry_out(
+    tx: &mut Tx,
+    outcome: ScriptOutcome,
+    context: &ServiceContext<'_>,
+) -> Result<Vec<NodeEffect>, ScriptFault> {
+    let proposals = written_proposals(&outcome.writes);
+    let records = written_by(&outcome.writes);
+    scripts::put_writes(tx, outcome.writes)?;
+    reindex(tx, &proposals).map_err(as_exception)?;
+    check(tx, &records).map_err(as_exception)?;
+    let mut node_effects = Vec::new();
+    for effect in outcome.effects {
+        node_effects.extend(effects::apply(tx, effect, context).map_err(as_exception)?);
+    }
+    Ok(node_effects)
+}
+
+/// Converts an error into an exception of the script.
+#[expect(clippy::needless_pass_by_value, reason = "the signature for map_err")]
+fn as_exception(error: GovernanceError) -> ScriptFault {
+    ScriptFault::Script(ScriptFailure {
+        reason: format!("Error: {}", error.recorded_text()),
+        trace: None,
+    })
+}
+
+// Checks of records that the service needs to run or to start again, after `apply` has written them.
+
+/// Tables with such records.
+const ESSENTIAL: [&str; 7] = [
+    tables::CONSTITUTION,
+    tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
+    tables::MEMBERS_INFO,
+    tables::NODES_ENDORSED_CERTIFICATES,
+    tables::NODES_INFO,
+    tables::SERVICE_CONFIG,
+    tables::SERVICE_INFO,
+];
+
+/// Tables from which recovery shares are issued.
+const SHARE_TABLES: [&str; 4] = [
+    tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
+    tables::MEMBERS_INFO,
+    tables::SERVICE_CONFIG,
+    tables::SERVICE_INFO,
+];
+
+/// Returns table and key of the essential records that a script wrote or removed.
+pub(super) fn written_by(writes: &[TableWrite]) -> Vec<(String, Vec<u8>)> {
+    let essential = writes.iter().filter(|write| ESSENTIAL.contains(&write.table.as_str()));
+    essential
+        .map(|write| (write.table.clone(), write.key.clone()))
+        .collect()
+}
+
+/// Checks these records after the writes were added to the transaction.
+///
+/// # Errors
+/// [`GovernanceError::Stored`], [`GovernanceError::NoTrustedNode`], or [`GovernanceError::Shares`] if the service could
+/// not be recovered.
+pub(super) fn check(tx: &mut Tx, written: &[(String, Vec<u8>)]) -> Result<(), GovernanceError> {
+    for (table, key) in written {
+        match table.as_str() {
+            tables::CONSTITUTION => service::constitution_text(tx).map(drop)?,
+            tables::MEMBERS_INFO => members::info(tx, &stored::lossy(key)).map(drop)?,
+            tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS => {}
+            tables::SERVICE_CONFIG => recovery::check_threshold(tx)?,
+            tables::NODES_INFO | tables::NODES_ENDORSED_CERTIFICATES => nodes::check(tx)?,
+            _ => service::check(tx)?,
+        }
+    }
+    let shares = written.iter().any(|(table, _)| SHARE_TABLES.contains(&table.as_str()));
+    if shares { rekey::check(tx) } else { Ok(()) }
+}

@@ -1,0 +1,377 @@
+//! Recovery of a service from its ledger, with a new service identity.
+//!
+//! [`begin()`] writes the first transaction of the recovered service. Members then vote with
+//! `transition_service_to_open` and submit their recovery shares ([`submit_share`]). These give the ledger secret with
+//! which the node reads the private tables, and [`complete()`] opens the service. [`status()`] describes all recoveries.
+
+mod endorsement;
+mod rehearsal;
+mod rollback;
+mod submit;
+
+use crypto::{Certificate, SigningKey, hmac_sha256};
+use handler::{ApiError, Output};
+use kv::{Tx, TxId, UNIT_KEY};
+use ledger::{
+    secrets::{HistoricalSecret, LedgerSecrets, PreviousSecret, Secret},
+    shares::RecoveryShares,
+    tables,
+};
+use protocol::JsonFields;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+pub use crate::rekey::{SHARE_DIGESTS, SHARE_PROOFS};
+use crate::{
+    GovernanceError, Result,
+    genesis::GenesisNode,
+    member_keys,
+    members::{self, RecoveryRole},
+    rekey::{self, HISTORICAL, last_rekey},
+    resume,
+    service::{self, ServiceInfo, ServiceStatus},
+    stored::{self, answer, put_single, sorted_text},
+};
+pub(crate) use endorsement::{confirm, note_ballot};
+pub use protocol::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS, UNCONFIRMED_RECOVERY as UNCONFIRMED};
+pub use rehearsal::{REHEARSALS, Rehearsal, Rehearsed, is_known_rehearsal, rehearse, valid_rehearsal};
+pub(crate) use rollback::record_statement;
+pub use submit::{Submitted, SubmittedShare, submit_share};
+pub(crate) use submit::{is_same, keep as keep_request};
+
+/// Table of the signed requests by which members opened a recovered service, as proof for clients:
+/// `<proposalId>.<memberId>.<proposal|ballot>` to JSON with the COSE_Sign1 message.
+pub const REQUESTS: &str = "public:cgs.recovery_requests";
+
+/// A member's recovery share, encrypted with the member's encryption key.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct EncryptedShare {
+    /// The encrypted share in padded base64.
+    #[schemars(extend("format" = "byte"))]
+    encrypted_share: String,
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    member_id: String,
+}
+
+/// `GET /gov/recovery/encrypted-shares/{memberId}`: the member's current recovery share, encrypted with the member's
+/// key.
+///
+/// # Errors
+/// 400 `InvalidResourceName`; 404 `ResourceNotFound` for a member without a share; 500 before the service is opened, as
+/// in CCF.
+pub fn encrypted_share(tx: &mut Tx, member_id: &str) -> Result<Output<EncryptedShare>, ApiError> {
+    stored::check("member", member_id)?;
+    let Some(stored) = tx.get(tables::RECOVERY_SHARES, &UNIT_KEY) else {
+        return Err(ApiError::internal("Failed to retrieve current recovery shares info"));
+    };
+    let record = RecoveryShares::from_json(&stored).map_err(ApiError::internal)?;
+    let member_id = &member_keys::named(tx, member_id);
+    let Some(share) = record.encrypted_shares.get(member_id) else {
+        let message = format!("Recovery share not found for member m[{member_id}].");
+        return Err(ApiError::not_found("ResourceNotFound", message));
+    };
+    Ok(answer(&EncryptedShare {
+        encrypted_share: share.clone(),
+        member_id: member_id.clone(),
+    }))
+}
+
+/// Contents of the first transaction of a recovered service.
+#[derive(Debug, Clone)]
+pub struct BeginInput {
+    /// The node that recovers the service.
+    pub node: GenesisNode,
+    /// The certificate of the new service identity, PEM.
+    pub service_certificate: String,
+    /// Data attached by the operator; `None` keeps the earlier ones.
+    pub service_data: Option<Value>,
+    /// The id of this transaction.
+    pub tx_id: TxId,
+}
+
+/// Writes the first transaction of a recovered service. Its base is the state after the last signature of the earlier
+/// service, public tables only.
+///
+/// The earlier nodes are removed with their certificates, as in CCF: none of them can come back. The join policy gets
+/// the claims of the new node, where it has no rule for them.
+///
+/// # Errors
+/// [`GovernanceError::Recovery`] if the service cannot be recovered from this state; [`GovernanceError::Stored`].
+pub fn begin(tx: &mut Tx, input: &BeginInput) -> Result {
+    let earlier = service::record(tx)?;
+    check(tx, &earlier, input)?;
+    let root = last_signed_root(tx)?;
+    let recovery = earlier.recovery_count + 1;
+    let record = json!({
+        "createTransactionId": input.tx_id.to_string(),
+        "firstTransactionId": earlier.current_service_create_txid,
+        "lastTransactionId": tx.base().tx_id().to_string(),
+        "previousServiceIdentity": earlier.cert,
+        "serviceIdentity": input.service_certificate,
+    });
+    tx.put(RECOVERIES, recovery.to_string(), sorted_text(&record));
+    put_single(tx, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY, &earlier.cert);
+    put_single(tx, tables::PREVIOUS_SERVICE_LAST_SIGNED_ROOT, &root);
+    let info = ServiceInfo {
+        cert: input.service_certificate.clone(),
+        current_service_create_txid: Some(input.tx_id.to_string()),
+        previous_service_identity_version: service::record_seqno(tx),
+        recovery_count: recovery,
+        service_data: input.service_data.clone().unwrap_or(earlier.service_data),
+        status: ServiceStatus::Recovering,
+    };
+    put_single(tx, tables::SERVICE_INFO, &info);
+    replace_nodes(tx, &input.node);
+    resume::clear(tx);
+    Ok(())
+}
+
+/// Checks that a recovery can begin from a state: that [`begin()`] refuses no new identity.
+///
+/// # Errors
+/// As [`begin()`].
+pub fn check_recoverable(tx: &mut Tx) -> Result {
+    let earlier = service::record(tx)?;
+    check_shares(tx, &earlier)?;
+    last_signed_root(tx).map(drop)
+}
+
+/// Checks that the recovered service has a new identity, and that members can open it.
+fn check(tx: &mut Tx, earlier: &ServiceInfo, input: &BeginInput) -> Result {
+    check_shares(tx, earlier)?;
+    let refuse = |why: String| Err(GovernanceError::Recovery(why));
+    let key = |pem: &str| Certificate::from_pem(pem).and_then(|certificate| certificate.public_key());
+    match (key(&input.service_certificate), key(&earlier.cert)) {
+        (Ok(new), Ok(earlier)) if new != earlier => Ok(()),
+        (Ok(_), Ok(_)) => {
+            refuse("the recovered service needs a new key and cannot reuse the previous service key".into())
+        }
+        (Err(why), _) | (_, Err(why)) => refuse(format!("service certificate: {why}")),
+    }
+}
+
+/// Checks that members hold shares of the secrets: the earlier service was open.
+fn check_shares(tx: &mut Tx, earlier: &ServiceInfo) -> Result {
+    let refuse = |why: String| Err(GovernanceError::Recovery(why));
+    if earlier.status == ServiceStatus::Opening || !tx.has(tables::RECOVERY_SHARES, &UNIT_KEY) {
+        return refuse("it was never opened, so no recovery shares were issued. Create a new service instead".into());
+    }
+    if earlier.status != ServiceStatus::Open {
+        let created = earlier.current_service_create_txid.as_deref().unwrap_or_default();
+        return refuse(format!(
+            "the ledger ends with an unfinished recovery that began at transaction {created}. Recover from a copy of \
+             the ledger that ends before that transaction"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the Merkle root in the last signature, which must end the ledger of the earlier service.
+fn last_signed_root(tx: &mut Tx) -> Result<String> {
+    let last = tx.base().tx_id();
+    let signature: Option<Value> = stored::single(tx, tables::SIGNATURES)?;
+    let is_last = tx
+        .written(tables::SIGNATURES, &UNIT_KEY)
+        .is_some_and(|written| written.seqno == last.seqno);
+    let root = signature
+        .filter(|_| is_last)
+        .and_then(|signature| signature.text("root").map(str::to_owned));
+    root.ok_or_else(|| GovernanceError::Recovery(format!("the last transaction in the ledger, {last}, is not signed")))
+}
+
+fn replace_nodes(tx: &mut Tx, node: &GenesisNode) {
+    for table in [tables::NODES_INFO, tables::NODES_ENDORSED_CERTIFICATES] {
+        for (id, _) in tx.entries(table) {
+            tx.remove(table, id);
+        }
+    }
+    tx.put(tables::NODES_INFO, node.id.clone(), sorted_text(&node.info));
+    tx.put(
+        tables::NODES_ENDORSED_CERTIFICATES,
+        node.id.clone(),
+        node.endorsed_certificate.clone(),
+    );
+    // The voted join policy stays as strict as it is.
+    for (table, key, value) in &node.join_policy {
+        if !tx.has(table, key) {
+            tx.put(table, key.clone(), value.clone());
+        }
+    }
+}
+
+/// Label from which the IV for the earlier secret is derived.
+const IV_LABEL: &[u8] = b"earlier ledger secret of a recovery";
+
+/// Inputs of the transaction that opens a recovered service.
+pub struct CompleteInput<'a> {
+    /// All ledger secrets. The latest is that of this recovery, in use since its first transaction.
+    pub secrets: &'a LedgerSecrets,
+    /// The key of the new service identity, which endorses the earlier one.
+    pub service_key: &'a SigningKey,
+    /// Random bytes for the recovery shares of this transaction; never to be reused for another.
+    pub share_seed: &'a [u8; 32],
+    /// Time of the endorsement: seconds since 1970.
+    pub now: i64,
+}
+
+/// Opens a recovered service whose private tables were read. The caller must close the ledger chunk and write a snapshot
+/// with this transaction.
+///
+/// # Errors
+/// [`GovernanceError::Status`] unless the service waits for recovery shares; [`GovernanceError::Recovery`] for other
+/// secrets than those of this recovery; [`GovernanceError::Shares`]; [`GovernanceError::Stored`].
+pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
+    let info = service::record(tx)?;
+    if info.status != ServiceStatus::WaitingForRecoveryShares {
+        return Err(GovernanceError::Status {
+            status: format!("{:?}", info.status),
+            why: "a recovery can only be completed while the service is waiting for recovery shares",
+        });
+    }
+    let created = created(&info)?;
+    let (earlier, latest) = last_two(input.secrets, created)?;
+    for member in submit::members(tx) {
+        endorsement::end_absence(tx, &member);
+    }
+    submit::clear(tx);
+    let iv = hmac_sha256(input.share_seed, IV_LABEL)
+        .first_chunk()
+        .copied()
+        .unwrap_or_default();
+    let sealed = PreviousSecret::seal((earlier.version(), earlier.key()), latest.key(), iv, last_rekey(tx))?;
+    let chain = HistoricalSecret {
+        next_version: Some(latest.version()),
+        previous_ledger_secret: Some(sealed),
+    };
+    tx.put(HISTORICAL, UNIT_KEY.to_vec(), chain.to_json()?);
+    rekey::issue_for(tx, latest.key(), input.share_seed)?;
+    let endorsement = endorsement::of_earlier_identity(tx, created, input)?;
+    tx.put(
+        tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,
+        UNIT_KEY.to_vec(),
+        endorsement,
+    );
+    let opened = ServiceInfo {
+        status: ServiceStatus::Open,
+        previous_service_identity_version: service::record_seqno(tx),
+        ..info
+    };
+    put_single(tx, tables::SERVICE_INFO, &opened);
+    Ok(())
+}
+
+/// Returns the id of the first transaction of the recovered service.
+fn created(info: &ServiceInfo) -> Result<TxId> {
+    let created = info
+        .current_service_create_txid
+        .as_deref()
+        .and_then(|id| id.parse().ok());
+    created
+        .ok_or_else(|| GovernanceError::stored(tables::SERVICE_INFO, "current_service_create_txid is not VIEW.SEQNO"))
+}
+
+/// Returns the secrets before and since the recovery.
+fn last_two(secrets: &LedgerSecrets, created: TxId) -> Result<(&Secret, &Secret)> {
+    let before = created.seqno.checked_sub(1).and_then(|seqno| secrets.for_seqno(seqno));
+    let latest = secrets.latest().filter(|latest| latest.version() == created.seqno);
+    before.zip(latest).ok_or_else(|| {
+        let why = format!("the ledger secrets from before and after transaction {created} are both required");
+        GovernanceError::Recovery(why)
+    })
+}
+
+/// Carries out `transition_service_to_open` for a recovered service: from now on it takes recovery shares. Both
+/// identities must be those of this recovery.
+pub(crate) fn accept_shares(tx: &mut Tx, info: ServiceInfo, previous: Option<&str>, next: &str) -> Result {
+    let earlier: Option<String> = stored::single(tx, tables::SERVICE_PREVIOUS_SERVICE_IDENTITY)?;
+    let (Some(earlier), Some(previous)) = (earlier, previous) else {
+        return Err(GovernanceError::BothIdentities);
+    };
+    if !is_same(&earlier, previous) {
+        return Err(GovernanceError::EarlierIdentity {
+            earlier,
+            proposed: previous.into(),
+        });
+    }
+    if !is_same(next, &info.cert) {
+        return Err(GovernanceError::NextIdentity {
+            next: next.into(),
+            current: info.cert,
+        });
+    }
+    submit::clear(tx);
+    rollback::keep_unconfirmed(tx, info.recovery_count);
+    let waiting = ServiceInfo {
+        status: ServiceStatus::WaitingForRecoveryShares,
+        previous_service_identity_version: service::record_seqno(tx),
+        ..info
+    };
+    put_single(tx, tables::SERVICE_INFO, &waiting);
+    tx.put(tables::LAST_RECOVERY_TYPE, UNIT_KEY.to_vec(), r#""RECOVERY_SHARES""#);
+    Ok(())
+}
+
+/// Checks that a change of the configuration during a recovery keeps the threshold, which the issued shares have.
+pub(crate) fn check_threshold(tx: &mut Tx) -> Result {
+    let threshold = service::recovery_threshold(tx)?;
+    let mut before = Tx::new(tx.base().clone());
+    let status = service::status(&mut before)?;
+    if !status.is_recovering() || service::recovery_threshold(&mut before)? == threshold {
+        return Ok(());
+    }
+    Err(GovernanceError::Status {
+        status: format!("{status:?}"),
+        why: "the recovery threshold cannot be changed before the recovery is complete",
+    })
+}
+
+/// Returns the content of `GET /node/service/recoveries`: `{"recoveries": […], "rehearsals"?: {…}}`, the recoveries oldest first, and the
+/// time of the last rehearsal of each member.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn status(tx: &mut Tx) -> Result<Value> {
+    let mut recoveries = Vec::new();
+    for (number, record) in tx.entries(RECOVERIES) {
+        let number = stored::lossy(&number).parse::<u64>();
+        let number = number.map_err(|why| GovernanceError::stored(RECOVERIES, why))?;
+        let record: Map<String, Value> = stored::parse(RECOVERIES, &record)?;
+        recoveries.push((number, record));
+    }
+    recoveries.sort_by_key(|(number, _)| *number);
+    for (number, record) in &mut recoveries {
+        record.insert("recovery".into(), (*number).into());
+        record.insert("requests".into(), submit::of_recovery(tx, *number)?.into());
+    }
+    if service::status(tx)? == ServiceStatus::WaitingForRecoveryShares
+        && let Some((_, current)) = recoveries.last_mut()
+    {
+        current.insert("shares".into(), shares(tx)?);
+    }
+    let recoveries: Vec<Value> = recoveries.into_iter().map(|(_, record)| record.into()).collect();
+    let mut status = json!({ "recoveries": recoveries });
+    let rehearsals = rehearsal::all(tx)?;
+    if let Some(status) = status.as_object_mut().filter(|_| !rehearsals.is_empty()) {
+        status.insert("rehearsals".into(), json!(rehearsals));
+    }
+    Ok(status)
+}
+
+/// Describes the shares of the current recovery: how many are needed, the members who hold one, those among them whose
+/// share alone is sufficient, and those who have submitted theirs.
+fn shares(tx: &mut Tx) -> Result<Value> {
+    let holders: Vec<String> = submit::issued(tx)?.encrypted_shares.into_keys().collect();
+    let mut owners = Vec::new();
+    for id in &holders {
+        let role = members::info(tx, id)?.and_then(|info| info.recovery_role);
+        owners.extend((role == Some(RecoveryRole::Owner)).then(|| id.clone()));
+    }
+    let needed = service::recovery_threshold(tx)?;
+    let submitted = submit::members(tx);
+    Ok(json!({ "holders": holders, "needed": needed, "owners": owners, "submitted": submitted }))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,131 @@
+//! Rehearsals of a recovery: a member proves to the living service that it can open its recovery share, which never leaves the
+//! machine of the member.
+//!
+//! The proof is a digest of the share, and the service has recorded what it must be when it issued the share
+//! ([`SHARE_PROOFS`](super::SHARE_PROOFS)). A proof counts once, since new shares are issued in the same transaction.
+
+use std::collections::BTreeMap;
+
+use base64::prelude::*;
+use crypto::{Digest, sha256};
+use handler::{ApiError, Output};
+use kv::Tx;
+use ledger::{shares::expected_proof, tables};
+pub use protocol::{Rehearsal, tables::RECOVERY_REHEARSALS as REHEARSALS};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::submit::issued;
+use crate::{
+    Result, ServiceContext,
+    envelope::Signed,
+    members::{self, Status},
+    proposals::note_request,
+    rekey,
+    service::{self, ServiceStatus},
+    stored::{self, answer},
+};
+
+/// The response to a recovery drill.
+#[derive(Debug, Serialize, JsonSchema)]
+pub struct Rehearsed {
+    /// `Rehearsed`, or `SharesRenewed` if the share was issued by an older cgs version and the proof could not be
+    /// checked. In that case, fetch the new share and repeat the drill.
+    #[schemars(extend("enum" = ["Rehearsed", "SharesRenewed"]))]
+    state: &'static str,
+}
+
+/// `POST /gov/recovery/members/{memberId}:rehearse`: records that a member has opened its recovery share, and issues new shares.
+///
+/// # Errors
+/// 400 `InvalidAuthenticationInfo` if the path names another member than the signer, `InvalidInput`; 403 `ServiceNotOpen`,
+/// `NoRecoveryShare`; 409 `SharesRenewed` if the proof is not that of the present share.
+pub fn rehearse(
+    tx: &mut Tx,
+    signed: &Signed,
+    member_id: &str,
+    context: &ServiceContext<'_>,
+) -> Result<Output, ApiError> {
+    signed.check_signer(member_id)?;
+    let proof = parse(&signed.payload)?;
+    if service::status(tx)? != ServiceStatus::Open {
+        let message = "A recovery drill can only be run while the service is open.";
+        return Err(ApiError::forbidden("ServiceNotOpen", message));
+    }
+    if !issued(tx)?.encrypted_shares.contains_key(member_id) {
+        let message = format!("Member m[{member_id}] holds no recovery share, so it cannot run a recovery drill.");
+        return Err(ApiError::forbidden("NoRecoveryShare", message));
+    }
+    let expected = rekey::expected_proofs(tx)?;
+    let only_renewed = expected.is_none();
+    let proof = hex::encode(expected_proof(&proof));
+    if expected.is_some_and(|expected| expected.get(member_id) != Some(&proof)) {
+        let message = "The proof does not match the current recovery share. New shares are issued after every \
+             recovery drill and every membership change, so fetch your share again.";
+        return Err(ApiError::new(409, "SharesRenewed", message));
+    }
+    let record = Rehearsal {
+        at: signed.created_at,
+        key: recovery_key(tx, member_id).unwrap_or_default(),
+        request: BASE64_STANDARD.encode(&signed.raw),
+        only_renewed,
+    };
+    tx.put(REHEARSALS, member_id.to_owned(), serde_json::json!(record).to_string());
+    note_request(tx, signed)?;
+    rekey::issue(tx, context)?;
+    let state = if only_renewed { "SharesRenewed" } else { "Rehearsed" };
+    Ok(answer(&Rehearsed { state }).untyped())
+}
+
+fn parse(payload: &[u8]) -> Result<Digest, ApiError> {
+    let proof = stored::signed_text(payload, "proof")?;
+    let mut digest = Digest::default();
+    hex::decode_to_slice(&proof, &mut digest).map_err(|_| {
+        let message = "The \"proof\" field in the signed request body must be a digest of 64 hexadecimal digits";
+        ApiError::bad_request("InvalidInput", message)
+    })?;
+    Ok(digest)
+}
+
+/// Returns whether a request cannot have an effect any more: each proof counts once, and readers of the ledger can repeat it.
+///
+/// # Errors
+/// A record is damaged.
+pub fn is_known_rehearsal(tx: &mut Tx, signed: &Signed) -> Result<bool, ApiError> {
+    let Ok(proof) = parse(&signed.payload) else {
+        return Ok(true);
+    };
+    let Some(expected) = rekey::expected_proofs(tx)? else {
+        return Ok(false);
+    };
+    Ok(expected.get(&signed.member_id) != Some(&hex::encode(expected_proof(&proof))))
+}
+
+/// Returns the last rehearsal of a member if it was with the present key of the member.
+///
+/// # Errors
+/// The record is damaged.
+pub fn valid_rehearsal(tx: &mut Tx, member_id: &str) -> Result<Option<Rehearsal>> {
+    let key = recovery_key(tx, member_id).unwrap_or_default();
+    let last: Option<Rehearsal> = stored::json(tx, REHEARSALS, member_id.as_bytes())?;
+    Ok(last.filter(|rehearsal| rehearsal.proves(&key)))
+}
+
+/// Returns SHA-256 of the key that a member's share is encrypted to, in hexadecimal digits.
+fn recovery_key(tx: &mut Tx, member_id: &str) -> Option<String> {
+    let key = tx.get(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member_id.as_bytes())?;
+    Some(hex::encode(sha256(&key)))
+}
+
+/// Returns when each active member has last rehearsed with its present key, in seconds since 1970.
+pub(super) fn all(tx: &mut Tx) -> Result<BTreeMap<String, i64>> {
+    let mut all = BTreeMap::new();
+    for (id, _) in tx.entries(REHEARSALS) {
+        let id = stored::lossy(&id);
+        let is_active = members::info(tx, &id)?.is_some_and(|info| info.status == Status::Active);
+        if let Some(rehearsal) = valid_rehearsal(tx, &id)?.filter(|_| is_active) {
+            all.insert(id, rehearsal.at);
+        }
+    }
+    Ok(all)
+}

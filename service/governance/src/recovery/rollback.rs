@@ -1,0 +1,74 @@
+//! Members that have accepted a rollback (D57).
+//!
+//! Such a member knows that its last requests may be lost, for example a withdrawal of consent. It must be able to help open the
+//! service, or to confirm a restart, without its data being released. Its votes, its recovery share and its ordinary acknowledgements
+//! therefore confirm nothing until it signs [`AckStatement::ConsentsConfirmed`].
+
+use handler::ApiError;
+use kv::Tx;
+use ledger::tables;
+use protocol::{
+    AckStatement,
+    tables::{ACCEPTED_ROLLBACKS, UNCONFIRMED_RECOVERY},
+};
+use serde_json::json;
+
+use crate::{
+    members,
+    service::{self, ServiceStatus},
+    stored::sorted_text,
+};
+
+/// Records what a member's acknowledgement states about a rollback.
+///
+/// # Errors
+/// 403 `AuthorizationFailed` if a member without a vote accepts a rollback; 400 `InvalidInput` for a confirmation before the service is
+/// open, since the member cannot read its secrets and consents until then.
+pub(crate) fn record_statement(tx: &mut Tx, member_id: &str, statement: AckStatement) -> Result<(), ApiError> {
+    let is_recorded = statement != AckStatement::State && tx.has(ACCEPTED_ROLLBACKS, member_id.as_bytes());
+    match statement {
+        AckStatement::State => {}
+        AckStatement::RollbackAccepted => {
+            if !members::info(tx, member_id)?.is_some_and(|info| info.decides()) {
+                let message =
+                    format!("Member m[{member_id}] cannot accept a rollback because it is not a voting member.");
+                return Err(ApiError::forbidden("AuthorizationFailed", message));
+            }
+            if !is_recorded {
+                tx.put(ACCEPTED_ROLLBACKS, member_id.to_owned(), "{}");
+            }
+        }
+        AckStatement::ConsentsConfirmed => {
+            if service::status(tx)? != ServiceStatus::Open {
+                let message =
+                    "Consent cannot be confirmed until the service is open. Try again after the recovery is complete.";
+                return Err(ApiError::bad_request("InvalidInput", message));
+            }
+            if is_recorded {
+                tx.remove(ACCEPTED_ROLLBACKS, member_id.to_owned());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Marks the members that have accepted a rollback as unconfirmed when the vote to open a recovered service passes. The constitution
+/// has just counted their votes as confirmations.
+pub(super) fn keep_unconfirmed(tx: &mut Tx, recovery: u64) {
+    for (member_id, _) in tx.entries(ACCEPTED_ROLLBACKS) {
+        if tx.has(tables::MEMBERS_INFO, &member_id) {
+            tx.put(
+                UNCONFIRMED_RECOVERY,
+                member_id,
+                sorted_text(&json!({ "recovery": recovery })),
+            );
+        }
+    }
+}
+
+/// Returns whether a member stays unconfirmed although it takes part. Before the vote to open the service has passed, the member's
+/// ballot must count; [`keep_unconfirmed`] then marks the member again.
+pub(super) fn stays_unconfirmed(tx: &mut Tx, member_id: &str) -> bool {
+    tx.has(ACCEPTED_ROLLBACKS, member_id.as_bytes())
+        && !service::status(tx).is_ok_and(|status| status == ServiceStatus::Recovering)
+}

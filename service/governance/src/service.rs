@@ -1,0 +1,377 @@
+//! The service: status, configuration, constitution, and the API responses about them.
+
+use crypto::Certificate;
+use handler::{ApiError, Body, Output, Query};
+use kv::{Tx, TxId, UNIT_KEY};
+use ledger::tables;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use crate::{
+    GovernanceError, Result,
+    stored::{self, answer},
+};
+
+/// Default maximum validity of certificates of nodes and the service, in days (CCF).
+pub const DEFAULT_MAXIMUM_VALIDITY_DAYS: u64 = 365;
+/// Default number of recent proposals kept for replay protection (CCF).
+pub const DEFAULT_RECENT_PROPOSALS: u64 = 100;
+
+/// The service's status (`service.info`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
+pub enum ServiceStatus {
+    /// Newly created. Application requests are rejected.
+    Opening,
+    /// Application requests are served.
+    Open,
+    /// Restored from the public ledger. Private state is not available yet.
+    Recovering,
+    /// Waiting for members' recovery shares.
+    WaitingForRecoveryShares,
+}
+
+impl ServiceStatus {
+    /// Whether the service is being recovered: its private tables are not available yet.
+    #[must_use]
+    pub fn is_recovering(self) -> bool {
+        matches!(self, Self::Recovering | Self::WaitingForRecoveryShares)
+    }
+}
+
+/// The record in `service.info`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct ServiceInfo {
+    /// Certificate of the service, PEM.
+    pub cert: String,
+    /// The transaction that created the service or began its most recent recovery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub current_service_create_txid: Option<String>,
+    /// Seqno of the record of the previous identity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_service_identity_version: Option<u64>,
+    /// Number of recoveries.
+    #[serde(default)]
+    pub recovery_count: u64,
+    /// Data attached by the operator.
+    #[serde(default, skip_serializing_if = "Value::is_null")]
+    pub service_data: Value,
+    /// Status.
+    pub status: ServiceStatus,
+}
+
+/// The record in `service.config`. Missing settings have defaults.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceConfiguration {
+    /// Maximum validity of node certificates, in days.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maximum_node_certificate_validity_days: Option<u64>,
+    /// Maximum validity of service certificates, in days.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub maximum_service_certificate_validity_days: Option<u64>,
+    /// Number of recent proposals kept for replay protection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recent_cose_proposals_window_size: Option<u64>,
+    /// Not used here; preserved for CCF.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reconfiguration_type: Option<String>,
+    /// Number of recovery shares needed for a recovery.
+    #[serde(default)]
+    pub recovery_threshold: u64,
+}
+
+/// Reads the record of the service.
+///
+/// # Errors
+/// [`GovernanceError::Stored`], also if it is missing.
+pub fn record(tx: &mut Tx) -> Result<ServiceInfo> {
+    stored::required(tx, tables::SERVICE_INFO)
+}
+
+/// Returns the seqno of the transaction that wrote the record before this one (CCF,
+/// `previous_service_identity_version`).
+pub(crate) fn record_seqno(tx: &mut Tx) -> Option<u64> {
+    tx.written(tables::SERVICE_INFO, &UNIT_KEY).map(|written| written.seqno)
+}
+
+/// Returns the status of the service.
+///
+/// # Errors
+/// As [`record`].
+pub fn status(tx: &mut Tx) -> Result<ServiceStatus> {
+    record(tx).map(|record| record.status)
+}
+
+/// Reads the configuration of the service.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub fn configuration(tx: &mut Tx) -> Result<ServiceConfiguration> {
+    Ok(stored::single(tx, tables::SERVICE_CONFIG)?.unwrap_or_default())
+}
+
+pub(crate) fn recovery_threshold(tx: &mut Tx) -> Result<u64> {
+    configuration(tx).map(|configuration| configuration.recovery_threshold)
+}
+
+/// Table with a record while the recovery threshold follows the number of share holders: neither the founders nor a vote have
+/// named one. The shipped constitution removes it with such a vote.
+pub const THRESHOLD_FOLLOWS: &str = "public:ccf.gov.recovery_threshold_follows";
+
+/// Raises the recovery threshold to a majority of `holders`, if it follows their number. Other members of the record are kept.
+pub(crate) fn raise_threshold(tx: &mut Tx, holders: usize) -> Result {
+    let majority = u64::try_from(holders / 2 + 1).unwrap_or(u64::MAX);
+    if !tx.has(THRESHOLD_FOLLOWS, &UNIT_KEY) || majority <= recovery_threshold(tx)? {
+        return Ok(());
+    }
+    let mut record: Map<String, Value> = stored::single(tx, tables::SERVICE_CONFIG)?.unwrap_or_default();
+    record.insert("recovery_threshold".into(), majority.into());
+    tx.put(
+        tables::SERVICE_CONFIG,
+        UNIT_KEY.to_vec(),
+        Value::Object(record).to_string(),
+    );
+    Ok(())
+}
+
+/// Reads the text of the constitution.
+///
+/// # Errors
+/// [`GovernanceError::Stored`], also if it is missing.
+pub fn constitution_text(tx: &mut Tx) -> Result<String> {
+    stored::required(tx, tables::CONSTITUTION)
+}
+
+/// Checks that a written service record still has the service's key. Otherwise the service could not start again.
+///
+/// # Errors
+/// [`GovernanceError::Stored`]
+pub(crate) fn check(tx: &mut Tx) -> Result {
+    let before = record(&mut Tx::new(tx.base().clone()))?;
+    let key =
+        |record: &ServiceInfo| Certificate::from_pem(&record.cert).and_then(|certificate| certificate.public_key());
+    let why = match (key(&before), key(&record(tx)?)) {
+        (Ok(before), Ok(after)) if before == after => return Ok(()),
+        (_, Ok(_)) => "the certificate is for another key than that of the service".to_owned(),
+        (_, Err(why)) => why.to_string(),
+    };
+    Err(GovernanceError::stored(tables::SERVICE_INFO, why))
+}
+
+/// The service.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Service {
+    /// The PEM-encoded service certificate.
+    certificate: String,
+    configuration: Limits,
+    /// The transaction that created the service or began its most recent recovery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(required, extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
+    creation_transaction_id: Option<String>,
+    /// The creation transaction of the service before its most recent recovery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
+    previous_service_creation_transaction_id: Option<String>,
+    recovery_count: u64,
+    /// Data attached by the operator.
+    service_data: Value,
+    status: ServiceStatus,
+}
+
+/// The service configuration, including default values.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(inline)]
+struct Limits {
+    maximum_node_certificate_validity_days: u64,
+    maximum_service_certificate_validity_days: u64,
+    /// The number of recent proposals that are remembered to prevent replays.
+    recent_cose_proposals_window_size: u64,
+    /// The number of recovery shares needed to recover the service.
+    recovery_threshold: u64,
+}
+
+/// `GET /gov/service/info`. `view_of` returns the view of an earlier transaction.
+///
+/// # Errors
+/// 500 if a record is damaged.
+pub fn info(tx: &mut Tx, view_of: &dyn Fn(u64) -> Option<u64>) -> Result<Output<Service>, ApiError> {
+    let info = record(tx)?;
+    let previous = info.previous_service_identity_version;
+    let previous = previous.map(|seqno| TxId::new(view_of(seqno).unwrap_or_default(), seqno));
+    Ok(answer(&Service {
+        certificate: info.cert,
+        configuration: Limits::of(&configuration(tx)?),
+        creation_transaction_id: info.current_service_create_txid,
+        previous_service_creation_transaction_id: previous.map(|id| id.to_string()),
+        recovery_count: info.recovery_count,
+        service_data: info.service_data,
+        status: info.status,
+    }))
+}
+
+impl Limits {
+    fn of(configuration: &ServiceConfiguration) -> Self {
+        let validity = |days: Option<u64>| days.unwrap_or(DEFAULT_MAXIMUM_VALIDITY_DAYS);
+        let recent = configuration.recent_cose_proposals_window_size;
+        Self {
+            maximum_node_certificate_validity_days: validity(configuration.maximum_node_certificate_validity_days),
+            maximum_service_certificate_validity_days: validity(
+                configuration.maximum_service_certificate_validity_days,
+            ),
+            recent_cose_proposals_window_size: recent.unwrap_or(DEFAULT_RECENT_PROPOSALS),
+            recovery_threshold: configuration.recovery_threshold,
+        }
+    }
+}
+
+/// `GET /gov/service/constitution`
+///
+/// # Errors
+/// 404 `ResourceNotFound` if there is none.
+pub fn constitution(tx: &mut Tx) -> Result<Output, ApiError> {
+    let text = constitution_text(tx).map_err(|_| ApiError::not_found("ResourceNotFound", "Constitution not found"))?;
+    Ok(Output::new(200, Body::JavaScript(text)))
+}
+
+/// `GET /gov/service/javascript-app`: always empty, since applications cannot be installed by vote (D2).
+///
+/// # Errors
+/// 400 `InvalidQueryParameterValue` for another `case` than `original`.
+pub fn javascript_app(query: &Query) -> Result<Output<Map<String, Value>>, ApiError> {
+    if query.get("case").is_some_and(|case| case != "original") {
+        let message = "Accepted values for the 'case' query parameter are: original";
+        return Err(ApiError::bad_request("InvalidQueryParameterValue", message));
+    }
+    Ok(answer(&Map::from_iter([("endpoints".to_owned(), json!({}))])))
+}
+
+/// `GET /gov/service/javascript-modules`: always empty (D2).
+#[must_use]
+pub fn javascript_modules() -> Output<Map<String, Value>> {
+    answer(&Map::from_iter([("value".to_owned(), json!([]))]))
+}
+
+/// `GET /gov/service/javascript-modules/{moduleName}`. `name` is already percent-decoded.
+///
+/// # Errors
+/// Always 404 `ResourceNotFound` (D2).
+pub fn javascript_module(name: &str) -> Result<Output, ApiError> {
+    Err(ApiError::not_found(
+        "ResourceNotFound",
+        format!("Module {name} does not exist."),
+    ))
+}
+
+/// A transaction.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct GovernedTransaction {
+    #[schemars(extend("enum" = ["Unknown", "Pending", "Committed", "Invalid"]))]
+    status: &'static str,
+    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
+    transaction_id: String,
+}
+
+/// `GET /gov/service/transactions/{transactionId}`. `status` returns a transaction's status: `Committed`, `Invalid`,
+/// `Pending` or `Unknown`.
+///
+/// # Errors
+/// 400 `InvalidQueryParameterValue` for an invalid transaction id.
+pub fn transaction(text: &str, status: &dyn Fn(TxId) -> &'static str) -> Result<Output<GovernedTransaction>, ApiError> {
+    let Ok(id) = text.parse::<TxId>() else {
+        let message = format!(
+            "The value '{text}' passed as parameter 'transactionId' could not be converted to a valid Transaction ID."
+        );
+        return Err(ApiError::bad_request("InvalidQueryParameterValue", message));
+    };
+    Ok(answer(&GovernedTransaction {
+        status: status(id),
+        transaction_id: id.to_string(),
+    }))
+}
+
+/// `GET /gov/service/transactions/commit`
+#[must_use]
+pub fn transaction_commit(committed: TxId) -> Output<GovernedTransaction> {
+    answer(&GovernedTransaction {
+        status: "Committed",
+        transaction_id: committed.to_string(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Consortium, body};
+
+    #[test]
+    fn service_info_matches_the_reference() {
+        let consortium = Consortium::accepted(3);
+        let info = body(&info(&mut consortium.tx(), &|_| None).unwrap());
+        let names: Vec<&str> = info.as_object().unwrap().keys().map(String::as_str).collect();
+        assert_eq!(
+            names,
+            [
+                "certificate",
+                "configuration",
+                "creationTransactionId",
+                "recoveryCount",
+                "serviceData",
+                "status"
+            ]
+        );
+        assert_eq!(info["configuration"]["recentCoseProposalsWindowSize"], 100);
+        assert_eq!(info["configuration"]["maximumNodeCertificateValidityDays"], 365);
+        assert_eq!(info["configuration"]["recoveryThreshold"], 1);
+        assert_eq!(
+            (&info["status"], &info["serviceData"]),
+            (&json!("Opening"), &Value::Null)
+        );
+        assert_eq!(info["creationTransactionId"], "2.1");
+    }
+
+    #[test]
+    fn the_constitution_is_read_back_exactly() {
+        let consortium = Consortium::accepted(1);
+        let read = constitution(&mut consortium.tx()).unwrap();
+        assert_eq!(read.body, Body::JavaScript(crate::testing::CONSTITUTION.into()));
+        let error = constitution(&mut Tx::new(kv::State::default())).unwrap_err();
+        assert_eq!((error.status, error.code), (404, "ResourceNotFound"));
+    }
+
+    #[test]
+    fn d02_the_application_endpoints_are_empty() {
+        assert_eq!(
+            body(&javascript_app(&Query::parse("case=original")).unwrap()),
+            json!({"endpoints": {}})
+        );
+        assert_eq!(
+            javascript_app(&Query::parse("case=x")).unwrap_err().code,
+            "InvalidQueryParameterValue"
+        );
+        assert_eq!(body(&javascript_modules()), json!({"value": []}));
+        assert_eq!(
+            javascript_module("nope.js").unwrap_err().message,
+            "Module nope.js does not exist."
+        );
+    }
+
+    #[test]
+    fn transaction_status_is_shown() {
+        let known = |id: TxId| if id == TxId::new(2, 5) { "Committed" } else { "Unknown" };
+        assert_eq!(
+            body(&transaction("2.5", &known).unwrap()),
+            json!({"status": "Committed", "transactionId": "2.5"})
+        );
+        assert_eq!(body(&transaction("2.999999", &known).unwrap())["status"], "Unknown");
+        let error = transaction("abc", &known).unwrap_err();
+        assert_eq!(
+            error.message,
+            "The value 'abc' passed as parameter 'transactionId' could not be converted to a valid Transaction ID."
+        );
+        assert_eq!(body(&transaction_commit(TxId::new(2, 7)))["transactionId"], "2.7");
+    }
+}

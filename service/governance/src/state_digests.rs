@@ -1,0 +1,219 @@
+//! State digests: a member becomes active by signing the digest of the current state, and may sign newer ones later.
+
+use base64::prelude::*;
+use crypto::cose::Sign1;
+use handler::{ApiError, Output, Result};
+use kv::{Tx, UNIT_KEY};
+use ledger::tables;
+use protocol::{AckStatement, JsonFields};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    GovernanceError, ServiceContext,
+    envelope::Signed,
+    member_keys,
+    members::{self, RecoveryRole, Status},
+    proposals::note_request,
+    recovery, rekey, resume,
+    service::{self, ServiceStatus},
+    signed_times::{Ack, acknowledgement},
+    stored::{self, answer, sorted_text},
+};
+
+/// The state digest that a member must acknowledge.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct StateDigest {
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    member_id: String,
+    /// Empty until the member requests a digest.
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    state_digest: String,
+}
+
+/// Result of an acknowledgement.
+#[derive(Debug, PartialEq)]
+pub struct Acknowledged {
+    /// The response: 204.
+    pub output: Output,
+    /// Whether it activated the member. The open proposals are then to be resolved again, each in its own transaction (D20), as
+    /// after every change of the voters: [`crate::proposals::open_ids`], [`crate::proposals::resolve_again`].
+    pub activated: bool,
+}
+
+/// `GET /gov/members/state-digests/{memberId}`
+///
+/// # Errors
+/// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
+pub fn read(tx: &mut Tx, member_id: &str) -> Result<Output<StateDigest>> {
+    stored::check("member", member_id)?;
+    let member_id = &member_keys::named(tx, member_id);
+    let ack =
+        acknowledgement(tx, member_id)?.ok_or_else(|| ApiError::not_found("ResourceNotFound", no_record(member_id)))?;
+    Ok(response(member_id, &ack))
+}
+
+/// `POST /gov/members/state-digests/{memberId}:update`: sets the digest to the Merkle root of the last signature.
+///
+/// # Errors
+/// 400 `InvalidAuthenticationInfo` if the path names another member; 503 before the first signature.
+pub fn update(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Output> {
+    signed.check_signer(member_id)?;
+    let mut ack = acknowledgement(tx, member_id)?.unwrap_or_default();
+    ack.state_digest = last_signed_root(tx)?;
+    put(tx, member_id, &ack);
+    Ok(response(member_id, &ack).untyped())
+}
+
+/// `POST /gov/members/state-digests/{memberId}:ack`: acknowledges the digest, which activates the member. If the member
+/// holds a recovery share of an open service, new shares are issued to all holders. The payload can instead accept a rollback, or
+/// confirm the member's consents after one ([`AckStatement`]).
+///
+/// # Errors
+/// 400 `InvalidAuthenticationInfo`, `InvalidInput`, `StateDigestMismatch`; 403 `AuthorizationFailed` without a digest, or if a
+/// member without a vote accepts a rollback.
+pub fn acknowledge(
+    tx: &mut Tx,
+    signed: &Signed,
+    member_id: &str,
+    context: &ServiceContext<'_>,
+) -> Result<Acknowledged> {
+    signed.check_signer(member_id)?;
+    let mut ack = acknowledgement(tx, member_id)?
+        .ok_or_else(|| ApiError::forbidden("AuthorizationFailed", no_record(member_id)))?;
+    let statement = check_digest(&ack.state_digest, &signed.payload)?;
+    if is_repeated(tx, &ack, signed)? {
+        return Ok(Acknowledged {
+            output: Output::no_content(),
+            activated: false,
+        });
+    }
+    let holder = is_share_holder(tx, member_id)?;
+    let status = service::status(tx)?;
+    check_recovery(tx, member_id, holder, status)?;
+    recovery::record_statement(tx, member_id, statement)?;
+    recovery::confirm(tx, member_id)?;
+    ack.cose_sign1_req = Some(BASE64_STANDARD.encode(&signed.raw));
+    put(tx, member_id, &ack);
+    let activated = activate(tx, member_id)?;
+    if activated && holder && status == ServiceStatus::Open {
+        rekey::issue_to_more(tx, context)?;
+    }
+    note_request(tx, signed)?;
+    Ok(Acknowledged {
+        output: Output::no_content(),
+        activated,
+    })
+}
+
+/// Activates a member. Returns false if the member was active already.
+///
+/// # Errors
+/// [`GovernanceError::Stored`] if there is no such member.
+pub(crate) fn activate(tx: &mut Tx, member_id: &str) -> Result<bool, GovernanceError> {
+    let record: Option<Map<String, Value>> = stored::json(tx, tables::MEMBERS_INFO, member_id.as_bytes())?;
+    let mut record = record
+        .ok_or_else(|| GovernanceError::stored(tables::MEMBERS_INFO, format!("there is no member m[{member_id}]")))?;
+    let active = json!(Status::Active);
+    if record.get("status") == Some(&active) {
+        return Ok(false);
+    }
+    record.insert("status".into(), active);
+    let text = sorted_text(&Value::Object(record));
+    tx.put(tables::MEMBERS_INFO, member_id.as_bytes().to_vec(), text);
+    resume::forget(tx, member_id);
+    Ok(true)
+}
+
+/// Checks that a payload contains the requested digest, and returns what the member states with it.
+fn check_digest(expected: &str, payload: &[u8]) -> Result<AckStatement> {
+    let statement = AckStatement::of(&stored::signed_json(payload)?);
+    let received = stored::signed_text(payload, statement.field())?;
+    // An empty digest means that the member has not requested one.
+    if received == expected && !expected.is_empty() {
+        return Ok(statement);
+    }
+    let message = format!("Submitted state digest is not valid.\nExpected\n {expected}\nReceived\n {received}");
+    Err(ApiError::bad_request("StateDigestMismatch", message))
+}
+
+/// Whether an acknowledgement has no effect: it is for another digest than the requested one, or repeated.
+///
+/// # Errors
+/// 500 if a record is damaged.
+pub fn is_known(tx: &mut Tx, signed: &Signed) -> Result<bool> {
+    let Some(ack) = acknowledgement(tx, &signed.member_id)? else {
+        return Ok(true);
+    };
+    Ok(check_digest(&ack.state_digest, &signed.payload).is_err() || is_repeated(tx, &ack, signed)?)
+}
+
+/// Whether an active member has already sent this acknowledgement. Every reader of the ledger can send it again, with
+/// unsigned headers of any size, and must not be able to make the ledger grow.
+fn is_repeated(tx: &mut Tx, ack: &Ack, signed: &Signed) -> Result<bool> {
+    let stored = ack
+        .cose_sign1_req
+        .as_ref()
+        .and_then(|stored| Sign1::from_bytes(&BASE64_STANDARD.decode(stored).ok()?).ok());
+    let same = stored.is_some_and(|stored| stored.payload() == Some(signed.payload.as_ref()));
+    Ok(same && members::info(tx, &signed.member_id)?.is_some_and(|info| info.status == Status::Active))
+}
+
+fn is_share_holder(tx: &mut Tx, member_id: &str) -> Result<bool> {
+    let Some(info) = members::info(tx, member_id)? else {
+        return Ok(false);
+    };
+    Ok(members::recovery_role(tx, member_id, &info) != RecoveryRole::NonParticipant)
+}
+
+/// Checks that no share holder is activated during a recovery.
+fn check_recovery(tx: &mut Tx, member_id: &str, holder: bool, status: ServiceStatus) -> Result {
+    let inactive = members::info(tx, member_id)?.is_some_and(|info| info.status != Status::Active);
+    if status.is_recovering() && holder && inactive {
+        let message = "Recovery members cannot be activated during recovery.";
+        return Err(ApiError::bad_request("InvalidInput", message));
+    }
+    Ok(())
+}
+
+/// Returns the Merkle root of the latest signature.
+///
+/// Deliberately not added to the read set: any signed root is valid, and each batch signs a new one.
+fn last_signed_root(tx: &Tx) -> Result<String> {
+    let signature = tx.base().get(tables::SIGNATURES, &UNIT_KEY);
+    let parsed = signature.and_then(|signature| serde_json::from_slice::<Value>(&signature.value).ok());
+    parsed
+        .and_then(|signature| signature.text("root").map(str::to_owned))
+        .ok_or_else(|| {
+            ApiError::new(
+                503,
+                "InternalError",
+                "Service has no signatures to ack yet - try again soon.",
+            )
+            .with_header("retry-after", "1")
+        })
+}
+
+fn put(tx: &mut Tx, member_id: &str, ack: &Ack) {
+    tx.put(
+        tables::MEMBERS_ACKS,
+        member_id.as_bytes().to_vec(),
+        sorted_text(&json!(ack)),
+    );
+}
+
+fn response(member_id: &str, ack: &Ack) -> Output<StateDigest> {
+    answer(&StateDigest {
+        member_id: member_id.to_owned(),
+        state_digest: ack.state_digest.clone(),
+    })
+}
+
+fn no_record(member_id: &str) -> String {
+    format!("No ACK record exists for member m[{member_id}].")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,228 @@
+use std::{convert::Infallible, io, pin::pin, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode};
+use http_body_util::Full;
+use hyper::{
+    body::{Body, Incoming},
+    server::conn::http2,
+    service::service_fn,
+};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use limiter::{Limit, Limiter, Permit};
+use rustls::ServerConfig;
+use rustls_pki_types::CertificateDer;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::watch,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
+
+use crate::{
+    Call, Directory, Peers, Service, SetupError,
+    calls::receive,
+    link::{self, CONNECTION_WINDOW, MAX_FRAME, STREAM_WINDOW, VERSIONS},
+    tls::{node_id, speaks_protocol},
+};
+
+/// Connections whose other side is not authenticated yet. Further ones are dropped; the share of an address keeps others
+/// from taking all of them.
+pub const HANDSHAKES: Limit = Limit::slots("handshakes with other nodes", 256).per_caller(16);
+/// Connections of other nodes. A node opens one, and a new one where it has lost that.
+pub const CONNECTIONS: Limit = Limit::slots("connections from other nodes", 256).per_caller(8);
+/// Timeout of the TLS handshake and the greeting.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Pause after a connection could not be accepted, for example for lack of file descriptors.
+const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// Interval of pings, and time without an answer after which a connection is closed.
+const PING_INTERVAL: Duration = Duration::from_secs(5);
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
+/// Calls in progress of one connection. Their memory is bounded by their kinds.
+const MAX_CALLS: u32 = 4096;
+/// Time for calls in progress when the node stops.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
+
+/// The parts that all connections share.
+struct Server {
+    acceptor: TlsAcceptor,
+    directory: Arc<dyn Directory>,
+    service: Arc<dyn Service>,
+    connections: Limiter,
+}
+
+impl Peers {
+    /// Prepares to serve the calls of other nodes, once there is a listener. The future accepts connections until `stopping` holds `true` or its
+    /// sender is dropped; calls in progress may then finish within a second.
+    ///
+    /// # Errors
+    /// [`SetupError`]
+    pub fn serve<L: Future<Output = TcpListener> + Send + 'static>(
+        &self,
+        listener: L,
+        service: Arc<dyn Service>,
+        stopping: watch::Receiver<bool>,
+    ) -> Result<impl Future<Output = ()> + Send + use<L>, SetupError> {
+        let directory = self.dialer.directory.clone();
+        let tls: Arc<ServerConfig> = self
+            .dialer
+            .credentials
+            .server(directory.clone())
+            .map_err(SetupError::new)?;
+        let server = Server {
+            acceptor: tls.into(),
+            directory,
+            service,
+            connections: Limiter::new(CONNECTIONS),
+        };
+        let server = Arc::new(server);
+        Ok(async move {
+            let listener = listener.await;
+            supervisor::restarted("listener for other nodes", || {
+                accept(&listener, server.clone(), stopping.clone())
+            })
+            .await;
+        })
+    }
+}
+
+async fn accept(listener: &TcpListener, server: Arc<Server>, mut stopping: watch::Receiver<bool>) {
+    let handshakes = Limiter::new(HANDSHAKES);
+    let mut tasks = JoinSet::new();
+    loop {
+        tokio::select! {
+            accepted = listener.accept() => match accepted {
+                Ok((stream, address)) => {
+                    let Ok(permit) = handshakes.admit_caller(address.ip().to_string()) else { continue };
+                    tasks.spawn(converse(stream, permit, server.clone(), stopping.clone()));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to accept a connection from another node");
+                    sleep(ACCEPT_RETRY_PAUSE).await;
+                }
+            },
+            () = stopped(&mut stopping) => break,
+        }
+        // Removes finished tasks, so that the set does not grow.
+        while tasks.try_join_next().is_some() {}
+    }
+    let finish = async { while tasks.join_next().await.is_some() {} };
+    if timeout(SHUTDOWN_GRACE, finish).await.is_err() {
+        tasks.shutdown().await;
+    }
+}
+
+async fn stopped(stopping: &mut watch::Receiver<bool>) {
+    // A dropped sender counts as a stop too.
+    let _ = stopping.wait_for(|stop| *stop).await;
+}
+
+/// Serves one connection until it ends.
+async fn converse(stream: TcpStream, handshake: Permit, server: Arc<Server>, mut stopping: watch::Receiver<bool>) {
+    let welcomed = timeout(HANDSHAKE_TIMEOUT, welcome(stream, &server)).await;
+    let (stream, caller) = match welcomed {
+        Ok(Ok(welcomed)) => welcomed,
+        // Anybody who reaches the port can cause this, so it is no warning.
+        Ok(Err(error)) => return tracing::debug!(%error, "rejected a connection to the node-to-node interface"),
+        Err(_) => return,
+    };
+    drop(handshake);
+    let Ok(_permit) = server.connections.admit_caller(caller.node.clone()) else {
+        return;
+    };
+    let service = service_fn(move |request| answer(request, caller.clone(), server.clone()));
+    let connection = http2::Builder::new(TokioExecutor::new())
+        .timer(TokioTimer::new())
+        .auto_date_header(false)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .max_frame_size(MAX_FRAME)
+        .max_concurrent_streams(MAX_CALLS)
+        .keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT)
+        .serve_connection(TokioIo::new(stream), service);
+    let mut connection = pin!(connection);
+    tokio::select! {
+        // The calling node notices a lost connection by itself.
+        _ = connection.as_mut() => {}
+        () = stopped(&mut stopping) => {
+            connection.as_mut().graceful_shutdown();
+            let _ = connection.await;
+        }
+    }
+}
+
+/// A node with a connection to this one.
+struct CallingNode {
+    node: String,
+    certificate: CertificateDer<'static>,
+}
+
+/// Authenticates the other side.
+async fn welcome(stream: TcpStream, server: &Server) -> io::Result<(TlsStream<TcpStream>, Arc<CallingNode>)> {
+    let service = server
+        .directory
+        .service()
+        .ok_or_else(|| io::Error::other("this node is not part of a service yet"))?;
+    stream.set_nodelay(true)?;
+    let mut stream = server.acceptor.accept(stream).await?;
+    let session = stream.get_ref().1;
+    if !speaks_protocol(session.alpn_protocol()) {
+        return Err(io::Error::other("the peer does not support the node-to-node protocol"));
+    }
+    let certificate = session.peer_certificates().and_then(<[_]>::first);
+    let certificate = certificate
+        .ok_or_else(|| io::Error::other("the peer did not present a certificate"))?
+        .clone()
+        .into_owned();
+    let node = node_id(&certificate).map_err(io::Error::other)?;
+    link::exchange_greetings(&mut stream, service, &VERSIONS).await?;
+    Ok((stream, Arc::new(CallingNode { node, certificate })))
+}
+
+async fn answer(
+    request: Request<Incoming>,
+    caller: Arc<CallingNode>,
+    server: Arc<Server>,
+) -> Result<Response<Full<Bytes>>, Infallible> {
+    let (status, body) = match carry_out(request, &caller, &server).await {
+        Ok(answer) => (StatusCode::OK, answer),
+        Err((status, why)) => (status, why.into()),
+    };
+    let mut response = Response::new(Full::new(body));
+    *response.status_mut() = status;
+    Ok(response)
+}
+
+async fn carry_out(
+    request: Request<Incoming>,
+    caller: &CallingNode,
+    server: &Server,
+) -> Result<Bytes, (StatusCode, String)> {
+    // The node may have been retired since it connected.
+    if !server.directory.admits(&caller.node, &caller.certificate) {
+        return Err((StatusCode::FORBIDDEN, "the calling node is no longer trusted".into()));
+    }
+    let kind = request.uri().path().trim_start_matches('/').to_owned();
+    let limits = server
+        .service
+        .limits(&kind)
+        .filter(|_| request.method() == Method::POST);
+    let limits = limits.ok_or_else(|| (StatusCode::NOT_FOUND, format!("unknown call type: {kind}")))?;
+    let body = request.into_body();
+    let memory = limits.memory.admit_bytes(body.size_hint().lower());
+    let _memory = memory.map_err(|exceeded| (StatusCode::SERVICE_UNAVAILABLE, exceeded.to_string()))?;
+    let body = receive(body, limits.body)
+        .await
+        .map_err(|why| (StatusCode::PAYLOAD_TOO_LARGE, why))?;
+    let answer = server
+        .service
+        .answer(Call {
+            from: caller.node.clone(),
+            kind,
+            body,
+        })
+        .await;
+    answer.map_err(|refusal| (StatusCode::CONFLICT, refusal.to_string()))
+}

@@ -1,0 +1,225 @@
+//! Authenticates callers by client certificates and JSON Web Tokens.
+//!
+//! The policies of a route are tried in order, and the first that succeeds determines the [`Caller`]. Authorization is
+//! up to the handlers. Signed requests are authenticated by `governance::envelope`.
+
+pub mod jwt;
+
+use bytes::Bytes;
+use governance::member_keys;
+use handler::{ApiError, Caller, CallerPolicy, ErrorDetail};
+use http::HeaderMap;
+use kv::{State, Tx};
+use ledger::tables;
+
+use crate::{clock::now, server::tls::ClientCertificate};
+
+const CODE: &str = "InvalidAuthenticationInfo";
+
+/// An authentication policy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AuthnPolicy {
+    /// The client certificate of a member of any status; its validity period is not checked.
+    MemberCert,
+    /// The client certificate of a user, within its validity period.
+    UserCert,
+    /// A bearer token of a trusted issuer.
+    Jwt,
+    /// Anonymous access; always succeeds.
+    NoAuth,
+}
+
+/// The credentials of a request.
+#[derive(Debug, Clone, Copy)]
+pub struct RequestCredentials<'a> {
+    /// The client certificate whose key was proven.
+    pub certificate: Option<&'a ClientCertificate>,
+    /// The headers, which may have a token.
+    pub headers: &'a HeaderMap,
+}
+
+/// Look-up of members, users and the keys of token issuers.
+pub trait Registry {
+    /// Returns whether a table has a key.
+    fn has(&mut self, table: &'static str, key: &str) -> bool;
+    /// Returns the value of a key.
+    fn get(&mut self, table: &'static str, key: &[u8]) -> Option<Bytes>;
+}
+
+impl Registry for Tx {
+    fn has(&mut self, table: &'static str, key: &str) -> bool {
+        Self::has(self, table, key.as_bytes())
+    }
+
+    fn get(&mut self, table: &'static str, key: &[u8]) -> Option<Bytes> {
+        Self::get(self, table, key)
+    }
+}
+
+impl Registry for &State {
+    fn has(&mut self, table: &'static str, key: &str) -> bool {
+        State::get(self, table, key.as_bytes()).is_some()
+    }
+
+    fn get(&mut self, table: &'static str, key: &[u8]) -> Option<Bytes> {
+        State::get(self, table, key).map(|versioned| versioned.value.clone())
+    }
+}
+
+/// Authenticates the caller. Routes without policies accept everyone.
+///
+/// # Errors
+/// 401 `InvalidAuthenticationInfo` with the reason of each policy.
+pub fn authenticate(
+    policies: &[AuthnPolicy],
+    credentials: &RequestCredentials<'_>,
+    registry: &mut impl Registry,
+) -> Result<Caller, ApiError> {
+    if policies.is_empty() {
+        return Ok(Caller::anonymous());
+    }
+    let mut reasons: Vec<(AuthnPolicy, String)> = Vec::new();
+    for policy in policies {
+        match policy.check(credentials, registry) {
+            Ok(mut caller) => {
+                if *policy == AuthnPolicy::NoAuth && reasons.iter().any(|(tried, _)| tried.has_credentials(credentials))
+                {
+                    caller.refused = Some(Box::new(unauthenticated(reasons)));
+                }
+                return Ok(caller);
+            }
+            Err(reason) => reasons.push((*policy, reason)),
+        }
+    }
+    Err(unauthenticated(reasons))
+}
+
+fn unauthenticated(reasons: Vec<(AuthnPolicy, String)>) -> ApiError {
+    let mut error = ApiError::new(401, CODE, "Invalid authentication credentials.");
+    for (policy, message) in reasons {
+        if policy == AuthnPolicy::Jwt {
+            let challenge = "Bearer realm=\"JWT bearer token access\", error=\"invalid_token\"";
+            error = error.with_header("www-authenticate", challenge);
+        }
+        error = error.with_detail(ErrorDetail {
+            auth_policy: Some(policy.name().to_owned()),
+            code: CODE.into(),
+            message,
+        });
+    }
+    error
+}
+
+impl AuthnPolicy {
+    /// Returns CCF's name of the policy, which is used in error responses and OpenAPI descriptions.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::MemberCert => "member_cert",
+            Self::UserCert => "user_cert",
+            Self::Jwt => "jwt",
+            Self::NoAuth => "no_auth",
+        }
+    }
+
+    /// Returns whether the request has credentials for this policy.
+    fn has_credentials(self, credentials: &RequestCredentials<'_>) -> bool {
+        match self {
+            Self::NoAuth => false,
+            Self::Jwt => credentials.headers.contains_key(http::header::AUTHORIZATION),
+            Self::MemberCert | Self::UserCert => credentials.certificate.is_some(),
+        }
+    }
+
+    fn check(self, credentials: &RequestCredentials<'_>, registry: &mut impl Registry) -> Result<Caller, String> {
+        match self {
+            Self::NoAuth => Ok(Caller::anonymous()),
+            Self::Jwt => jwt::check(credentials.headers, registry, now()),
+            Self::MemberCert => match credentials.certificate {
+                None => Err("No caller member certificate".into()),
+                Some(certificate) => member_with(certificate, registry)
+                    .map(|member| Caller::identified(CallerPolicy::MemberCert, member)),
+            },
+            Self::UserCert => match credentials.certificate {
+                None => Err("No caller user certificate".into()),
+                Some(certificate) if registry.has(tables::USERS_CERTS, &certificate.id) => {
+                    check_dates(certificate, now())?;
+                    Ok(Caller::identified(CallerPolicy::UserCert, certificate.id.as_str()))
+                }
+                Some(_) => Err("Could not find matching user certificate".into()),
+            },
+        }
+    }
+}
+
+/// Returns the member whose present certificate this is.
+fn member_with(certificate: &ClientCertificate, registry: &mut impl Registry) -> Result<String, String> {
+    let member = member_keys::member_with(&certificate.id, |table, key| registry.get(table, key));
+    member.ok_or_else(|| {
+        if registry.has(member_keys::MEMBER_CERTIFICATES, &certificate.id) {
+            "The member has replaced this certificate. If an attacker replaced it, regain control with the member's \
+             spare key: cgs member renew --spare-key FILE"
+                .into()
+        } else {
+            "Could not find matching member certificate".into()
+        }
+    })
+}
+
+fn check_dates(certificate: &ClientCertificate, now: i64) -> Result<(), String> {
+    let from = certificate.not_before;
+    let to = certificate.not_after;
+    if now < from {
+        return Err(format!(
+            "Current time {now} is before certificate's Not Before validity period {from}"
+        ));
+    }
+    if now > to {
+        return Err(format!(
+            "Current time {now} is after certificate's Not After validity period {to}"
+        ));
+    }
+    Ok(())
+}
+
+// The first path segment, which selects one of the three APIs.
+
+/// The addressee of a request (CCF's term for the first path segment).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Actor {
+    /// The application; also the target of paths without an actor.
+    App,
+    /// Governance.
+    Gov,
+    /// The node itself.
+    Node,
+}
+
+impl Actor {
+    /// All actors.
+    pub const ALL: [Self; 3] = [Self::App, Self::Gov, Self::Node];
+
+    /// Returns the path segment.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::App => "app",
+            Self::Gov => "gov",
+            Self::Node => "node",
+        }
+    }
+
+    /// Splits a path into actor and rest. A path without an actor belongs to the application as a whole.
+    #[must_use]
+    pub fn of(path: &str) -> (Self, &str) {
+        let rest = |actor: Self| Some((actor, path.strip_prefix('/')?.strip_prefix(actor.name())?));
+        let named = Self::ALL
+            .into_iter()
+            .filter_map(rest)
+            .find(|(_, rest)| rest.starts_with('/'));
+        named.unwrap_or((Self::App, path))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,326 @@
+//! Verifies bearer tokens (RFC 6750, RFC 7519): signature of a trusted issuer, validity period, issuer constraint and
+//! audience.
+//!
+//! Stricter than the reference: refuses tokens of more than 16 KiB, duplicate members in header or payload, the header
+//! parameter `crit`, and an algorithm that does not match the key.
+
+use application::USER_IDENTITIES;
+use base64::prelude::*;
+use bytes::Bytes;
+use crypto::{PeerPublicKey, Scheme};
+use governance::jwt::{AUDIENCES, Issuer, KeyRecord, is_entra, is_published_by, key_records, subject_with_ids};
+use handler::{Caller, Token, from_unique_json};
+use http::{HeaderMap, header};
+use kv::State;
+use ledger::tables;
+use protocol::JsonFields;
+use serde_json::{Map, Value};
+
+use super::Registry;
+
+/// Maximum size of a token, in bytes.
+pub const MAX_TOKEN_BYTES: usize = 16 << 10;
+
+/// Verifies the token of a request, and returns its user. Errors are in the words of CCF.
+pub(super) fn check(headers: &HeaderMap, registry: &mut impl Registry, now: i64) -> Result<Caller, String> {
+    let token = bearer(headers)?;
+    let token = verify(token, &mut |table, key| registry.get(table, key.as_bytes()), now)?;
+    let with_ids = subject_with_ids(&token.key_issuer, &token.payload);
+    let mut caller = Caller::with_token(token);
+    // A workflow that is registered by ids is known by them, also if its tokens have them in other claims than the subject.
+    if let Some(id) = with_ids
+        && !registry.has(USER_IDENTITIES, &caller.id)
+        && registry.has(USER_IDENTITIES, &id)
+    {
+        caller.id = id;
+    }
+    Ok(caller)
+}
+
+fn bearer(headers: &HeaderMap) -> Result<&str, String> {
+    let mut values = headers.get_all(header::AUTHORIZATION).iter();
+    let first = values.next().ok_or("Missing authorization header")?;
+    if values.next().is_some() {
+        return Err("The request has more than one authorization header".into());
+    }
+    let token = first.to_str().ok().and_then(|text| text.strip_prefix("Bearer "));
+    token.ok_or_else(|| "Authorization header does not have Bearer scheme".into())
+}
+
+/// Reads a value from a table.
+type Lookup<'a> = dyn FnMut(&'static str, &str) -> Option<Bytes> + 'a;
+
+/// Verifies a token in compact serialization (RFC 7515). `records` reads the keys of issuers and the audiences voted
+/// for them; `now` is in seconds since 1970.
+///
+/// # Errors
+/// The reason, in the words of CCF where it has the same check. If several issuers use the same key id, the reason for
+/// the last one.
+pub fn verify(token: &str, records: &mut Lookup<'_>, now: i64) -> Result<Token, String> {
+    let parsed = Parsed::of(token)?;
+    let keys = records(tables::JWT_PUBLIC_SIGNING_KEYS_METADATA, &parsed.kid);
+    let keys = keys.and_then(|value| key_records(&value).ok()).unwrap_or_default();
+    let mut reason = format!("JWT signing key not found for kid {}", parsed.kid);
+    for record in keys {
+        let checked = check_with(&record, &parsed, now)
+            .and_then(|()| check_audience(&record.issuer, &parsed, records(AUDIENCES, &record.issuer)));
+        match checked {
+            Ok(()) => {
+                let of_entra = is_entra(&record.issuer) && is_entra(&parsed.iss);
+                let Parsed { header, payload, .. } = parsed;
+                return Ok(Token {
+                    key_issuer: record.issuer,
+                    of_entra,
+                    header,
+                    payload,
+                });
+            }
+            Err(why) => reason = why,
+        }
+    }
+    Err(reason)
+}
+
+fn check_with(record: &KeyRecord, token: &Parsed<'_>, now: i64) -> Result<(), String> {
+    let key = PeerPublicKey::from_spki_der(&record.public_key);
+    let verified = key.and_then(|key| key.verify(token.algorithm, token.signed.as_bytes(), &token.signature));
+    verified.map_err(|_| "Signature verification failed")?;
+    check_times(token, now)?;
+    let checked = record.check_claims(&token.iss, token.tid.as_deref());
+    checked.map_err(|constraint| {
+        let text = format!("Kid {} failed issuer constraint validation {constraint}", token.kid);
+        if !is_entra(&token.iss) {
+            return text;
+        }
+        let tenant = token.tid.as_deref().unwrap_or("none");
+        format!(
+            "{text}: the token was issued by {} (iss) for tenant {tenant} (tid)",
+            token.iss
+        )
+    })
+}
+
+/// Checks the `aud` claim (RFC 7519 section 4.1.3), if the members have voted audiences for the issuer: tokens for
+/// another service must not be accepted here.
+fn check_audience(issuer: &str, token: &Parsed<'_>, voted: Option<Bytes>) -> Result<(), String> {
+    let Some(voted) = voted else { return Ok(()) };
+    let voted: Vec<String> = serde_json::from_slice(&voted)
+        .map_err(|why| format!("Cannot read the approved audiences for issuer {issuer}: {why}"))?;
+    let is_voted = |audience: &Value| {
+        audience
+            .as_str()
+            .is_some_and(|one| voted.iter().any(|other| other == one))
+    };
+    let claimed = token.payload.get("aud").unwrap_or(&Value::Null);
+    let accepted = match claimed {
+        Value::Array(several) => several.iter().any(is_voted),
+        one => is_voted(one),
+    };
+    if accepted {
+        return Ok(());
+    }
+    let text = format!(
+        "Token's audience (aud) {claimed} is not one of the approved audiences for issuer {issuer}: {}",
+        voted.join(", ")
+    );
+    if !is_entra(&token.iss) {
+        return Err(text);
+    }
+    let version = token.payload.text("ver").unwrap_or("unknown");
+    Err(format!(
+        "{text}. This is a version {version} Microsoft Entra token. In version 2.0 the audience is the application \
+         ID, and in version 1.0 it can also be the application URI, such as api://ID"
+    ))
+}
+
+fn check_times(token: &Parsed<'_>, now: i64) -> Result<(), String> {
+    if let Some(nbf) = token.nbf.filter(|nbf| now < *nbf) {
+        return Err(format!(
+            "Current time {now} is before token's Not Before (nbf) claim optional({nbf})"
+        ));
+    }
+    if now >= token.exp {
+        return Err(format!(
+            "Current time {now} is after token's Expiration Time (exp) claim {}",
+            token.exp
+        ));
+    }
+    Ok(())
+}
+
+// Keys that are not known yet.
+
+/// Returns the issuers that may have signed the token of a request with a new key: their keys are refreshed, and none that was fetched
+/// has the id in the token. Nothing is known about the signature.
+pub(crate) fn issuers_of_new_key(headers: &HeaderMap, state: &State, now: i64) -> Vec<String> {
+    let token = bearer(headers).and_then(Parsed::of);
+    let Some(token) = token.ok().filter(|token| check_times(token, now).is_ok()) else {
+        return Vec::new();
+    };
+    // Keys without a constraint are from members, and may sign for any issuer.
+    let signs = |key: &KeyRecord| {
+        let is_constrained = key.constraint.is_some() || key.discovered_issuer.is_some();
+        is_constrained && key.check_claims(&token.iss, token.tid.as_deref()).is_ok()
+    };
+    let records = |value: &[u8]| key_records(value).unwrap_or_default();
+    let known = state.get(tables::JWT_PUBLIC_SIGNING_KEYS_METADATA, token.kid.as_bytes());
+    let known = known.map(|stored| records(&stored.value)).unwrap_or_default();
+    if known.iter().any(signs) {
+        return Vec::new();
+    }
+    let refreshed = state.iter(tables::JWT_ISSUERS).filter_map(|(name, stored)| {
+        let issuer: Issuer = serde_json::from_slice(&stored.value).ok()?;
+        issuer.auto_refresh.then(|| String::from_utf8_lossy(name).into_owned())
+    });
+    let mut refreshed: Vec<String> = refreshed.collect();
+    refreshed.retain(|issuer| known.iter().all(|key| key.issuer != *issuer));
+    if refreshed.is_empty() {
+        return refreshed;
+    }
+    let keys = state.iter(tables::JWT_PUBLIC_SIGNING_KEYS_METADATA);
+    let keys: Vec<KeyRecord> = keys.flat_map(|(_, stored)| records(&stored.value)).collect();
+    refreshed.retain(|issuer| {
+        let mut own = keys.iter().filter(|key| key.issuer == *issuer).peekable();
+        match own.peek() {
+            // Its present keys tell for which tokens it is responsible.
+            Some(_) => own.any(signs),
+            None => is_published_by(issuer, &token.iss),
+        }
+    });
+    refreshed
+}
+
+// Parsing.
+
+type Members = Map<String, Value>;
+
+/// A well-formed token, before verification.
+struct Parsed<'a> {
+    algorithm: Scheme,
+    kid: String,
+    iss: String,
+    tid: Option<String>,
+    /// In seconds since 1970.
+    exp: i64,
+    nbf: Option<i64>,
+    header: Members,
+    payload: Members,
+    /// The JWS signing input: encoded header and payload.
+    signed: &'a str,
+    signature: Vec<u8>,
+}
+
+impl<'a> Parsed<'a> {
+    fn of(token: &'a str) -> Result<Self, String> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(format!(
+                "Malformed JWT: the token is {} bytes long, but the limit is {MAX_TOKEN_BYTES} bytes",
+                token.len()
+            ));
+        }
+        let (signed, header, payload, signature) = parts(token).ok_or("Malformed JWT: must contain exactly 3 parts")?;
+        let header = object("header", header)?;
+        let (algorithm, kid) =
+            read_header(&header).map_err(|why| format!("JWT header does not follow schema: {why}"))?;
+        let payload = object("payload", payload)?;
+        for field in ["exp", "iss"] {
+            require(&payload, field).map_err(|why| format!("JWT payload is missing required field: {why}"))?;
+        }
+        let invalid = |why: String| format!("JWT payload does not follow schema: {why}");
+        Ok(Self {
+            algorithm,
+            kid,
+            iss: text(&payload, "iss").map_err(invalid)?.unwrap_or_default(),
+            tid: text(&payload, "tid").map_err(invalid)?,
+            exp: seconds(&payload, "exp").map_err(invalid)?.unwrap_or_default(),
+            nbf: seconds(&payload, "nbf").map_err(invalid)?,
+            header,
+            payload,
+            signed,
+            signature: decode("signature", signature)?,
+        })
+    }
+}
+
+/// Splits a token into the signing input and its three parts.
+fn parts(token: &str) -> Option<(&str, &str, &str, &str)> {
+    let (signed, signature) = token.rsplit_once('.')?;
+    let (header, payload) = signed.split_once('.')?;
+    (!payload.contains('.')).then_some((signed, header, payload, signature))
+}
+
+fn read_header(header: &Members) -> Result<(Scheme, String), String> {
+    let alg = require(header, "alg")?;
+    let algorithm = match alg.as_str() {
+        Some("RS256") => Scheme::RS256,
+        Some("ES256") => Scheme::ES256,
+        _ => return Err(format!("At #/alg: {alg} is not convertible to JwtCryptoAlgorithm")),
+    };
+    require(header, "kid")?;
+    if header.contains_key("crit") {
+        return Err("At #/crit: critical extensions are not supported".into());
+    }
+    Ok((algorithm, text(header, "kid")?.unwrap_or_default()))
+}
+
+fn require<'a>(object: &'a Members, field: &str) -> Result<&'a Value, String> {
+    object
+        .get(field)
+        .ok_or_else(|| format!("At #/: Missing required field '{field}' in object: {}", sorted(object)))
+}
+
+/// Formats an object with sorted members.
+fn sorted(object: &Members) -> String {
+    let mut object = object.clone();
+    object.sort_keys();
+    Value::Object(object).to_string()
+}
+
+fn text(object: &Members, field: &str) -> Result<Option<String>, String> {
+    let Some(value) = object.get(field) else {
+        return Ok(None);
+    };
+    value
+        .as_str()
+        .map(|text| Some(text.to_owned()))
+        .ok_or_else(|| format!("At #/{field}: Not a string: {value}"))
+}
+
+/// Reads a NumericDate (RFC 7519 section 2); fractions of a second are ignored.
+fn seconds(object: &Members, field: &str) -> Result<Option<i64>, String> {
+    /// The largest range in which doubles represent all integers.
+    const LATEST: f64 = 9_007_199_254_740_992.0;
+    let Some(value) = object.get(field) else {
+        return Ok(None);
+    };
+    let seconds = value.as_f64().filter(|seconds| (0.0..=LATEST).contains(seconds));
+    let seconds = seconds.ok_or_else(|| format!("At #/{field}: Not a time in seconds: {value}"))?;
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "it is in the range of an i64, and fractions are ignored"
+    )]
+    Ok(Some(seconds as i64))
+}
+
+/// Decodes a JSON part. Malformed parts are errors of the caller, where the reference answers 500 (D4).
+fn object(part: &str, text: &str) -> Result<Members, String> {
+    let bytes = decode(part, text)?;
+    if std::str::from_utf8(&bytes).is_err() {
+        return Err(format!("Malformed JWT: the {part} is not UTF-8"));
+    }
+    match from_unique_json(&bytes) {
+        Ok(Value::Object(members)) => Ok(members),
+        Ok(_) => Err(format!("Malformed JWT: the {part} is not a JSON object")),
+        Err(why) => Err(format!("Malformed JWT: the {part} is not a JSON object: {why}")),
+    }
+}
+
+fn decode(part: &str, text: &str) -> Result<Vec<u8>, String> {
+    let text = text.trim_end_matches('=');
+    BASE64_URL_SAFE_NO_PAD
+        .decode(text)
+        .map_err(|_| format!("Malformed JWT: the {part} is not base64url"))
+}
+
+#[cfg(test)]
+mod tests;

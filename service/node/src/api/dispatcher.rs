@@ -1,0 +1,517 @@
+//! Dispatches requests: finds the route, authenticates the caller and runs the handler.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Instant,
+};
+
+use application::{AttestedContext, history::HistoryEndpoint, people::PersonalData};
+use bytes::Bytes;
+use governance::{api_version, envelope, is_for_members_only, resume};
+use handler::{ApiError, Caller, Input, Output, Query, Result};
+use http::{HeaderMap, Method, Uri, header};
+use kv::{State, Tx, TxId};
+use replication::CommittedState;
+use tokio::sync::{mpsc, watch};
+
+use super::{
+    authn::Actor,
+    context::{ApiReply, HandlerResult},
+    history::Subscriber,
+};
+use crate::{
+    NodeService,
+    api::{
+        authn::{self, AuthnPolicy, RequestCredentials},
+        context::NodeContext,
+        node::{self, FileEndpoint},
+        openapi,
+        routes::{
+            self, AnonymousAccess, ApiRoute, AttestedHandler, OperatorAccess, RouteMatch, RouteMethod, RouteTable,
+            SignedBody, TxHandler, WaitingRequest, key_broker,
+        },
+    },
+    clock::{now, now_millis},
+    cluster::forward::{self, Forwarded, Forwarder},
+    execute::{admission, counters::RefusalReason, executor::NO_PRIMARY, signed},
+    server::http::{
+        ErrorForm, HttpHandler, HttpInterface, HttpRequest, HttpResponse, refuse_in, respond, respond_within, stream,
+    },
+};
+
+/// Dispatches the requests of all interfaces of a node.
+pub struct Dispatcher {
+    context: NodeContext,
+    table: RouteTable,
+    forwarder: OnceLock<Forwarder>,
+    /// The interface of requests that other nodes forward.
+    forwarded: Arc<HttpInterface>,
+}
+
+impl Dispatcher {
+    /// Creates the dispatcher of `service`. `interfaces` are those that will use it.
+    #[must_use]
+    pub fn new(service: NodeService, interfaces: Vec<Arc<HttpInterface>>) -> Arc<Self> {
+        Arc::new(Self {
+            context: NodeContext::new(service, interfaces, || openapi::documents(&table())),
+            table: table(),
+            forwarder: OnceLock::new(),
+            forwarded: forward::interface(),
+        })
+    }
+
+    /// Has the primary answer requests that this node cannot answer, if that is another one.
+    pub(crate) fn forward_with(&self, forwarder: Forwarder) {
+        // A node has one forwarder.
+        let _ = self.forwarder.set(forwarder);
+    }
+
+    /// Returns the interface of requests that other nodes forward.
+    pub(crate) fn forwarded_interface(&self) -> &Arc<HttpInterface> {
+        &self.forwarded
+    }
+
+    /// Answers a request that another node has forwarded; `None` if this node is not the primary, and has done nothing.
+    pub(crate) async fn answer_forwarded(&self, request: HttpRequest) -> Option<HttpResponse> {
+        self.forwarder.get().filter(|forwarder| forwarder.is_primary())?;
+        let interface = request.peer.interface.clone();
+        let form = self.error_form(&request.uri, &request.headers);
+        match self.dispatch(request).await {
+            Err(error) if error.code == NO_PRIMARY => None,
+            outcome => Some(self.finish(&interface, form, outcome)),
+        }
+    }
+
+    /// Fetches the keys of token issuers, and returns the last transaction; `None` if this node is not the primary.
+    pub(crate) async fn fetch_keys_for_others(&self, issuers: &[String]) -> Option<TxId> {
+        self.forwarder.get().filter(|forwarder| forwarder.is_primary())?;
+        let service = &self.context.service;
+        service.wanted_keys().fetched(issuers).await;
+        Some(service.committed().state.tx_id())
+    }
+
+    /// Ends all event streams once `stopping` holds `true`.
+    pub(crate) fn end_streams_with(&self, stopping: watch::Receiver<bool>) {
+        self.context.streams.end_with(stopping);
+    }
+
+    /// Builds the response, and that to an error in this form.
+    fn finish(&self, interface: &HttpInterface, form: ErrorForm, outcome: Result<Dispatched>) -> HttpResponse {
+        let outcome = outcome.and_then(|dispatched| match dispatched {
+            Dispatched::Reply(reply, writes) => self.respond(interface, reply, writes),
+            Dispatched::Response(response) => Ok(response),
+            Dispatched::Stream(events) => Ok(stream(events)),
+        });
+        outcome.unwrap_or_else(|error| refuse_in(interface, &error, form))
+    }
+
+    /// Answers as one of several nodes. Requests that need the primary follow it, also if it changes in the meantime.
+    async fn dispatch_in_group(&self, forwarder: &Forwarder, request: HttpRequest) -> Result<Dispatched> {
+        let (actor, path) = Actor::of(request.uri.path());
+        let found = self.table.find(actor, RouteMethod::of(&request.method), path);
+        let route = match found {
+            RouteMatch::Route(route, _) if route.needs_primary() => route,
+            _ => {
+                forwarder.catch_up(&request.headers).await?;
+                return self.dispatch(request).await;
+            }
+        };
+        self.check_operator(route, &request.peer.interface)?;
+        let mut search = forwarder.search();
+        loop {
+            let may_redirect = !key_broker::is_key_broker(route.path);
+            if let Forwarded::Answered(response) = forwarder.forward(&request, may_redirect, &mut search).await? {
+                return Ok(Dispatched::Response(response));
+            }
+            match self.dispatch(request.clone()).await {
+                Err(error) if error.code == NO_PRIMARY => search.go_on(error).await?,
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn dispatch(&self, request: HttpRequest) -> Result<Dispatched> {
+        let (actor, path) = Actor::of(request.uri.path());
+        let committed = self.context.service.committed();
+        let found = self.table.find(actor, RouteMethod::of(&request.method), path);
+        let served = matches!(&found, RouteMatch::Route(route, _) if route.served_while_closed);
+        if actor == Actor::App && !served && !self.context.is_open(&committed.state) {
+            return Err(ApiError::not_found("FrontendNotOpen", "Frontend is not open."));
+        }
+        match found {
+            RouteMatch::Nothing => Err(unknown_path(path)),
+            RouteMatch::OtherMethods(resource) if request.method == Method::OPTIONS => {
+                let output = Output::no_content().with_header("allow", resource.allow.as_str());
+                Ok(Dispatched::Reply(ApiReply { output, tx_id: None }, false))
+            }
+            RouteMatch::OtherMethods(resource) => Err(method_not_allowed(path, &resource.allow)),
+            RouteMatch::Route(route, params) => {
+                self.check_operator(route, &request.peer.interface)?;
+                let committed = self.with_new_keys(route, &request.headers, committed).await;
+                let credentials = RequestCredentials {
+                    certificate: request.peer.certificate.as_ref(),
+                    headers: &request.headers,
+                };
+                if route.is_closed_by_members_only() && is_outsider(&credentials, &committed.state) {
+                    return Err(for_members_only());
+                }
+                if let routes::RouteHandler::Stream(history) = route.handler {
+                    return self.stream(route, history, params, request).map(Dispatched::Stream);
+                }
+                if let routes::RouteHandler::File(endpoint) = route.handler {
+                    let response = Box::pin(self.file(route, endpoint, params, &committed, request)).await?;
+                    return Ok(Dispatched::Response(response));
+                }
+                let seen = committed.state.tx_id();
+                let reply = self.call(route, params, committed, request).await?;
+                Ok(Dispatched::Reply(complete(reply, actor, seen), route.writes()))
+            }
+        }
+    }
+
+    /// Returns the state to answer from. If the token of a request names a key that is not known, its issuer may have changed its keys:
+    /// then they are fetched first.
+    async fn with_new_keys(
+        &self,
+        route: &ApiRoute,
+        headers: &HeaderMap,
+        committed: Arc<CommittedState>,
+    ) -> Arc<CommittedState> {
+        if !route.policies.contains(&AuthnPolicy::Jwt) || !headers.contains_key(header::AUTHORIZATION) {
+            return committed;
+        }
+        let issuers = authn::jwt::issuers_of_new_key(headers, &committed.state, now());
+        if issuers.is_empty() {
+            return committed;
+        }
+        drop(committed);
+        let service = &self.context.service;
+        let is_backup = |forwarder: &&Forwarder| forwarder.has_others() && !forwarder.is_primary();
+        match self.forwarder.get().filter(is_backup) {
+            Some(forwarder) => Box::pin(forwarder.fetch_keys(&issuers)).await,
+            None => Box::pin(service.wanted_keys().fetched(&issuers)).await,
+        }
+        service.committed()
+    }
+
+    /// Checks that an interface has a route, if that depends on its configuration. The node that is asked checks this, not the
+    /// primary to which it forwards the request.
+    fn check_operator(&self, route: &ApiRoute, interface: &Arc<HttpInterface>) -> Result {
+        let OperatorAccess::Requires(feature) = route.operator_access else {
+            return Ok(());
+        };
+        if Arc::ptr_eq(interface, &self.forwarded) || self.context.enables(&interface.name, feature) {
+            Ok(())
+        } else {
+            Err(unknown_path(route.path))
+        }
+    }
+
+    async fn call(
+        &self,
+        route: &'static ApiRoute,
+        mut params: Vec<(&'static str, String)>,
+        committed: Arc<CommittedState>,
+        request: HttpRequest,
+    ) -> HandlerResult {
+        let query = query(&request);
+        if route.json {
+            check_accept(&request)?;
+        }
+        if let Some(oldest) = route.since {
+            api_version::check(&query, oldest)?;
+        }
+        let committed_id = committed.state.tx_id();
+        let now = now_millis();
+        params.extend(key_broker::header_parameters(route.path, &request.headers));
+        let input = Input {
+            params,
+            query,
+            body: request.body,
+            committed: committed_id,
+            now,
+        };
+        let credentials = RequestCredentials {
+            certificate: request.peer.certificate.as_ref(),
+            headers: &request.headers,
+        };
+        if let AnonymousAccess::Reduced(handler) = route.anonymous
+            && is_outsider(&credentials, &committed.state)
+        {
+            return handler(&self.context, &input);
+        }
+        let authenticate = |state: &State| authn::authenticate(route.policies, &credentials, &mut &*state);
+        match route.handler {
+            routes::RouteHandler::Read(handler) => read(handler, &authenticate(&committed.state)?, &input, &committed),
+            routes::RouteHandler::Node(handler) => handler(&self.context, &input),
+            routes::RouteHandler::Waiting(handler) => {
+                let request = WaitingRequest {
+                    context: &self.context,
+                    caller: authenticate(&committed.state)?,
+                    input: &input,
+                    method: &request.method,
+                    interface: &request.peer.interface,
+                };
+                handler(request).await
+            }
+            // Boxed, so that the future of a read does not carry the size of those that wait. They keep no state that would have to
+            // be freed before the answer is sent.
+            routes::RouteHandler::Write(handler) => {
+                drop(committed);
+                Box::pin(self.write(route, handler, &credentials, &input)).await
+            }
+            routes::RouteHandler::Attested(handler) => {
+                drop(committed);
+                Box::pin(self.attested(route, handler, &credentials, &input)).await
+            }
+            routes::RouteHandler::Signed(kind, SignedBody::Message) => {
+                let content_type = request.headers.get(header::CONTENT_TYPE);
+                let request = signed::GovernanceRequest {
+                    kind,
+                    input,
+                    content_type: content_type.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()),
+                    personal_data: PersonalData::default(),
+                };
+                Box::pin(self.signed(request)).await
+            }
+            routes::RouteHandler::Signed(_, SignedBody::WithPersonalData) => {
+                Box::pin(self.signed(signed::GovernanceRequest::with_personal_data(input)?)).await
+            }
+            routes::RouteHandler::Receipt(format) => {
+                authenticate(&committed.state)?;
+                Box::pin(node::receipt(&self.context, &input, format)).await
+            }
+            routes::RouteHandler::Join(endpoint) => {
+                let certificate = request.peer.certificate.as_ref();
+                Box::pin(node::join(&self.context, endpoint, certificate, &input)).await
+            }
+            // Handled by `dispatch`, since their bodies are sent in pieces.
+            routes::RouteHandler::Stream(_) | routes::RouteHandler::File(_) => Err(unknown_path(route.path)),
+            routes::RouteHandler::History(history) => {
+                let caller = authenticate(&committed.state)?;
+                Box::pin(node::history(&self.context, history, &caller, input)).await
+            }
+            routes::RouteHandler::Ledger(handler) => {
+                let caller = authenticate(&committed.state)?;
+                Box::pin(node::query_ledger(&self.context, handler, &caller, input)).await
+            }
+        }
+    }
+
+    /// Serves a ledger file to members, or to everyone if the configuration says so.
+    async fn file(
+        &self,
+        route: &'static ApiRoute,
+        endpoint: FileEndpoint,
+        params: Vec<(&'static str, String)>,
+        committed: &CommittedState,
+        request: HttpRequest,
+    ) -> Result<HttpResponse> {
+        let credentials = RequestCredentials {
+            certificate: request.peer.certificate.as_ref(),
+            headers: &request.headers,
+        };
+        let is_public = matches!(
+            route.operator_access,
+            OperatorAccess::OpenedBy(feature) if self.context.enables(&request.peer.interface.name, feature)
+        );
+        let policies = if is_public { &[] } else { route.policies };
+        let caller = authn::authenticate(policies, &credentials, &mut &committed.state)?;
+        let input = Input {
+            params,
+            query: query(&request),
+            committed: committed.state.tx_id(),
+            ..Input::default()
+        };
+        node::file(&self.context, endpoint, &caller.id, input, &request).await
+    }
+
+    /// Starts a stream of the writes of a key.
+    fn stream(
+        &self,
+        route: &'static ApiRoute,
+        history: &'static HistoryEndpoint,
+        params: Vec<(&'static str, String)>,
+        request: HttpRequest,
+    ) -> Result<mpsc::Receiver<Bytes>> {
+        let input = Input {
+            params,
+            query: query(&request),
+            ..Input::default()
+        };
+        let subscriber = Subscriber {
+            policies: route.policies,
+            certificate: request.peer.certificate.clone(),
+            headers: request.headers,
+            interface: request.peer.interface.clone(),
+        };
+        self.context
+            .streams
+            .follow(&self.context.service, history, subscriber, input)
+    }
+
+    /// Authenticates in the transaction itself, so that it is run again if the caller's certificate is removed
+    /// concurrently. Whether members must confirm a restart is decided there too, and not by the handler, which audits repeat.
+    async fn write(
+        &self,
+        route: &ApiRoute,
+        handler: TxHandler,
+        credentials: &RequestCredentials<'_>,
+        input: &Input,
+    ) -> HandlerResult {
+        let run = |tx: &mut Tx| {
+            let caller = authn::authenticate(route.policies, credentials, tx)?;
+            if route.awaits_members(&caller) {
+                resume::check(tx)?;
+            }
+            admission::check_public(&input.body)?;
+            handler(tx, &caller, input)
+        };
+        let answer = self.context.service.write(run).await?;
+        Ok(answer.into())
+    }
+
+    /// As [`Self::write`], for handlers that need evidence verified or keys generated.
+    async fn attested(
+        &self,
+        route: &ApiRoute,
+        handler: AttestedHandler,
+        credentials: &RequestCredentials<'_>,
+        input: &Input,
+    ) -> HandlerResult {
+        let run = |tx: &mut Tx, attested: &mut AttestedContext| {
+            let caller = authn::authenticate(route.policies, credentials, tx)?;
+            if route.awaits_members(&caller) {
+                resume::check(tx)?;
+            }
+            handler(tx, &caller, input, attested)
+        };
+        let answer = self.context.service.attend(run).await?;
+        Ok(answer.into())
+    }
+
+    /// Builds the response. The response to a write is sent even if too many others are unread: refusing it would not
+    /// undo the write.
+    fn respond(&self, interface: &HttpInterface, reply: ApiReply, writes: bool) -> Result<HttpResponse> {
+        let ApiReply { output, tx_id } = reply;
+        let tx_id = tx_id.filter(|_| (200..300).contains(&output.status));
+        if writes {
+            return Ok(respond(output, tx_id));
+        }
+        let counters = self.context.service.counters();
+        respond_within(interface, output, tx_id).inspect_err(|_| counters.refused(RefusalReason::Answer))
+    }
+
+    async fn signed(&self, request: signed::GovernanceRequest) -> HandlerResult {
+        envelope::check_critical(&request.input.body)?;
+        let answer = self.context.service.govern(request).await?;
+        Ok(answer.into())
+    }
+}
+
+fn table() -> RouteTable {
+    let routes: Vec<_> = routes::all().collect();
+    RouteTable::new(routes.into_iter())
+}
+
+/// Returns whether members-only governance is on and the caller is neither a member nor a registered user. A valid token is not
+/// enough, because a trusted issuer also serves people who have nothing to do with the consortium.
+fn is_outsider(credentials: &RequestCredentials<'_>, state: &State) -> bool {
+    is_for_members_only(state)
+        && authn::authenticate(routes::AUTHENTICATED, credentials, &mut &*state)
+            .and_then(|caller| application::authorise(&mut Tx::new(state.clone()), &caller))
+            .is_err()
+}
+
+/// 401 `SignInNeeded`
+fn for_members_only() -> ApiError {
+    let message = "This service uses members-only governance. Sign in as a member or registered user, with a client certificate or a token.";
+    ApiError::new(401, "SignInNeeded", message)
+}
+
+/// The outcome of a request.
+enum Dispatched {
+    /// A reply, and whether the request may have changed something.
+    Reply(ApiReply, bool),
+    /// A complete response: a file, or a redirect to one.
+    Response(HttpResponse),
+    /// A stream of server-sent events.
+    Stream(mpsc::Receiver<Bytes>),
+}
+
+fn query(request: &HttpRequest) -> Query {
+    Query::parse(request.uri.query().unwrap_or_default())
+}
+
+impl HttpHandler for Dispatcher {
+    fn error_form(&self, uri: &Uri, headers: &HeaderMap) -> ErrorForm {
+        let (_, path) = Actor::of(uri.path());
+        if key_broker::is_key_broker(path) {
+            return key_broker::ERRORS;
+        }
+        routes::statements::error_form(path, headers).unwrap_or(ErrorForm::JSON)
+    }
+
+    async fn answer(&self, request: HttpRequest) -> HttpResponse {
+        let actor = Actor::of(request.uri.path()).0;
+        let started = Instant::now();
+        let interface = request.peer.interface.clone();
+        let form = self.error_form(&request.uri, &request.headers);
+        let outcome = match self.forwarder.get().filter(|forwarder| forwarder.has_others()) {
+            Some(forwarder) => Box::pin(self.dispatch_in_group(forwarder, request)).await,
+            None => self.dispatch(request).await,
+        };
+        let response = self.finish(&interface, form, outcome);
+        self.context
+            .service
+            .counters()
+            .request(actor, response.status().as_u16(), started);
+        response
+    }
+}
+
+fn read(handler: TxHandler, caller: &Caller, input: &Input, committed: &CommittedState) -> HandlerResult {
+    let mut tx = Tx::new(committed.state.clone());
+    // The transaction is never submitted, so its read set is not needed.
+    tx.require_exact_base();
+    Ok(ApiReply {
+        output: handler(&mut tx, caller, input)?,
+        tx_id: Some(committed.state.tx_id()),
+    })
+}
+
+/// Names a transaction in every response of the application, as the reference does: it finds the endpoint in a
+/// transaction.
+fn complete(mut reply: ApiReply, actor: Actor, seen: TxId) -> ApiReply {
+    if actor == Actor::App && reply.tx_id.is_none() {
+        reply.tx_id = Some(seen);
+    }
+    reply
+}
+
+fn check_accept(request: &HttpRequest) -> Result {
+    let Some(accept) = request.headers.get(header::ACCEPT) else {
+        return Ok(());
+    };
+    let accept = String::from_utf8_lossy(accept.as_bytes());
+    let kind = |one: &str| one.split(';').next().unwrap_or_default().trim().to_owned();
+    let is_json = |one: &str| matches!(kind(one).as_str(), "application/json" | "application/*" | "*/*");
+    if accept.split(',').any(is_json) {
+        return Ok(());
+    }
+    let text =
+        format!("No supported content type in accept header: {accept}\nOnly application/json is currently supported");
+    Err(ApiError::new(406, "UnsupportedContentType", text))
+}
+
+fn unknown_path(path: &str) -> ApiError {
+    ApiError::not_found("ResourceNotFound", format!("Unknown path: {path}."))
+}
+
+fn method_not_allowed(path: &str, allow: &str) -> ApiError {
+    let text = format!("Allowed methods for '{path}' are: {allow}.");
+    ApiError::new(405, "UnsupportedHttpVerb", text).with_header("allow", allow)
+}
+
+#[cfg(test)]
+mod tests;

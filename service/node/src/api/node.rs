@@ -1,0 +1,488 @@
+//! Endpoints that read the state of the node: `/node`, those that every actor has, and some of `/gov` and `/app`.
+
+mod files;
+mod ledger;
+mod network;
+mod process;
+pub(crate) mod statements;
+
+use std::future::ready;
+
+use ::ledger::tables;
+use application::Application;
+use base64::prelude::*;
+use governance::service::{GovernedTransaction, Service};
+use handler::{ApiError, Body, Input, Output, Result};
+use http::Method;
+use kv::{Tx, TxId, UNIT_KEY};
+use protocol::JsonFields;
+use sandbox::RuntimeLimits;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value};
+
+pub(crate) use self::{
+    files::{DOWNLOADS, Downloads, FileEndpoint, file},
+    ledger::{ReceiptFormat, history, query_ledger, receipt},
+    network::{config, consensus, network, node, node_primary, node_self, nodes, removable_nodes},
+    process::{jwt_refresh, memory, metrics, recoveries, self_signed_certificate, state, version},
+};
+use super::{
+    authn::Actor,
+    context::{ApiReply, HandlerResult, NodeContext, json, not_found, with_tx_id, without_tx_id},
+    routes::{Answering, WaitingRequest},
+};
+use crate::{
+    cluster::{directory, primary},
+    info::APPLICATION_NAME,
+};
+pub(crate) use network::{JoinEndpoint, join};
+pub(crate) use process::{public_recoveries, public_witnesses, resumed, witnesses};
+
+const CODE: &str = "InvalidQueryParameterValue";
+
+/// A nonce for attestation evidence.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Nonce {
+    /// The nonce in padded base64.
+    #[schemars(extend("format" = "byte"))]
+    nonce: String,
+}
+
+/// `GET /app/nonce` (D28)
+pub(crate) fn nonce(context: &NodeContext, _: &Input) -> HandlerResult<Nonce> {
+    let nonce = BASE64_STANDARD.encode(context.service.nonce()?);
+    without_tx_id(json(&Nonce { nonce }))
+}
+
+/// `GET /app/version`
+pub(crate) fn app_version(context: &NodeContext, _: &Input) -> HandlerResult<Application> {
+    let node = context.service.node();
+    without_tx_id(application::app_version(&Application {
+        name: APPLICATION_NAME.into(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        build_digest: node.build_digest.clone(),
+        node_measurement: node.quote.measurement.clone(),
+    })?)
+}
+
+/// An OpenAPI description.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Interface {
+    openapi: String,
+    paths: Map<String, Value>,
+}
+
+/// `GET /app/api`
+pub(crate) fn app_interface(context: &NodeContext, _: &Input) -> HandlerResult<Interface> {
+    interface(context, Actor::App)
+}
+
+/// `GET /gov/api`
+pub(crate) fn gov_interface(context: &NodeContext, _: &Input) -> HandlerResult<Interface> {
+    interface(context, Actor::Gov)
+}
+
+/// `GET /node/api`
+pub(crate) fn node_interface(context: &NodeContext, _: &Input) -> HandlerResult<Interface> {
+    interface(context, Actor::Node)
+}
+
+fn interface(context: &NodeContext, actor: Actor) -> HandlerResult<Interface> {
+    without_tx_id(Output::with_json(context.document(actor).to_owned()))
+}
+
+/// `GET /gov/service/info`
+pub(crate) fn service_info(context: &NodeContext, _: &Input) -> HandlerResult<Service> {
+    let mut tx = context.committed_tx();
+    let history = context.service.view_history();
+    let view_of = |seqno| {
+        history
+            .iter()
+            .rev()
+            .find(|first| first.seqno <= seqno)
+            .map(|first| first.view)
+    };
+    let output = governance::service::info(&mut tx, &view_of)?;
+    with_tx_id(output, &tx)
+}
+
+/// `GET /gov/members/proposals`
+pub(crate) fn all_proposals(request: WaitingRequest<'_>) -> Answering<'_> {
+    Box::pin(async move {
+        let context = request.context;
+        let (text, tx) = context.proposals.list(|| context.service.state()).await?;
+        with_tx_id(
+            Output::new(200, Body::Raw(text)).with_header("content-type", "application/json"),
+            &tx,
+        )
+    })
+}
+
+/// `GET /gov/members/proposals/{proposalId}/effect`: the effect that an open proposal would have.
+pub(crate) fn preview_proposal(request: WaitingRequest<'_>) -> Answering<'_> {
+    Box::pin(async move {
+        let proposal = request.input.param("proposalId");
+        let preview = request.context.service.preview(&request.caller.id, proposal);
+        preview.await.map(ApiReply::from)
+    })
+}
+
+/// `POST /node/snapshot:create`: has a snapshot written after the next signature.
+pub(crate) fn create_snapshot(request: WaitingRequest<'_>) -> Answering<'_> {
+    Box::pin(async move { request.context.service.request_snapshot().await.map(ApiReply::from) })
+}
+
+/// `GET /node/service/configuration`
+pub(crate) fn service_configuration(context: &NodeContext, _: &Input) -> HandlerResult<Map<String, Value>> {
+    let mut tx = context.committed_tx();
+    let stored = tx.get(tables::SERVICE_CONFIG, &kv::UNIT_KEY);
+    let stored = stored.ok_or_else(|| not_found("Service configuration not found."))?;
+    with_tx_id(Output::with_json(String::from_utf8_lossy(&stored).into_owned()), &tx)
+}
+
+/// The service identity from before the most recent recovery.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct PreviousIdentity {
+    /// The previous service certificate, PEM-encoded.
+    previous_service_identity: String,
+}
+
+/// `GET /node/service/previous_identity`
+pub(crate) fn previous_identity(context: &NodeContext, _: &Input) -> HandlerResult<PreviousIdentity> {
+    let mut tx = context.committed_tx();
+    let stored = tx.get(tables::SERVICE_PREVIOUS_SERVICE_IDENTITY, &kv::UNIT_KEY);
+    let stored = stored.and_then(|stored| serde_json::from_slice(&stored).ok());
+    let missing = || not_found("This service is not a recovery of a previous service.");
+    let previous_service_identity = stored.ok_or_else(missing)?;
+    with_tx_id(
+        json(&PreviousIdentity {
+            previous_service_identity,
+        }),
+        &tx,
+    )
+}
+
+/// `GET` and `HEAD /node/primary`: succeeds on the primary. On another node, `HEAD` is redirected to the interface of the
+/// primary with the same name.
+pub(crate) fn primary(request: WaitingRequest<'_>) -> Answering<'_> {
+    Box::pin(ready(find_primary(&request)))
+}
+
+fn find_primary(request: &WaitingRequest<'_>) -> HandlerResult {
+    let service = &request.context.service;
+    if primary::is_own(service) {
+        return without_tx_id(Output::empty());
+    }
+    if request.method != Method::HEAD {
+        return Err(not_found("Node is not primary"));
+    }
+    let address = primary::address(service, &request.interface.name).ok_or_else(network::primary_unknown)?;
+    without_tx_id(Output::new(308, Body::Empty).with_header("location", format!("https://{address}/node/primary")))
+}
+
+/// `GET /node/backup`
+pub(crate) fn backup(context: &NodeContext, _: &Input) -> HandlerResult {
+    if primary::is_own(&context.service) {
+        Err(not_found("Node is not backup"))
+    } else {
+        without_tx_id(Output::empty())
+    }
+}
+
+/// `GET /node/ready/app`
+pub(crate) fn ready_app(context: &NodeContext, _: &Input) -> HandlerResult {
+    readiness(context.is_open(&context.service.committed().state) && primary::answers(&context.service))
+}
+
+/// `GET /node/ready/gov`: governance is served as soon as there is a primary.
+pub(crate) fn ready_gov(context: &NodeContext, _: &Input) -> HandlerResult {
+    readiness(primary::answers(&context.service))
+}
+
+fn readiness(is_ready: bool) -> HandlerResult {
+    without_tx_id(Output::new(if is_ready { 204 } else { 503 }, Body::Empty))
+}
+
+// Evidence.
+
+/// A node's attestation evidence.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Quote {
+    #[schemars(with = "String")]
+    endorsements: Value,
+    #[schemars(with = "String")]
+    format: Value,
+    /// The hex-encoded launch measurement.
+    measurement: String,
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    node_id: String,
+    /// The nonce in padded base64.
+    #[schemars(with = "String", extend("format" = "byte"))]
+    raw: Value,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    uvm_endorsements: Option<Value>,
+}
+
+/// The evidence of all trusted nodes.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Quotes {
+    quotes: Vec<Quote>,
+}
+
+/// The evidence of all trusted nodes.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Attestations {
+    attestations: Vec<Quote>,
+}
+
+/// `GET /node/quotes`
+pub(crate) fn quotes(context: &NodeContext, _: &Input) -> HandlerResult<Quotes> {
+    let tx = context.committed_tx();
+    let quotes = all_evidence(&tx);
+    with_tx_id(json(&Quotes { quotes }), &tx)
+}
+
+/// `GET /node/attestations`
+pub(crate) fn attestations(context: &NodeContext, _: &Input) -> HandlerResult<Attestations> {
+    let tx = context.committed_tx();
+    let attestations = all_evidence(&tx);
+    with_tx_id(json(&Attestations { attestations }), &tx)
+}
+
+/// `GET /node/quotes/self` and `GET /node/attestations/self`
+pub(crate) fn quote_self(context: &NodeContext, _: &Input) -> HandlerResult<Quote> {
+    let tx = context.committed_tx();
+    let id = &context.service.node().node_id;
+    let record = directory::record(tx.base(), id).ok_or_else(|| not_found("Could not find node quote."))?;
+    with_tx_id(json(&describe_evidence(id, &record)), &tx)
+}
+
+fn all_evidence(tx: &Tx) -> Vec<Quote> {
+    let trusted = directory::trusted(tx.base());
+    trusted.map(|(id, record)| describe_evidence(&id, &record)).collect()
+}
+
+/// Converts the evidence in a node's record to the members of this endpoint.
+fn describe_evidence(id: &str, record: &Value) -> Quote {
+    let info = record.get("quote_info").cloned().unwrap_or_default();
+    let field = |name: &str| info.get(name).cloned().unwrap_or_default();
+    Quote {
+        endorsements: field("endorsements"),
+        format: field("format"),
+        measurement: measurement(&info).unwrap_or_default(),
+        node_id: id.to_owned(),
+        raw: field("quote"),
+        uvm_endorsements: info.get("uvm_endorsements").cloned(),
+    }
+}
+
+/// Reads the launch measurement from the evidence itself, in hexadecimal.
+fn measurement(info: &Value) -> Option<String> {
+    let raw = BASE64_STANDARD.decode(info.text("quote")?).ok()?;
+    match info.text("format")? {
+        "Insecure_Virtual" => {
+            let evidence: Value = serde_json::from_slice(&raw).ok()?;
+            Some(hex::encode(evidence.text("measurement")?))
+        }
+        // SEV-SNP ABI, attestation report: MEASUREMENT, 48 bytes at 0x90.
+        "AMD_SEV_SNP_v1" => raw.get(0x90..0x90 + 48).map(hex::encode),
+        _ => None,
+    }
+}
+
+// Features of the reference that this node does not have. The endpoints respond like a reference node without any data.
+
+/// The resource limits for scripts, using CCF's field names.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ScriptLimits {
+    bytecode_size: u64,
+    bytecode_used: bool,
+    max_cached_interpreters: u64,
+    /// The time limit, in milliseconds.
+    max_execution_time: u64,
+    /// The heap limit, in bytes.
+    max_heap_size: usize,
+    /// The heap limit, in bytes.
+    max_stack_size: usize,
+}
+
+/// `GET /node/js_metrics`: scripts are compiled for each call, and interpreters are not cached.
+pub(crate) fn js_metrics(context: &NodeContext, _: &Input) -> HandlerResult<ScriptLimits> {
+    let tx = context.committed_tx();
+    let stored = tx.base().get(tables::JS_RUNTIME_OPTIONS, &UNIT_KEY);
+    let stored = stored
+        .and_then(|stored| serde_json::from_slice::<Value>(&stored.value).ok())
+        .unwrap_or_default();
+    let asked = |name: &str| stored.number(name).unwrap_or_default();
+    let heap = asked("max_heap_bytes");
+    let stack = asked("max_stack_bytes");
+    let time = asked("max_execution_time_ms");
+    let limits = RuntimeLimits::clamped(heap, stack, time);
+    let limits = ScriptLimits {
+        bytecode_size: 0,
+        bytecode_used: false,
+        max_cached_interpreters: 0,
+        max_execution_time: u64::try_from(limits.time().as_millis()).unwrap_or(u64::MAX),
+        max_heap_size: limits.heap_bytes(),
+        max_stack_size: limits.stack_bytes(),
+    };
+    with_tx_id(json(&limits), &tx)
+}
+
+/// `GET /node/index/strategies`: indexes are updated with each commit, not by asynchronous strategies.
+pub(crate) fn index_strategies(_: &NodeContext, _: &Input) -> HandlerResult<Vec<Value>> {
+    without_tx_id(json(&Vec::new()))
+}
+
+/// `DELETE /node/network/nodes/{node_id}`
+pub(crate) fn remove_node(tx: &mut Tx, _: &handler::Caller, input: &Input) -> Result<Output<bool>> {
+    governance::nodes::remove(tx, input.param("node_id"))
+}
+
+// Transactions.
+
+/// The status of a transaction.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Transaction {
+    #[schemars(extend("enum" = ["Unknown", "Pending", "Committed", "Invalid"]))]
+    status: &'static str,
+    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
+    transaction_id: String,
+}
+
+/// `GET /{actor}/tx?transaction_id=`
+pub(crate) fn transaction_status(context: &NodeContext, input: &Input) -> HandlerResult<Transaction> {
+    let Some(text) = input.query.get("transaction_id") else {
+        return Err(ApiError::bad_request(CODE, "Missing query parameter 'transaction_id'"));
+    };
+    let id: TxId = text.parse().map_err(|_| {
+        let message = format!(
+            "The value '{text}' passed as query parameter 'transaction_id' could not be converted to a valid \
+             Transaction ID."
+        );
+        ApiError::bad_request(CODE, message)
+    })?;
+    without_tx_id(json(&Transaction {
+        status: ledger::status_name(context.service.tx_status(id)),
+        transaction_id: id.to_string(),
+    }))
+}
+
+/// The last committed transaction.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Committed {
+    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
+    transaction_id: String,
+    /// The first transaction of each view.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    view_history: Option<Vec<String>>,
+}
+
+/// `GET /{actor}/commit?view_history=&view_history_since=`
+pub(crate) fn commit(context: &NodeContext, input: &Input) -> HandlerResult<Committed> {
+    let committed = context.service.committed().state.tx_id();
+    let view_history = requested_history(input, committed.view)?.map(|since| {
+        let history = context.service.view_history();
+        let wanted = history.iter().filter(|first| first.view >= since);
+        wanted.map(TxId::to_string).collect()
+    });
+    without_tx_id(json(&Committed {
+        transaction_id: committed.to_string(),
+        view_history,
+    }))
+}
+
+/// Returns the first view of the requested history; `None` if none is requested.
+fn requested_history(input: &Input, current: u64) -> Result<Option<u64>> {
+    let wrong = |name: &str, text: &str| {
+        ApiError::bad_request(CODE, format!("Unable to parse value '{text}' in parameter '{name}'"))
+    };
+    if let Some(text) = input.query.get("view_history_since") {
+        let view = text.parse::<u64>().map_err(|_| wrong("view_history_since", text))?;
+        if !(1..=current).contains(&view) {
+            let message = format!("Invalid value for 'view_history_since': {view} is not between 1 and {current}.");
+            return Err(ApiError::bad_request(CODE, message));
+        }
+        return Ok(Some(view));
+    }
+    match input.query.get("view_history") {
+        None | Some("false") => Ok(None),
+        Some("true") => Ok(Some(1)),
+        Some(text) => Err(wrong("view_history", text)),
+    }
+}
+
+/// `GET /gov/service/transactions/{transactionId}`
+pub(crate) fn transaction(context: &NodeContext, input: &Input) -> HandlerResult<GovernedTransaction> {
+    let status = |id| ledger::status_name(context.service.tx_status(id));
+    without_tx_id(governance::service::transaction(input.param("transactionId"), &status)?)
+}
+
+/// `GET /gov/service/transactions/commit`
+pub(crate) fn transaction_commit(_: &NodeContext, input: &Input) -> HandlerResult<GovernedTransaction> {
+    without_tx_id(governance::service::transaction_commit(input.committed))
+}
+
+#[cfg(test)]
+mod tests {
+    use handler::Query;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn measurements_are_read_from_the_evidence() {
+        let info = |format: &str, raw: &[u8]| json!({"format": format, "quote": BASE64_STANDARD.encode(raw)});
+        let virtual_evidence = json!({"measurement": "ab"}).to_string();
+        assert_eq!(
+            measurement(&info("Insecure_Virtual", virtual_evidence.as_bytes())),
+            Some("6162".into())
+        );
+        let mut report = vec![0; 0x4a0];
+        report[0x90] = 7;
+        assert!(
+            measurement(&info("AMD_SEV_SNP_v1", &report))
+                .unwrap()
+                .starts_with("0700")
+        );
+        assert_eq!(measurement(&info("AMD_SEV_SNP_v1", b"short")), None);
+    }
+
+    #[test]
+    fn quotes_have_the_recorded_members() {
+        let record = json!({"quote_info": {"endorsements": "", "format": "Insecure_Virtual", "quote": "e30="}});
+        let names = |quote: &Quote| json!(quote).as_object().unwrap().keys().cloned().collect::<Vec<_>>();
+        assert_eq!(
+            names(&describe_evidence("n", &record)),
+            ["endorsements", "format", "measurement", "node_id", "raw"]
+        );
+    }
+
+    fn wanted(raw: &str) -> Result<Option<u64>, ApiError> {
+        requested_history(
+            &Input {
+                query: Query::parse(raw),
+                ..Input::default()
+            },
+            4,
+        )
+    }
+
+    #[test]
+    fn view_history_is_returned_on_request() {
+        assert_eq!(wanted(""), Ok(None));
+        assert_eq!(wanted("view_history=false"), Ok(None));
+        assert_eq!(wanted("view_history=true"), Ok(Some(1)));
+        assert_eq!(wanted("view_history_since=4"), Ok(Some(4)));
+        for bad in [
+            "view_history=1",
+            "view_history_since=0",
+            "view_history_since=5",
+            "view_history_since=x",
+        ] {
+            assert_eq!(wanted(bad).unwrap_err().code, CODE, "{bad}");
+        }
+    }
+}

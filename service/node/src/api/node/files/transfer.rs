@@ -1,0 +1,188 @@
+//! Sends files in pieces, so that memory does not depend on their size.
+
+use std::{fs::File, ops::Range, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use crypto::{Digest, Hasher};
+use handler::{ApiError, Output, Result};
+use limiter::{Exceeded, Limit, Limiter, Permit};
+use tokio::sync::mpsc;
+
+use crate::server::http::{HttpResponse, respond, respond_in_pieces};
+
+/// Bytes that are read and sent at a time.
+const PIECE: u64 = 256 << 10;
+/// Timeout for sending a piece to a client that does not read.
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Downloads in progress. Each holds a few pieces in memory.
+pub(crate) const DOWNLOADS: Limit = Limit::slots("ledger file downloads", 32).per_caller(4).retry_after(10);
+
+/// Admits downloads.
+pub(crate) struct Downloads(Limiter);
+
+impl Default for Downloads {
+    fn default() -> Self {
+        Self(Limiter::new(DOWNLOADS))
+    }
+}
+
+impl Downloads {
+    /// Admits a download of a member, or of a caller without an id.
+    pub(super) fn admit(&self, caller: &str) -> Result<Permit, Exceeded> {
+        if caller.is_empty() {
+            self.0.admit()
+        } else {
+            self.0.admit_caller(caller)
+        }
+    }
+}
+
+/// An open file.
+pub(super) struct Source {
+    file: File,
+    /// Number of bytes to serve.
+    pub(super) length: u64,
+    /// The header that names the file.
+    pub(super) name: (&'static str, String),
+}
+
+impl Source {
+    /// Serves the first bytes of a file.
+    pub(super) fn new(file: File, length: u64, header: &'static str, name: &str) -> Self {
+        Self {
+            file,
+            length,
+            name: (header, name.to_owned()),
+        }
+    }
+
+    /// Serves a whole file.
+    ///
+    /// # Errors
+    /// 500 if its size cannot be read, or is 0.
+    pub(super) fn whole(file: File, header: &'static str, name: &impl ToString) -> Result<Self> {
+        let length = file.metadata().map(|metadata| metadata.len());
+        let name = name.to_string();
+        match length {
+            Ok(length) if length > 0 => Ok(Self::new(file, length, header, &name)),
+            damaged => {
+                tracing::error!(file = name, size = ?damaged, "failed to serve a file");
+                Err(ApiError::internal(format!("This node's copy of {name} is damaged.")))
+            }
+        }
+    }
+
+    /// Computes the SHA-256 digest of a part.
+    ///
+    /// # Errors
+    /// 500 if the file cannot be read.
+    pub(super) fn digest(&self, part: Range<u64>) -> Result<Digest> {
+        let mut hasher = Hasher::default();
+        for piece in pieces(part) {
+            let piece = read(&self.file, piece);
+            let piece = piece.map_err(|why| self.unreadable(&why))?;
+            hasher.update(&piece);
+        }
+        Ok(hasher.finish())
+    }
+
+    fn unreadable(&self, why: &std::io::Error) -> ApiError {
+        let (_, name) = &self.name;
+        tracing::error!(file = name, error = %why, "failed to read a file to the end");
+        ApiError::internal(format!("This node cannot read its copy of {name}."))
+    }
+}
+
+/// Splits a range into pieces.
+fn pieces(range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+    let end = range.end;
+    std::iter::successors(Some(range.start), |at| Some(at + PIECE))
+        .take_while(move |at| *at < end)
+        .map(move |at| at..end.min(at + PIECE))
+}
+
+fn read(file: &File, range: Range<u64>) -> std::io::Result<Bytes> {
+    let mut piece = vec![0; usize::try_from(range.end - range.start).unwrap_or_default()];
+    file.read_exact_at(&mut piece, range.start)?;
+    Ok(piece.into())
+}
+
+/// A response with a part of a file.
+pub(super) struct Transfer {
+    /// Status and headers.
+    pub(super) output: Output,
+    pub(super) source: Source,
+    pub(super) part: Range<u64>,
+    /// Whether the content is sent, and not only described.
+    pub(super) has_body: bool,
+}
+
+impl Transfer {
+    /// Builds the response. It holds the permit until it is sent.
+    pub(super) fn respond(self, permit: Option<Permit>) -> HttpResponse {
+        let length = self.part.end - self.part.start;
+        if self.output.status == 304 {
+            let mut response = respond(self.output, None);
+            response.headers_mut().remove(http::header::CONTENT_LENGTH);
+            return response;
+        }
+        if !self.has_body {
+            return respond_in_pieces(self.output, length, None);
+        }
+        let (sender, receiver) = mpsc::channel(1);
+        tokio::spawn(async move {
+            let _held = permit;
+            send(self.source, self.part, sender).await;
+        });
+        respond_in_pieces(self.output, length, Some(receiver))
+    }
+}
+
+/// Sends a part. If that fails, the body ends before its announced length, which clients notice.
+async fn send(source: Source, part: Range<u64>, sender: mpsc::Sender<Bytes>) {
+    let source = Arc::new(source);
+    for piece in pieces(part) {
+        let reading = source.clone();
+        let read = tokio::task::spawn_blocking(move || read(&reading.file, piece)).await;
+        let sent = match read {
+            Ok(Ok(bytes)) => sender.send_timeout(bytes, SEND_TIMEOUT).await.is_ok(),
+            Ok(Err(why)) => {
+                source.unreadable(&why);
+                false
+            }
+            Err(_) => false,
+        };
+        if !sent {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pieces_cover_a_range() {
+        assert_eq!(pieces(3..3).count(), 0);
+        assert_eq!(pieces(3..4).next(), Some(3..4));
+        let end = 2 * PIECE + 10;
+        assert_eq!(
+            pieces(5..end).collect::<Vec<_>>(),
+            [5..5 + PIECE, 5 + PIECE..5 + 2 * PIECE, 5 + 2 * PIECE..end]
+        );
+    }
+
+    #[test]
+    fn downloads_are_bounded() {
+        let downloads = Downloads::default();
+        let of_one: Vec<_> = (0..4).map(|_| downloads.admit("a").unwrap()).collect();
+        let refused = ApiError::from(downloads.admit("a").unwrap_err());
+        assert_eq!((refused.status, refused.code), (503, "TooManyPendingTransactions"));
+        let others: Vec<_> = (4..DOWNLOADS.slots).map(|_| downloads.admit("").unwrap()).collect();
+        assert!(downloads.admit("b").is_err());
+        drop((of_one, others));
+        downloads.admit("b").unwrap();
+    }
+}

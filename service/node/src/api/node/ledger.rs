@@ -1,0 +1,302 @@
+//! Endpoints that read the ledger files.
+
+use application::{
+    history::{HistoryEndpoint, HistoryError, LedgerHandler},
+    statements::REGISTERED_STATEMENT,
+};
+use crypto::{Digest, cose::Sign1};
+use governance::service;
+use handler::{ApiError, Body, Caller, Input, Output, Result};
+use kv::{Tx, TxId, UNIT_KEY};
+use ledger::{
+    receipt::{SERVICE_ENDORSEMENTS, attach_to_cose},
+    signature::NodeSignature,
+};
+use replication::{IndexProgress, QueryError, Status};
+
+use crate::{
+    NodeService,
+    api::{
+        context::{ApiReply, HandlerResult, NodeContext},
+        history::{Ledger, Writes},
+    },
+};
+
+/// The forms in which a receipt, or the ledger entry that it covers, is returned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReceiptFormat {
+    /// The receipt as JSON.
+    Json,
+    /// The receipt as a COSE message.
+    Cose,
+    /// The ledger entry, whose digest is in the receipt.
+    Entry,
+    /// The proof that the ledger contains the signature of a receipt. It needs no ledger secret, so it is available during
+    /// a recovery.
+    Continuity,
+    /// The receipt of a signed statement that the transaction has registered, as a COSE message.
+    Registration,
+    /// That statement, with the receipt in its unprotected header.
+    Statement,
+}
+
+/// Content type of receipts and statements.
+const COSE: &str = "application/cose";
+
+/// `GET /{actor}/receipt?transaction_id=`, `GET /{actor}/receipt/cose?transaction_id=`,
+/// `GET /app/receipt/entry?transaction_id=` and `GET /node/service/continuity?transaction_id=`; `GET /app/entries/{entryId}` and
+/// `GET /app/entries/{entryId}/statement`
+pub(crate) async fn receipt(context: &NodeContext, input: &Input, format: ReceiptFormat) -> HandlerResult {
+    let entry = Some(input.param("entryId")).filter(|id| !id.is_empty());
+    let id = transaction_id(entry.or_else(|| input.query.get("transaction_id")))?;
+    Ok(ApiReply {
+        output: receipt_of(context, id, format).await?,
+        tx_id: Some(input.committed),
+    })
+}
+
+/// Returns the name of a status in responses.
+pub(super) fn status_name(status: Status) -> &'static str {
+    match status {
+        Status::Committed => "Committed",
+        Status::Invalid => "Invalid",
+        Status::Pending => "Pending",
+        Status::Unknown => "Unknown",
+    }
+}
+
+/// Parses the id of a transaction in a query.
+pub(super) fn transaction_id(text: Option<&str>) -> Result<TxId> {
+    let id = text.and_then(|text| text.parse().ok());
+    id.ok_or_else(|| ApiError::not_found("TransactionInvalid", "Could not extract Transaction Id"))
+}
+
+/// Returns the receipt of a transaction, or 202 while the ledger is being indexed.
+pub(super) async fn receipt_of(context: &NodeContext, id: TxId, format: ReceiptFormat) -> Result<Output> {
+    if !matches!(format, ReceiptFormat::Entry | ReceiptFormat::Continuity) {
+        check_recovered(context, id)?;
+    }
+    let service = context.service.clone();
+    match context
+        .service
+        .read_files(move || read_receipt(&service, id, format))
+        .await?
+    {
+        Ok(output) => output,
+        Err(QueryError::Indexing(progress)) => Ok(match format {
+            ReceiptFormat::Registration => ask_again(format!("/entries/{id}")),
+            ReceiptFormat::Statement => ask_again(format!("/entries/{id}/statement")),
+            _ => not_yet(progress),
+        }),
+        Err(why) => Err(unavailable(id, &why)),
+    }
+}
+
+/// Refuses receipts of an earlier service identity until its ledger secrets are recovered, since they contain commit
+/// evidence.
+fn check_recovered(context: &NodeContext, id: TxId) -> Result {
+    let state = context.service.state();
+    if context.is_open(&state) || context.service.tx_status(id) != Status::Committed {
+        return Ok(());
+    }
+    let first = service::record(&mut Tx::new(state))?.current_service_create_txid;
+    if first
+        .and_then(|first| first.parse::<TxId>().ok())
+        .is_none_or(|first| id.view >= first.view)
+    {
+        return Ok(());
+    }
+    let text = format!(
+        "Historical transaction {id} is not signed by the current service identity key and cannot be retrieved until \
+         recovery is complete."
+    );
+    Err(ApiError::not_found("TransactionInvalid", text))
+}
+
+fn read_receipt(service: &NodeService, id: TxId, format: ReceiptFormat) -> Result<Result<Output>, QueryError> {
+    let binary = |bytes: Vec<u8>, kind| Output::new(200, Body::Raw(bytes.into())).with_header("content-type", kind);
+    let json = |text: serde_json::Result<String>| {
+        text.map(|text| Output::new(200, Body::Json(text)))
+            .map_err(ApiError::internal)
+    };
+    let replica = service.replica();
+    Ok(match format {
+        ReceiptFormat::Json => {
+            let mut receipt = replica.receipt(id)?;
+            let endorsement = service.endorsements().certificate(&service.committed().state, id.seqno);
+            endorsement.and_then(|endorsement| {
+                receipt.service_endorsements.extend(endorsement);
+                json(serde_json::to_string(&receipt))
+            })
+        }
+        ReceiptFormat::Continuity => json(serde_json::to_string(&replica.continuity(id)?)),
+        ReceiptFormat::Cose => cose_receipt(service, id)?.map(|receipt| binary(receipt, COSE)),
+        ReceiptFormat::Registration | ReceiptFormat::Statement => {
+            let bytes = replica.entry(id)?;
+            let entry = ledger::entry::decode(&bytes)?;
+            let Some(statement) = entry.public.get(REGISTERED_STATEMENT, &UNIT_KEY).flatten() else {
+                let text = format!("Transaction {id} did not register a statement.");
+                return Ok(Err(ApiError::not_found("StatementNotFound", text)));
+            };
+            cose_receipt(service, id)?.and_then(|receipt| {
+                if format == ReceiptFormat::Registration {
+                    return Ok(binary(receipt, COSE));
+                }
+                let transparent =
+                    Sign1::from_bytes(statement).and_then(|statement| statement.with_receipts(&[receipt]));
+                let transparent = transparent.map_err(ApiError::internal);
+                transparent.map(|transparent| binary(transparent, COSE))
+            })
+        }
+        ReceiptFormat::Entry => {
+            let bytes = replica.entry(id)?;
+            let is_public = ledger::entry::decode(&bytes)?.private.is_empty();
+            if is_public {
+                Ok(binary(bytes, "application/octet-stream"))
+            } else {
+                Err(private(id))
+            }
+        }
+    })
+}
+
+/// Returns the COSE receipt of a transaction, with the endorsement of the earlier identity that signed it.
+fn cose_receipt(service: &NodeService, id: TxId) -> Result<Result<Vec<u8>>, QueryError> {
+    let receipt = service.replica().cose_receipt(id)?;
+    let root = |last| signed_root(service, last).map_err(|why| unavailable(id, &why));
+    let endorsement = service
+        .endorsements()
+        .message(&service.committed().state, id.seqno, root);
+    Ok(endorsement.and_then(|endorsement| match endorsement {
+        None => Ok(receipt),
+        Some(endorsement) => attach_to_cose(&receipt, SERVICE_ENDORSEMENTS, &[endorsement]).map_err(ApiError::internal),
+    }))
+}
+
+/// Returns the Merkle root that a signature transaction signed.
+fn signed_root(service: &NodeService, id: TxId) -> Result<Digest, QueryError> {
+    let bytes = service.replica().entry(id)?;
+    let entry = ledger::entry::decode(&bytes)?;
+    let signature = entry.public.get(ledger::tables::SIGNATURES, &UNIT_KEY).flatten();
+    Ok(NodeSignature::from_json(signature.map_or(&[], |signature| signature.as_ref()))?.root()?)
+}
+
+/// Refuses entries with private parts. Members hold shares of the secret that encrypts them, so only the host may have
+/// these entries.
+fn private(id: TxId) -> ApiError {
+    let text = format!(
+        "The ledger entry for transaction {id} is not available because the transaction writes to private tables."
+    );
+    ApiError::new(403, "PrivateTransaction", text)
+}
+
+fn unavailable(id: TxId, why: &QueryError) -> ApiError {
+    let QueryError::NotCommitted(status) = why else {
+        tracing::error!(%id, error = %why, "failed to create a receipt");
+        return ApiError::internal(format!("Failed to create a receipt for transaction {id}: {why}."));
+    };
+    let name = status_name(*status);
+    let text = format!("Only committed transactions can be queried. Transaction {id} is {name}");
+    match status {
+        Status::Invalid => ApiError::not_found("TransactionInvalid", text),
+        _ => ApiError::not_found("TransactionPendingOrUnknown", text).with_header("cache-control", "no-cache"),
+    }
+}
+
+/// Answers a query about the history of one key.
+pub(crate) async fn history(
+    context: &NodeContext,
+    query: &'static HistoryEndpoint,
+    caller: &Caller,
+    input: Input,
+) -> HandlerResult {
+    let writes = Writes::new(context.service.replica().clone(), (query.location)(&input));
+    answer(context, caller, input, move |tx, caller, input| {
+        (query.respond)(tx, caller, input, &writes)
+    })
+    .await
+}
+
+/// Answers a query about any committed transactions.
+pub(crate) async fn query_ledger(
+    context: &NodeContext,
+    handler: LedgerHandler,
+    caller: &Caller,
+    input: Input,
+) -> HandlerResult {
+    let ledger = Ledger(context.service.replica().clone());
+    answer(context, caller, input, move |tx, caller, input| {
+        handler(tx, caller, input, &ledger)
+    })
+    .await
+}
+
+/// Runs a query on the committed state, on a thread that may read files.
+async fn answer(
+    context: &NodeContext,
+    caller: &Caller,
+    input: Input,
+    query: impl FnOnce(&mut Tx, &Caller, &Input) -> Result<Output, HistoryError> + Send + 'static,
+) -> HandlerResult {
+    let state = context.service.state();
+    let tx_id = state.tx_id();
+    let caller = caller.clone();
+    let input = Input {
+        committed: tx_id,
+        ..input
+    };
+    let read = move || query(&mut Tx::new(state), &caller, &input);
+    let output = match context.service.read_files(read).await? {
+        Ok(output) => output,
+        Err(HistoryError::NotIndexed { done, total }) => not_yet(IndexProgress { done, total }),
+        Err(HistoryError::Refused(why)) => return Err(why),
+    };
+    Ok(ApiReply {
+        output,
+        tx_id: Some(tx_id),
+    })
+}
+
+/// The same for clients of a transparency ledger (SCRAPI, registration is running).
+fn ask_again(location: String) -> Output {
+    Output::new(302, Body::Empty)
+        .with_header("location", location)
+        .with_header("retry-after", "1")
+}
+
+/// The response while the ledger is still being indexed (D22).
+fn not_yet(IndexProgress { done, total }: IndexProgress) -> Output {
+    let progress = serde_json::json!({ "indexing": { "done": done, "total": total } });
+    Output::new(202, Body::Json(progress.to_string())).with_header("retry-after", "1")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_are_as_recorded() {
+        let error = unavailable(TxId::new(2, 9), &QueryError::NotCommitted(Status::Unknown));
+        assert_eq!((error.status, error.code), (404, "TransactionPendingOrUnknown"));
+        assert_eq!(
+            error.message,
+            "Only committed transactions can be queried. Transaction 2.9 is Unknown"
+        );
+        assert_eq!(error.headers, [("cache-control", "no-cache".to_owned())]);
+        let error = unavailable(TxId::new(1, 9), &QueryError::NotCommitted(Status::Invalid));
+        assert_eq!((error.code, error.headers.len()), ("TransactionInvalid", 0));
+    }
+
+    #[test]
+    fn d22_an_index_in_progress_is_answered_with_202() {
+        let output = not_yet(IndexProgress { done: 3, total: 9 });
+        assert_eq!(
+            (output.status, &output.headers[..]),
+            (202, &[("retry-after", "1".to_owned())][..])
+        );
+        let Body::Json(text) = output.body else {
+            panic!("not JSON")
+        };
+        assert_eq!(text, r#"{"indexing":{"done":3,"total":9}}"#);
+    }
+}

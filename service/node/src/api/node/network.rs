@@ -1,0 +1,338 @@
+//! The nodes of the service, how they follow the primary, and how further ones join.
+
+use ::ledger::tables;
+use crypto::{Certificate, PublicKey};
+use governance::service::{self, ServiceStatus};
+use handler::{ApiError, Input, Nullable, Result};
+use kv::{State, Tx};
+use protocol::JsonFields;
+use replication::{GroupMember, GroupRole, GroupStatus};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    api::context::{
+        ApiReply, HandlerResult, NodeContext, json, json as json_output, not_found, with_tx_id, without_tx_id,
+    },
+    cluster::{
+        directory::{self, Standing},
+        membership, primary,
+    },
+    execute::admission,
+    server::tls::ClientCertificate,
+    startup::join::protocol::JoinRequest,
+};
+
+/// The service's status and identity.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Network {
+    /// The transaction that created the service or began its most recent recovery.
+    #[schemars(extend("pattern" = "^[0-9]+\\.[0-9]+$"))]
+    current_service_create_txid: Nullable<String>,
+    current_view: u64,
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    primary_id: Nullable<String>,
+    recovery_count: u64,
+    /// The PEM-encoded service certificate.
+    service_certificate: String,
+    /// Data attached by the operator.
+    service_data: Value,
+    service_status: ServiceStatus,
+}
+
+/// `GET /node/network`
+pub(crate) fn network(context: &NodeContext, _: &Input) -> HandlerResult<Network> {
+    let mut tx = context.committed_tx();
+    let record = service::record(&mut tx).map_err(|_| not_found("Service state not available."))?;
+    let network = Network {
+        current_service_create_txid: Nullable(record.current_service_create_txid),
+        current_view: context.service.replica().group().view,
+        primary_id: Nullable(primary::id(&context.service)),
+        recovery_count: record.recovery_count,
+        service_certificate: record.cert,
+        service_data: record.service_data,
+        service_status: record.status,
+    };
+    with_tx_id(json(&network), &tx)
+}
+
+/// A node in the network.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct NetworkNode {
+    /// The last transaction that changed the node's record.
+    last_written: u64,
+    /// Data attached by the operator.
+    node_data: Value,
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    node_id: String,
+    /// Whether the node is the primary.
+    primary: bool,
+    /// The node's addresses, keyed by interface name.
+    #[schemars(with = "Map<String, Value>")]
+    rpc_interfaces: Value,
+    #[schemars(with = "String")]
+    status: Value,
+}
+
+/// The nodes in the network.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct NetworkNodes {
+    nodes: Vec<NetworkNode>,
+}
+
+/// `GET /node/network/nodes?host=&port=&status=`
+pub(crate) fn nodes(context: &NodeContext, input: &Input) -> HandlerResult<NetworkNodes> {
+    let tx = context.committed_tx();
+    let wanted = NodeFilter::of(input)?;
+    let nodes = described(context, &tx, |_, _| true).filter(|node| wanted.matches(node));
+    let nodes = nodes.collect();
+    with_tx_id(json(&NetworkNodes { nodes }), &tx)
+}
+
+/// `GET /node/network/removable_nodes`
+pub(crate) fn removable_nodes(context: &NodeContext, _: &Input) -> HandlerResult<NetworkNodes> {
+    let tx = context.committed_tx();
+    let nodes = described(context, &tx, |_, record| Standing::of(record) == Some(Standing::Left)).collect();
+    with_tx_id(json(&NetworkNodes { nodes }), &tx)
+}
+
+/// `GET /node/network/nodes/{node_id}`
+pub(crate) fn node(context: &NodeContext, input: &Input) -> HandlerResult<NetworkNode> {
+    one(context, input.param("node_id"))
+}
+
+/// `GET /node/network/nodes/self`
+pub(crate) fn node_self(context: &NodeContext, _: &Input) -> HandlerResult<NetworkNode> {
+    one(context, &context.service.node().node_id)
+}
+
+/// `GET /node/network/nodes/primary`
+pub(crate) fn node_primary(context: &NodeContext, _: &Input) -> HandlerResult<NetworkNode> {
+    one(context, &primary::id(&context.service).ok_or_else(primary_unknown)?)
+}
+
+/// The error while no node is the primary, or while this node does not know it.
+pub(crate) fn primary_unknown() -> ApiError {
+    ApiError::new(503, "PrimaryNotFound", "Primary unknown").with_header("retry-after", "1")
+}
+
+fn one(context: &NodeContext, id: &str) -> HandlerResult<NetworkNode> {
+    let tx = context.committed_tx();
+    let found = described(context, &tx, |node, _| node == id).next();
+    let node = found.ok_or_else(|| not_found("Node not found"))?;
+    with_tx_id(json(&node), &tx)
+}
+
+/// `GET /node/config`: addresses by node.
+pub(crate) fn config(context: &NodeContext, _: &Input) -> HandlerResult<Map<String, Value>> {
+    without_tx_id(json(&addresses(&context.service.committed().state, |_| true)))
+}
+
+/// `GET /node/consensus`. Acknowledgements, and reasons for which the group of nodes is not changed yet, are known on the
+/// primary only.
+pub(crate) fn consensus(context: &NodeContext, _: &Input) -> HandlerResult<Map<String, Value>> {
+    let committed = context.service.state();
+    let since = committed.changed(tables::NODES_INFO).seqno;
+    let group = context.service.replica().group();
+    let is_alone = group.members.len() <= 1;
+    let votes = |id: &str| {
+        group
+            .members
+            .get(id)
+            .map_or(is_alone && id == group.node_id, |one| one.is_voter)
+    };
+    let voters = addresses(&committed, votes);
+    let mut details = json!({
+        "acks": acknowledgements(&group),
+        "configs": [{ "idx": since, "nodes": voters, "rid": since }],
+        "current_view": group.view,
+        "leadership_state": leadership(group.role),
+        "membership_state": "Active",
+        "primary_id": primary::id(&context.service),
+        "reconfiguration_type": "OneTransaction",
+        "ticking": true,
+    });
+    let learners = addresses(&committed, |id| group.members.get(id).is_some_and(|one| !one.is_voter));
+    let waiting: Vec<String> = membership::waiting(&group, &committed)
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    if let Some(members) = details.as_object_mut() {
+        let more = [
+            ("learners", !learners.is_empty(), json!(learners)),
+            ("waiting", !waiting.is_empty(), json!(waiting)),
+        ];
+        members.extend(
+            more.into_iter()
+                .filter(|(_, is_told, _)| *is_told)
+                .map(|(name, _, value)| (name.into(), value)),
+        );
+        if group.role == GroupRole::Leader && !is_alone {
+            members.insert("has_quorum".into(), group.has_quorum.into());
+        }
+    }
+    without_tx_id(json(&Map::from_iter([("details".to_owned(), details)])))
+}
+
+/// Returns the last answers of the other members to the primary, by node.
+fn acknowledgements(group: &GroupStatus) -> Map<String, Value> {
+    let others = group
+        .members
+        .iter()
+        .filter(|(id, _)| **id != group.node_id && group.role == GroupRole::Leader);
+    let describe = |member: &GroupMember| {
+        let milliseconds = |silence: std::time::Duration| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX);
+        json!({ "lag": member.lag, "last_received_ms": member.last_answer.map(milliseconds) })
+    };
+    others.map(|(id, member)| (id.clone(), describe(member))).collect()
+}
+
+fn leadership(role: GroupRole) -> &'static str {
+    match role {
+        GroupRole::Leader => "Leader",
+        GroupRole::Candidate => "Candidate",
+        GroupRole::Follower | GroupRole::Learner => "Follower",
+    }
+}
+
+/// Returns the node-to-node addresses of some trusted nodes, by node.
+fn addresses(state: &State, is_wanted: impl Fn(&str) -> bool) -> Map<String, Value> {
+    let address = |record: &Value| record.pointer("/node_to_node_interface/published_address").cloned();
+    directory::trusted(state)
+        .filter(|(id, _)| is_wanted(id))
+        .map(|(id, record)| (id, json!({ "address": address(&record) })))
+        .collect()
+}
+
+/// Describes the nodes whose id and record are wanted. A damaged record is shown as empty, so that the other nodes are still listed.
+fn described<'a>(
+    context: &'a NodeContext,
+    tx: &'a Tx,
+    is_wanted: impl Fn(&str, &Value) -> bool + 'a,
+) -> impl Iterator<Item = NetworkNode> + 'a {
+    let primary = primary::id(&context.service);
+    let wanted = directory::records(tx.base()).filter(move |(id, record)| is_wanted(id, record));
+    wanted.map(move |(id, record)| {
+        let stored = tx.base().get(tables::NODES_INFO, id.as_bytes());
+        let field = |name: &str| record.get(name).cloned().unwrap_or_default();
+        NetworkNode {
+            last_written: stored.map_or(0, |stored| stored.written.seqno),
+            node_data: field("node_data"),
+            primary: primary.as_deref() == Some(id.as_str()),
+            node_id: id,
+            rpc_interfaces: field("rpc_interfaces"),
+            status: field("status"),
+        }
+    })
+}
+
+/// The filter of a node list.
+struct NodeFilter<'a> {
+    host: Option<&'a str>,
+    port: Option<&'a str>,
+    status: Option<&'a str>,
+}
+
+impl<'a> NodeFilter<'a> {
+    fn of(input: &'a Input) -> Result<Self> {
+        let status = input.query.get("status");
+        if status.is_some_and(|status| !matches!(status, "Pending" | "Trusted" | "Retired")) {
+            let message = "Query parameter 'status' is not a valid node status. Use Pending, Trusted or Retired.";
+            return Err(ApiError::bad_request("InvalidQueryParameterValue", message));
+        }
+        Ok(Self {
+            host: input.query.get("host"),
+            port: input.query.get("port"),
+            status,
+        })
+    }
+
+    fn matches(&self, node: &NetworkNode) -> bool {
+        let interfaces = node.rpc_interfaces.as_object();
+        let mut interfaces = interfaces.into_iter().flat_map(Map::values);
+        self.status.is_none_or(|wanted| node.status == wanted)
+            && ((self.host.is_none() && self.port.is_none()) || interfaces.any(|interface| self.has_address(interface)))
+    }
+
+    fn has_address(&self, interface: &Value) -> bool {
+        let address = interface.text("published_address").unwrap_or_default();
+        let (host, port) = address.rsplit_once(':').unwrap_or((address, ""));
+        self.host.is_none_or(|wanted| wanted == host) && self.port.is_none_or(|wanted| wanted == port)
+    }
+}
+
+// Nodes that join. They authenticate with their own certificate, which is self-signed.
+
+/// The endpoints of `/node/join`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JoinEndpoint {
+    /// `POST`: asks to join.
+    Request,
+    /// `GET`: returns the status of the node, and the keys of the service once it is trusted.
+    Status,
+}
+
+/// Handles a request of a joining node.
+pub(crate) async fn join(
+    context: &NodeContext,
+    endpoint: JoinEndpoint,
+    certificate: Option<&ClientCertificate>,
+    input: &Input,
+) -> HandlerResult {
+    let key = key(certificate)?;
+    if endpoint == JoinEndpoint::Request {
+        admission::check_public(&input.body)?;
+        context
+            .service
+            .register_node(&key, JoinRequest::parse(&input.body)?)
+            .await?;
+    }
+    let (response, tx_id) = context.service.admission(&key).await?;
+    Ok(ApiReply {
+        output: json_output(&response).untyped(),
+        tx_id: Some(tx_id),
+    })
+}
+
+/// Returns the key that the caller has proven to hold.
+fn key(certificate: Option<&ClientCertificate>) -> Result<PublicKey> {
+    let refused = |why: &str| ApiError::new(401, "InvalidAuthenticationInfo", why);
+    let certificate =
+        certificate.ok_or_else(|| refused("A joining node must present its certificate in the TLS handshake."))?;
+    let key = Certificate::from_der(&certificate.der).and_then(|certificate| certificate.public_key());
+    key.map_err(|why| refused(&format!("The node's certificate cannot be used: {why}.")))
+}
+
+#[cfg(test)]
+mod tests {
+    use handler::Query;
+
+    use super::*;
+
+    #[test]
+    fn nodes_are_filtered_by_address_and_status() {
+        let node = NetworkNode {
+            last_written: 1,
+            node_data: Value::Null,
+            node_id: "ab".into(),
+            primary: true,
+            rpc_interfaces: json!({"a": {"published_address": "h:1"}, "b": {"published_address": "i:2"}}),
+            status: "Trusted".into(),
+        };
+        let takes = |raw: &str| {
+            NodeFilter::of(&Input {
+                query: Query::parse(raw),
+                ..Input::default()
+            })
+            .map(|wanted| wanted.matches(&node))
+        };
+        for yes in ["", "host=h", "port=2", "host=i&port=2", "status=Trusted&host=h"] {
+            assert_eq!(takes(yes), Ok(true), "{yes}");
+        }
+        for no in ["host=x", "host=h&port=2", "status=Retired"] {
+            assert_eq!(takes(no), Ok(false), "{no}");
+        }
+        assert_eq!(takes("status=Lost").unwrap_err().code, "InvalidQueryParameterValue");
+    }
+}

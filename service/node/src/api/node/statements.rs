@@ -1,0 +1,115 @@
+//! The endpoints of a transparency ledger, as SCITT Reference APIs (SCRAPI) and CCF's ledger for statements have them.
+
+use application::statements;
+use attestation::statement::LedgerKey;
+use crypto::{PublicKey, cose};
+use handler::{ApiError, Body, Input, Output};
+use kv::TxId;
+use ledger::tables::SERVICE_INFO;
+use serde_json::{Value, json};
+
+use super::ledger::{ReceiptFormat, receipt_of};
+use crate::api::{
+    context::{ApiReply, HandlerResult, NodeContext, without_tx_id},
+    routes::{Answering, WaitingRequest},
+};
+
+const CBOR: &str = "application/cbor";
+
+/// `POST /app/entries`: registers a signed statement. As other ledgers, it answers with the place of the receipt, or with the
+/// receipt itself for `waitForCommit=true`.
+pub(crate) fn register(request: WaitingRequest<'_>) -> Answering<'_> {
+    Box::pin(async move {
+        let WaitingRequest {
+            context, caller, input, ..
+        } = request;
+        let id = context.service.register_statement(&caller, input).await?;
+        let location = format!("/entries/{id}");
+        if input.query.get("waitForCommit") != Some("true") {
+            return Ok(see(location, id));
+        }
+        let mut receipt = receipt_of(context, id, ReceiptFormat::Registration).await?;
+        if receipt.status != 200 {
+            return Ok(see(location, id));
+        }
+        receipt.status = 201;
+        Ok(about(receipt.with_header("location", location), id))
+    })
+}
+
+/// `POST /app/proposals/{proposalId}/statement`: returns the statement of the service about an accepted proposal, with its receipt.
+pub(crate) fn decision(request: WaitingRequest<'_>) -> Answering<'_> {
+    Box::pin(async move {
+        let WaitingRequest {
+            context, caller, input, ..
+        } = request;
+        let id = context
+            .service
+            .state_decision(&caller, input.param("proposalId"))
+            .await?;
+        let statement = receipt_of(context, id, ReceiptFormat::Statement).await?;
+        if statement.status != 200 {
+            return Ok(see(format!("/entries/{id}/statement"), id));
+        }
+        Ok(about(statement, id))
+    })
+}
+
+/// Sends the client to the receipt or statement of a transaction.
+fn see(location: String, id: TxId) -> ApiReply {
+    let output = Output::new(303, Body::Empty)
+        .with_header("location", location)
+        // Other responses than those with status 2xx do not name a transaction by themselves.
+        .with_header("x-ms-ccf-transaction-id", id.to_string());
+    about(output, id)
+}
+
+fn about(output: Output, id: TxId) -> ApiReply {
+    ApiReply {
+        output,
+        tx_id: Some(id),
+    }
+}
+
+/// `GET /app/.well-known/scitt-keys`: the keys with which receipts are verified, also those from before a recovery.
+pub(crate) fn keys(context: &NodeContext, _: &Input) -> HandlerResult {
+    cbor(cose::key_set(&service_keys(context)?))
+}
+
+/// `GET /app/.well-known/scitt-keys/{keyId}`
+pub(crate) fn key(context: &NodeContext, input: &Input) -> HandlerResult {
+    let id = input.param("keyId");
+    let keys = service_keys(context)?;
+    let key = keys.iter().find(|key| key.id() == id);
+    let missing = || {
+        ApiError::not_found(
+            "ResourceNotFound",
+            format!("The service has never signed with key {id}."),
+        )
+    };
+    cbor(cose::single_key(key.ok_or_else(missing)?))
+}
+
+/// `GET /app/jwks`: the same keys as JSON Web Keys.
+pub(crate) fn json_keys(context: &NodeContext, _: &Input) -> HandlerResult {
+    let keys = service_keys(context)?
+        .into_iter()
+        .map(|key| LedgerKey::of(key).to_jwk());
+    without_tx_id(Output::json(&json!({ "keys": keys.collect::<Vec<Value>>() })))
+}
+
+/// `GET /app/.well-known/transparency-configuration`: the name of the ledger in its receipts, and the address of its keys.
+pub(crate) fn configuration(context: &NodeContext, _: &Input) -> HandlerResult {
+    let issuer = context.service.receipt_issuer();
+    let keys = format!("https://{issuer}/jwks");
+    cbor(cose::text_map(&[("issuer", &issuer), ("jwks_uri", &keys)]))
+}
+
+fn service_keys(context: &NodeContext) -> Result<Vec<PublicKey>, ApiError> {
+    statements::service_keys(&mut context.committed_tx())
+}
+
+fn cbor(encoded: crypto::Result<Vec<u8>>) -> HandlerResult {
+    let bytes = encoded.map_err(|why| ApiError::internal(format!("the keys in {SERVICE_INFO}: {why}")))?;
+    without_tx_id(Output::new(200, Body::Raw(bytes.into())).with_header("content-type", CBOR))
+}

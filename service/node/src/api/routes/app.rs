@@ -1,0 +1,448 @@
+//! Endpoints of the application.
+
+use std::sync::LazyLock;
+
+use application::{
+    AttestedContext, AttestedOutput, AttestedResult,
+    attested::release,
+    ca, changes, contracts, delegates, documents, events, evidence,
+    history::{HistoryEndpoint, LedgerAnswers, LedgerHistory},
+    inbox, invitations, log, oidc, permissions, proposals, runtime_options, secrets, signing, user_proposals,
+};
+use handler::{Caller, Described, Input, Output};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+
+use super::{
+    Actor, AnswersWith, ApiRoute, AttestedTakes, BodySchema, RouteHandler,
+    RouteMethod::{self, Get, Post, Put},
+    ServedAfterRestart::{Authenticated, Everyone, Nobody},
+    Takes,
+};
+use crate::api::{
+    authn::AuthnPolicy::{self, Jwt, MemberCert, NoAuth, UserCert},
+    node,
+};
+
+pub(super) const APP: &[Actor] = &[Actor::App];
+/// Members, users with a certificate, users with a token.
+pub(in crate::api) const AUTHENTICATED: &[AuthnPolicy] = &[MemberCert, UserCert, Jwt];
+/// The same, and clean rooms, which present evidence in the body.
+pub(super) const OPTIONAL_AUTH: &[AuthnPolicy] = &[MemberCert, UserCert, Jwt, NoAuth];
+pub(super) const MEMBERS: &[AuthnPolicy] = &[MemberCert];
+/// Clean rooms, which present evidence or a token.
+const OPTIONAL_JWT: &[AuthnPolicy] = &[Jwt, NoAuth];
+pub(super) const JWT: &[AuthnPolicy] = &[Jwt];
+const DELEGATE: &str = "/contracts/{contractId}/cleanroompolicy/delegates/{delegateType}/{delegateId}";
+
+/// Query parameters of paged histories.
+pub(super) const PAGE_QUERY: &[&str] = &["from_seqno", "to_seqno", "max_seqno_per_page"];
+/// Status codes of changes that conflict with another one, or with the state of the resource.
+pub(super) const DRAFT_ERRORS: &[u16] = &[405, 409, 412];
+
+/// A read for authenticated callers.
+pub(super) fn get<T: Described>(path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
+    ApiRoute::answers(APP, Get, path, RouteHandler::Read, handler).auth(AUTHENTICATED)
+}
+
+/// A read for authenticated callers that is a `POST` request, as in the reference.
+fn read_post<T: Described>(path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
+    ApiRoute::answers(APP, Post, path, RouteHandler::Read, handler).auth(AUTHENTICATED)
+}
+
+/// A write by authenticated callers, without a body.
+pub(super) fn write<T: Described>(verb: RouteMethod, path: &'static str, handler: AnswersWith<T>) -> ApiRoute {
+    ApiRoute::answers(APP, verb, path, RouteHandler::Write, handler)
+        .auth(AUTHENTICATED)
+        .after_restart(Nobody)
+}
+
+/// A write by authenticated callers, with a JSON body.
+pub(super) fn write_body<B: DeserializeOwned + JsonSchema + 'static, T: Described>(
+    verb: RouteMethod,
+    path: &'static str,
+    handler: Takes<B, T>,
+) -> ApiRoute {
+    ApiRoute::takes(APP, verb, path, RouteHandler::Write, handler)
+        .auth(AUTHENTICATED)
+        .after_restart(Nobody)
+}
+
+/// A page of the history of a key, for authenticated callers.
+pub(super) fn history(path: &'static str, history: &'static HistoryEndpoint) -> ApiRoute {
+    let mut route = ApiRoute::new(APP, Get, path, RouteHandler::History(history));
+    route.operation.response = Some(BodySchema::Of(history.body));
+    route.auth(AUTHENTICATED).query(PAGE_QUERY)
+}
+
+/// A read of any committed transactions, for authenticated callers.
+pub(super) fn ledger<T: Described>(path: &'static str, handler: LedgerAnswers<T>) -> ApiRoute {
+    let handler = Box::leak(Box::new(
+        move |tx: &mut Tx, caller: &Caller, input: &Input, ledger: &dyn LedgerHistory| {
+            handler(tx, caller, input, ledger).map(Output::untyped)
+        },
+    ));
+    ApiRoute::new(APP, Get, path, RouteHandler::Ledger(handler))
+        .auth(AUTHENTICATED)
+        .responds::<T>()
+}
+
+/// A request of a clean room, or one for which a key is generated.
+pub(super) fn attested<T: Described>(
+    verb: RouteMethod,
+    path: &'static str,
+    handler: impl Fn(&mut Tx, &Caller, &Input, &mut AttestedContext) -> AttestedResult<T> + Send + Sync + 'static,
+) -> ApiRoute {
+    // The table lives as long as the process.
+    let handler = Box::leak(Box::new(
+        move |tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext| {
+            handler(tx, caller, input, context).map(AttestedOutput::untyped)
+        },
+    ));
+    let mut route = ApiRoute::new(APP, verb, path, RouteHandler::Attested(handler)).after_restart(Nobody);
+    route.operation.response = Some(BodySchema::Of(T::schema));
+    route
+}
+
+/// As [`attested`], with a body.
+pub(super) fn attested_body<B: Described, T: Described>(
+    verb: RouteMethod,
+    path: &'static str,
+    handler: AttestedTakes<B, T>,
+) -> ApiRoute {
+    let handler = move |tx: &mut Tx, caller: &Caller, input: &Input, context: &mut AttestedContext| {
+        handler(tx, caller, input.into(), context)
+    };
+    let mut route = attested(verb, path, handler);
+    route.operation.request = Some(BodySchema::Of(B::schema));
+    route
+}
+
+pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
+    vec![
+        get("/contracts", contracts::list_contracts)
+            .query(&["state"])
+            .summary("Lists contract IDs, optionally filtered by `state`."),
+        write_body(Put, "/contracts/{contractId}", contracts::put_contract)
+            .auth(MEMBERS)
+            .errors(DRAFT_ERRORS)
+            .summary("Creates or updates a contract draft."),
+        read_post("/contracts/{contractId}", contracts::get_contract)
+            .summary("Returns a contract in its accepted, proposed or draft form."),
+        attested(Get, "/contracts/{contractId}/terms", contracts::get_terms)
+            .after_restart(Everyone)
+            .auth(AUTHENTICATED)
+            .summary(
+                "Returns the terms in force for an accepted contract, and how many more key releases its limits \
+                 allow.",
+            ),
+        read_post("/contracts/{contractId}/deploymentspec", contracts::get_spec)
+            .auth(&[])
+            .summary("Returns a contract's approved deployment specification."),
+        read_post("/contracts/{contractId}/deploymentinfo", contracts::get_info)
+            .auth(&[])
+            .summary("Returns a contract's approved deployment information."),
+        attested(
+            Post,
+            "/contracts/{contractId}/runtimeoptions/{option}/status",
+            runtime_options::get_contract_option,
+        )
+        .auth(OPTIONAL_AUTH)
+        .after_restart(Authenticated)
+        .optional_evidence()
+        .summary("Returns whether execution, logging or telemetry is enabled for a contract."),
+        write(
+            Post,
+            "/contracts/{contractId}/runtimeoptions/{option}/enable",
+            runtime_options::enable_contract,
+        )
+        .auth(MEMBERS)
+        .query(&["if_unchanged_since"])
+        .errors(&[412])
+        .summary("Restores the caller's consent to execute a contract."),
+        write(
+            Post,
+            "/contracts/{contractId}/runtimeoptions/{option}/disable",
+            runtime_options::disable_contract,
+        )
+        .auth(MEMBERS)
+        .summary("Withdraws the caller's consent to execute a contract."),
+        read_post("/runtimeoptions/{option}/status", runtime_options::get_service_option)
+            .summary("Returns the status of a service-wide runtime option."),
+        get("/contracts/{contractId}/secrets", secrets::list_secrets).summary("Lists the IDs of a contract's secrets."),
+        get("/contracts/{contractId}/evidence", evidence::list_evidence).summary(
+            "Lists the digests of the evidence that clean rooms have presented. Only the contract's parties can call \
+             this route.",
+        ),
+        get("/contracts/{contractId}/evidence/{digest}", evidence::get_evidence).summary(
+            "Returns the evidence that a clean room presented. Only the contract's parties can call this route.",
+        ),
+        attested_body(Put, "/contracts/{contractId}/secrets/{secretName}", secrets::put_secret)
+            .auth(OPTIONAL_AUTH)
+            .query(&["if_unchanged_since"])
+            .errors(&[409, 412])
+            .with_proof()
+            .summary("Stores a secret for a contract's clean rooms."),
+        attested(
+            Post,
+            "/contracts/{contractId}/secrets/{secretName}",
+            secrets::get_secret,
+        )
+        .released()
+        .summary("Releases the secret with the given ID to an attested clean room."),
+        read_post("/contracts/{contractId}/cleanroompolicy", contracts::get_policy)
+            .summary("Returns a contract's attestation policy."),
+        attested_body(
+            Post,
+            "/contracts/{contractId}/cleanroompolicy/explain",
+            contracts::explain_policy,
+        )
+        .after_restart(Everyone)
+        .auth(AUTHENTICATED)
+        .summary("Explains, claim by claim, whether evidence satisfies the attestation policy."),
+        get(
+            "/contracts/{contractId}/cleanroompolicy/delegates",
+            delegates::list_delegates,
+        )
+        .query(&["inactive"])
+        .summary(
+            "Lists a contract's delegates, which are other workloads that its clean rooms have authorised to use a \
+             resource.",
+        ),
+        read_post(DELEGATE, delegates::get_delegate).summary("Returns a delegate's attestation policy."),
+        attested_body(Put, DELEGATE, delegates::put_delegate)
+            .with_proof()
+            .summary("Authorises another clean room to use a secret or an identity."),
+        get(
+            "/contracts/{contractId}/memberdocuments",
+            documents::list_member_documents,
+        )
+        .summary("Lists the IDs of member documents across all contracts."),
+        write_body(
+            Put,
+            "/contracts/{contractId}/memberdocuments/{documentId}",
+            documents::put_member_document,
+        )
+        .auth(MEMBERS)
+        .errors(DRAFT_ERRORS)
+        .summary("Creates or updates a member document draft."),
+        read_post(
+            "/contracts/{contractId}/memberdocuments/{documentId}",
+            documents::get_member_document,
+        )
+        .summary("Returns a member document in its accepted, proposed or draft form."),
+        attested(
+            Post,
+            "/contracts/{contractId}/memberdocuments/accepted/{documentId}",
+            documents::get_accepted_member_document,
+        )
+        .released()
+        .summary("Releases an accepted member document to an attested clean room."),
+        get("/contracts/{contractId}/userdocuments", documents::list_user_documents)
+            .query(&["labelSelector"])
+            .summary("Lists user documents across all contracts, optionally filtered by `labelSelector`."),
+        write_body(
+            Put,
+            "/contracts/{contractId}/userdocuments/{documentId}",
+            documents::put_user_document,
+        )
+        .errors(DRAFT_ERRORS)
+        .summary("Creates or updates a user document draft."),
+        read_post(
+            "/contracts/{contractId}/userdocuments/{documentId}",
+            documents::get_user_document,
+        )
+        .summary("Returns a user document in its accepted, proposed or draft form."),
+        attested(
+            Post,
+            "/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/status",
+            runtime_options::get_document_option,
+        )
+        .auth(OPTIONAL_AUTH)
+        .after_restart(Authenticated)
+        .optional_evidence()
+        .summary("Returns whether a user document is enabled for use."),
+        write(
+            Post,
+            "/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/enable",
+            runtime_options::enable_document,
+        )
+        .query(&["if_unchanged_since"])
+        .errors(&[412])
+        .summary("Restores the caller's consent to use a user document."),
+        write(
+            Post,
+            "/contracts/{contractId}/userdocuments/{documentId}/runtimeoptions/{option}/disable",
+            runtime_options::disable_document,
+        )
+        .summary("Withdraws the caller's consent to use a user document."),
+        attested(
+            Post,
+            "/contracts/{contractId}/userdocuments/accepted/{documentId}",
+            documents::get_accepted_user_document,
+        )
+        .released()
+        .summary("Releases an accepted user document to an attested clean room."),
+        get("/users/identities", invitations::list_identities).summary("Lists the users who authenticate with tokens."),
+        read_post("/users/identities/self/status", invitations::get_own_status)
+            .auth(JWT)
+            .summary("Returns whether the caller is an active user."),
+        read_post("/users/identities/{identityId}", invitations::get_identity)
+            .summary("Returns the details of a user who authenticates with tokens."),
+        get("/users/invitations", invitations::list_invitations).summary(
+            "Lists invitations. Callers who are not yet users only see the invitations that match their token.",
+        ),
+        read_post("/users/invitations/{invitationId}", invitations::get_invitation)
+            .summary("Returns an invitation and its status."),
+        write(
+            Post,
+            "/users/invitations/{invitationId}/accept",
+            invitations::accept_invitation,
+        )
+        .auth(JWT)
+        .errors(&[409])
+        .summary("Accepts an invitation with the caller's token."),
+        write_body(Put, "/users/proposals/{proposalId}", user_proposals::put_proposal)
+            .errors(DRAFT_ERRORS)
+            .summary("Proposes a user document to its approvers."),
+        read_post("/users/proposals/{proposalId}", user_proposals::get_proposal)
+            .summary("Returns a proposal for a user document, with its approvers."),
+        read_post("/users/proposals/{proposalId}/status", user_proposals::get_status)
+            .summary("Returns the state of a proposal and its ballots."),
+        write(Post, "/users/proposals/{proposalId}/withdraw", user_proposals::withdraw)
+            .errors(&[409])
+            .summary("Withdraws a proposal."),
+        write_body(
+            Post,
+            "/users/proposals/{proposalId}/ballots/submit",
+            user_proposals::submit_ballot,
+        )
+        .errors(&[409])
+        .summary("Submits a ballot that accepts or rejects a proposal."),
+        attested(Post, "/contracts/{contractId}/ca/generateSigningKey", ca::generate_key)
+            .auth(MEMBERS)
+            .errors(&[405])
+            .summary(
+                "Generates the key and certificate for a contract's certificate authority. The members must first \
+                 approve the certificate authority.",
+            ),
+        attested_body(Post, "/contracts/{contractId}/ca/generateEndorsedCert", ca::endorse)
+            .response("Wrapped")
+            .errors(&[405])
+            .with_proof()
+            .summary("Issues a certificate to an attested clean room."),
+        read_post("/contracts/{contractId}/ca/status", ca::get_status)
+            .summary("Returns a contract's certificate authority."),
+        get("/oidc/.well-known/openid-configuration", oidc::get_discovery)
+            .auth(&[])
+            .public()
+            .summary("Returns the OpenID Connect discovery document."),
+        attested(Get, "/oidc/keys", oidc::get_keys)
+            .after_restart(Everyone)
+            .errors(&[405])
+            .public()
+            .summary("Returns the JSON Web Key Set for verifying ID tokens."),
+        attested(Post, "/oidc/generateSigningKey", oidc::generate_key)
+            .auth(MEMBERS)
+            .errors(&[405])
+            .summary(
+                "Generates a token signing key after the members have voted for one. The key takes effect after the \
+                 delay that they approved.",
+            ),
+        write_body(Post, "/oidc/setIssuerUrl", oidc::set_issuer_url)
+            .summary("Sets the token issuer URL for the caller's tenant."),
+        read_post("/oidc/issuerInfo", oidc::get_issuer_info)
+            .summary("Returns the token issuers for the service and for the caller's tenant."),
+        attested(Post, "/contracts/{contractId}/oauth/token", oidc::issue_token)
+            .query(&["exp", "iat", "jti", "sub", "tid", "aud", "nbf", "iss", "alg"])
+            .released()
+            .errors(&[405])
+            .summary("Issues an ID token to an attested clean room."),
+        attested(Post, "/signing/generateSigningKey", signing::generate_key)
+            .auth(MEMBERS)
+            .errors(&[405])
+            .summary("Generates the payload signing key after the members have voted to enable signing."),
+        read_post("/signing/info", signing::get_info).summary("Returns the public key for verifying signed payloads."),
+        attested_body(Post, "/contracts/{contractId}/signing/sign", signing::sign)
+            .response("Wrapped")
+            .errors(&[405])
+            .with_proof()
+            .summary("Signs a payload for an attested clean room."),
+        history("/contracts/{contractId}/events", &events::HISTORY)
+            .query(&["id", "scope", "from_seqno", "to_seqno", "max_seqno_per_page"])
+            .summary(
+                "Returns the latest audit event with a given ID, or all such events in a range of sequence numbers.",
+            ),
+        attested_body(Put, "/contracts/{contractId}/events", events::put_event)
+            .auth(OPTIONAL_JWT)
+            .query(&["id", "scope"])
+            .no_content()
+            .with_proof()
+            .summary("Records an audit event from a clean room."),
+        attested_body(Post, "/contracts/{contractId}/events", events::post_event)
+            .auth(OPTIONAL_JWT)
+            .query(&["id", "scope"])
+            .with_proof()
+            .summary(
+                "Records an audit event from a clean room. Retrying with the same request ID does not create a \
+                 duplicate.",
+            ),
+        history("/contracts/{contractId}/releases", &release::HISTORY).summary("Lists a contract's key releases."),
+        ApiRoute::new(
+            APP,
+            Get,
+            "/contracts/{contractId}/events/stream",
+            RouteHandler::Stream(&events::HISTORY),
+        )
+        .auth(AUTHENTICATED)
+        .query(&["id", "scope", "from_seqno", "Last-Event-ID"])
+        .content_type("text/event-stream")
+        .summary("Streams the audit events with a given ID, starting at `from_seqno` or after `Last-Event-ID`."),
+        ApiRoute::new(
+            APP,
+            Get,
+            "/contracts/{contractId}/releases/stream",
+            RouteHandler::Stream(&release::HISTORY),
+        )
+        .auth(AUTHENTICATED)
+        .query(&["from_seqno", "Last-Event-ID"])
+        .content_type("text/event-stream")
+        .summary("Streams a contract's key releases."),
+        history("/proposals/{proposalId}/historical", &proposals::HISTORY)
+            .summary("Returns a proposal's state history."),
+        get("/inbox", inbox::get_inbox).summary(
+            "Lists the items that need the caller's attention, such as a pending membership, proposals, documents \
+             and results.",
+        ),
+        get("/permissions", permissions::list_permissions).summary(
+            "Lists the caller's active consents and stored secrets, so that they can be reviewed after a \
+             rollback.",
+        ),
+        ledger("/changes", changes::list_changes)
+            .served_while_closed()
+            .query(&["kind", "contract", "to_seqno"])
+            .summary(
+                "Lists the most recent change to each record of a given kind, newest first. Each entry includes the \
+                 time and author.",
+            ),
+        ledger("/log", log::list_entries)
+            .served_while_closed()
+            .query(&["contract", "proposal", "log_since", "to_seqno", "limit"])
+            .summary(
+                "Lists recent activity, newest first, including proposals, ballots, drafts, consent changes, key \
+                 releases, questions, results and events.",
+            ),
+        ApiRoute::tells(APP, "/nonce", node::nonce)
+            .on_primary()
+            .public()
+            .summary(
+                "Returns a base64-encoded 32-byte nonce for attestation evidence. The nonce can be used once and \
+                 expires after five minutes.",
+            ),
+        ApiRoute::tells(APP, "/version", node::app_version)
+            .served_while_closed()
+            .public()
+            .summary("Returns the application's name, version and build digest, and the node's measurement."),
+    ]
+});

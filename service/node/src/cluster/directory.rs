@@ -1,0 +1,380 @@
+//! The nodes of the service: where they are, and which of them may call this one.
+
+pub(crate) mod own_record;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
+
+use arc_swap::ArcSwap;
+use crypto::Certificate;
+use governance::service;
+use kv::{State, Tx, TxId};
+use ledger::tables;
+use node_transport::{Directory, ServiceId};
+use protocol::JsonFields;
+use replication::Replica;
+use serde_json::Value;
+
+use crate::{config::Address, keys::keystore::Identity};
+
+/// The nodes in the committed state of this node. While a node joins, those that the service has named.
+#[derive(Default)]
+pub(crate) struct NodeDirectory {
+    replica: OnceLock<Replica>,
+    known: ArcSwap<Known>,
+    /// Addresses at which any of the other nodes may answer, beside those in the ledger.
+    hints: ArcSwap<Vec<String>>,
+}
+
+/// The nodes at one time.
+#[derive(Debug, Default)]
+struct Known {
+    /// Last changes of the nodes and of the service; `None` before this node has read them from its state.
+    changed: Option<(TxId, TxId)>,
+    /// The last transaction of the state that these nodes come from, if that is later than the state of this node.
+    since: TxId,
+    own: String,
+    service: Option<Certificate>,
+    created: Option<String>,
+    others: BTreeMap<String, Node>,
+}
+
+/// The status of a node in the ledger.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Standing {
+    /// Waits to be trusted.
+    Pending,
+    /// Belongs to the group.
+    Trusted,
+    /// Has to leave the group.
+    Retired,
+    /// Has left the group, as the ledger records (`retired_committed`).
+    Left,
+}
+
+impl Standing {
+    /// Reads it from a record in `nodes.info`; `None` if that is invalid.
+    pub(crate) fn of(record: &Value) -> Option<Self> {
+        match record.text("status")? {
+            "Pending" => Some(Self::Pending),
+            "Trusted" => Some(Self::Trusted),
+            "Retired" if record.get("retired_committed") == Some(&Value::Bool(true)) => Some(Self::Left),
+            "Retired" => Some(Self::Retired),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Node {
+    address: String,
+    standing: Standing,
+}
+
+/// Returns the record of a node; `None` if a state has none, or a damaged one.
+pub(crate) fn record(state: &State, node_id: &str) -> Option<Value> {
+    serde_json::from_slice(&state.get(tables::NODES_INFO, node_id.as_bytes())?.value).ok()
+}
+
+/// Returns the status of a node; `None` without a valid record.
+pub(crate) fn standing(state: &State, node_id: &str) -> Option<Standing> {
+    Standing::of(&record(state, node_id)?)
+}
+
+/// Returns the ids and records of all nodes. A damaged record is null, so that the other nodes are still found.
+pub(crate) fn records(state: &State) -> impl Iterator<Item = (String, Value)> {
+    state.iter(tables::NODES_INFO).map(|(id, stored)| {
+        let record = serde_json::from_slice(&stored.value).unwrap_or_default();
+        (String::from_utf8_lossy(id).into_owned(), record)
+    })
+}
+
+/// Returns the nodes that a state trusts, with their records.
+pub(crate) fn trusted(state: &State) -> impl Iterator<Item = (String, Value)> {
+    records(state).filter(|(_, record)| Standing::of(record) == Some(Standing::Trusted))
+}
+
+/// Returns the other nodes in a state that have not left the service: id and address.
+pub(crate) fn others<'a>(state: &'a State, own: &'a str) -> impl Iterator<Item = (String, String)> + 'a {
+    let others = records(state).filter(move |(id, _)| id != own);
+    others.filter_map(|(id, record)| {
+        let Node { address, standing } = Node::of(&record);
+        matches!(standing, Standing::Trusted | Standing::Retired).then_some((id, address))
+    })
+}
+
+/// Returns the addresses of a node for other nodes, as recorded in a state.
+pub(crate) fn node_to_node(state: &State, node_id: &str) -> Option<Address> {
+    let record = record(state, node_id)?;
+    let interface = record.get("node_to_node_interface")?;
+    let text = |name: &str| interface.text(name).map(str::to_owned);
+    Some(Address {
+        bind: text("bind_address")?,
+        published: text("published_address")?,
+    })
+}
+
+impl NodeDirectory {
+    /// Sets the identity of this node, and the nodes (id and address) that it knows until its own state has reached transaction
+    /// `since`.
+    pub(crate) fn expect(&self, identity: &Identity, nodes: impl IntoIterator<Item = (String, String)>, since: TxId) {
+        let node = |(id, address)| {
+            (
+                id,
+                Node {
+                    address,
+                    standing: Standing::Trusted,
+                },
+            )
+        };
+        self.known.store(Arc::new(Known {
+            changed: None,
+            since,
+            own: identity.node_key.public().id(),
+            service: Some(identity.service_certificate.clone()),
+            created: None,
+            others: nodes.into_iter().map(node).collect(),
+        }));
+    }
+
+    /// Sets the addresses at which any of the other nodes may answer, beside those in the ledger.
+    pub(crate) fn look_also_at(&self, hints: Vec<String>) {
+        self.hints.store(Arc::new(hints));
+    }
+
+    /// Returns whether the identity of this node is set.
+    pub(crate) fn has_identity(&self) -> bool {
+        !self.known.load().own.is_empty()
+    }
+
+    /// Reads the nodes from the committed state of this replica from now on.
+    pub(crate) fn attach(&self, replica: &Replica) {
+        // A node has one replica.
+        let _ = self.replica.set(replica.clone());
+    }
+
+    /// Returns whether the committed state names a node as trusted.
+    pub(crate) fn trusts(&self, node_id: &str) -> bool {
+        self.known()
+            .others
+            .get(node_id)
+            .is_some_and(|node| node.standing == Standing::Trusted)
+    }
+
+    fn known(&self) -> Arc<Known> {
+        let known = self.known.load_full();
+        let Some(replica) = self.replica.get() else {
+            return known;
+        };
+        let committed = replica.committed();
+        let state = &committed.state;
+        let changed = (state.changed(tables::NODES_INFO), state.changed(tables::SERVICE_INFO));
+        // A node that joins may have an old state at first, which does not name it.
+        if known.changed == Some(changed)
+            || state.tx_id().seqno < known.since.seqno
+            || state.get(tables::NODES_INFO, known.own.as_bytes()).is_none()
+        {
+            return known;
+        }
+        let read = Arc::new(Known::read(state, changed, &known));
+        self.known.store(read.clone());
+        read
+    }
+}
+
+impl Known {
+    fn read(state: &State, changed: (TxId, TxId), before: &Self) -> Self {
+        let service = service::record(&mut Tx::new(state.clone())).ok();
+        let certificate = service
+            .as_ref()
+            .and_then(|record| Certificate::from_pem(&record.cert).ok());
+        let others = records(state).filter(|(id, _)| *id != before.own);
+        Self {
+            changed: Some(changed),
+            since: before.since,
+            own: before.own.clone(),
+            service: certificate.or_else(|| before.service.clone()),
+            created: service.and_then(|record| record.current_service_create_txid),
+            others: others.map(|(id, record)| (id, Node::of(&record))).collect(),
+        }
+    }
+
+    /// Returns whether the service has endorsed the key of a node. Certificates of earlier services are signed by it, too.
+    fn endorses(&self, certificate: &[u8]) -> bool {
+        let (Some(service), Ok(certificate)) = (&self.service, Certificate::from_der(certificate)) else {
+            return false;
+        };
+        !certificate.may_sign_certificates() && certificate.verify_issued_by(service).is_ok()
+    }
+}
+
+impl Node {
+    /// Reads a record. A damaged one is treated as that of a retired node.
+    fn of(record: &Value) -> Self {
+        let address = record
+            .pointer("/node_to_node_interface/published_address")
+            .and_then(Value::as_str);
+        Self {
+            address: address.unwrap_or_default().to_owned(),
+            standing: Standing::of(record).unwrap_or(Standing::Left),
+        }
+    }
+}
+
+impl Directory for NodeDirectory {
+    /// A node without others accepts no connection.
+    fn service(&self) -> Option<ServiceId> {
+        let known = self.known();
+        let key = known
+            .service
+            .as_ref()
+            .filter(|_| !known.others.is_empty())?
+            .public_key()
+            .ok()?
+            .id();
+        Some(ServiceId {
+            key,
+            created: known.created.clone(),
+        })
+    }
+
+    /// A retired node is still told that it has left.
+    fn addresses(&self, node_id: &str) -> Vec<String> {
+        let known = self.known();
+        let node = known.others.get(node_id);
+        let Some(node) = node.filter(|node| node.standing != Standing::Pending) else {
+            return Vec::new();
+        };
+        let hints = self.hints.load();
+        let others = hints.iter().filter(|hint| **hint != node.address);
+        std::iter::once(&node.address).chain(others).cloned().collect()
+    }
+
+    /// This node may lag, and the majority may depend on a node that it does not know yet: an endorsement by the service
+    /// proves that this one is trusted.
+    fn admits(&self, node_id: &str, certificate: &[u8]) -> bool {
+        let known = self.known();
+        match known.others.get(node_id).map(|node| node.standing) {
+            Some(Standing::Trusted | Standing::Retired) => true,
+            Some(Standing::Left) => false,
+            Some(Standing::Pending) | None => node_id != known.own && known.endorses(certificate),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{Curve, SigningKey, issue};
+    use kv::WriteSet;
+    use serde_json::json;
+
+    use super::*;
+
+    const VALIDITY: issue::Validity = issue::Validity {
+        from: 1_700_000_000,
+        days: 1,
+    };
+
+    fn key() -> SigningKey {
+        SigningKey::generate(Curve::P384).unwrap()
+    }
+
+    /// Returns the nodes of a state with these records.
+    fn read(records: &[(&str, Value)], before: &Known) -> Known {
+        let mut state = State::default();
+        let mut writes = WriteSet::default();
+        for (id, record) in records {
+            writes.put(tables::NODES_INFO, (*id).to_owned(), record.to_string());
+        }
+        state.apply(TxId::new(2, 1), &writes);
+        Known::read(&state, (TxId::new(2, 1), TxId::default()), before)
+    }
+
+    fn directory(known: Known) -> NodeDirectory {
+        NodeDirectory {
+            known: ArcSwap::from_pointee(known),
+            ..NodeDirectory::default()
+        }
+    }
+
+    #[test]
+    fn nodes_have_access_while_they_are_members() {
+        let record =
+            |status: &str| json!({ "status": status, "node_to_node_interface": { "published_address": "h:1" } });
+        let mut gone = record("Retired");
+        gone["retired_committed"] = json!(true);
+        let before = Known {
+            own: "own".into(),
+            ..Known::default()
+        };
+        let records = [
+            ("own", record("Trusted")),
+            ("trusted", record("Trusted")),
+            ("pending", record("Pending")),
+            ("leaving", record("Retired")),
+            ("gone", gone),
+            ("damaged", json!(7)),
+        ];
+        let nodes = directory(read(&records, &before));
+        let names = ["own", "trusted", "pending", "leaving", "gone", "damaged", "unknown"];
+        let which = |is: &dyn Fn(&str) -> bool| names.into_iter().filter(|name| is(name)).collect::<Vec<_>>();
+        assert_eq!(which(&|name| nodes.admits(name, &[])), ["trusted", "leaving"]);
+        assert_eq!(which(&|name| nodes.trusts(name)), ["trusted"]);
+        assert_eq!(
+            which(&|name| nodes.addresses(name) == ["h:1"]),
+            ["trusted", "leaving", "gone"]
+        );
+        nodes.look_also_at(vec!["h:1".into(), "h:2".into()]);
+        assert_eq!(nodes.addresses("trusted"), ["h:1", "h:2"]);
+        assert_eq!(nodes.addresses("pending"), [""; 0]);
+    }
+
+    #[test]
+    fn unknown_nodes_need_an_endorsement_by_the_service() {
+        let service_key = key();
+        let other_key = key();
+        let node = key();
+        let service = issue::service_certificate(&service_key, "CN=s", VALIDITY).unwrap();
+        let other = issue::service_certificate(&other_key, "CN=s", VALIDITY).unwrap();
+        let endorse = |key, by| issue::node_certificate(node.public(), "CN=n", &[], VALIDITY, key, by).unwrap();
+        let id = node.public().id();
+        let known = |own: &str| Known {
+            own: own.into(),
+            service: Some(service.clone()),
+            ..Known::default()
+        };
+        let good = endorse(&service_key, &service);
+        assert!(directory(known("own")).admits(&id, good.der()));
+        assert!(!directory(known(&id)).admits(&id, good.der()), "a copy of this node");
+        assert!(!directory(known("own")).admits(&id, endorse(&other_key, &other).der()));
+        let earlier = issue::endorse_earlier_service(&other, &service_key, &service).unwrap();
+        assert!(
+            !directory(known("own")).admits(&other_key.public().id(), earlier.der()),
+            "the key of an earlier service"
+        );
+        let retired = read(
+            &[(&id, json!({ "status": "Retired", "retired_committed": true }))],
+            &known("own"),
+        );
+        assert!(!directory(retired).admits(&id, good.der()));
+    }
+
+    #[test]
+    fn a_node_without_others_accepts_no_connection() {
+        let service = issue::service_certificate(&key(), "CN=s", VALIDITY).unwrap();
+        let before = Known {
+            own: "own".into(),
+            service: Some(service),
+            ..Known::default()
+        };
+        let own = ("own", json!({ "status": "Trusted" }));
+        assert_eq!(directory(read(std::slice::from_ref(&own), &before)).service(), None);
+        assert!(
+            directory(read(&[own, ("other", json!({ "status": "Trusted" }))], &before))
+                .service()
+                .is_some()
+        );
+    }
+}

@@ -1,0 +1,230 @@
+//! Requests and responses as the body of a call: four bytes with the length of the head, the head as JSON, and the body.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use handler::{ApiError, Result};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::server::{http::HttpRequest, tls::ClientCertificate};
+
+/// Headers of a request that are about its connection (RFC 9110 section 7.6.1) or its encoding there.
+const OF_CONNECTIONS: [HeaderName; 7] = [
+    header::CONNECTION,
+    header::CONTENT_LENGTH,
+    header::EXPECT,
+    header::HOST,
+    header::TE,
+    header::TRANSFER_ENCODING,
+    header::UPGRADE,
+];
+
+/// A request without its body.
+pub(super) struct RequestHead {
+    pub(super) method: Method,
+    pub(super) uri: Uri,
+    pub(super) headers: HeaderMap,
+    pub(super) certificate: Option<ClientCertificate>,
+}
+
+/// A response without its body.
+pub(super) struct ResponseHead {
+    pub(super) status: StatusCode,
+    pub(super) headers: HeaderMap,
+}
+
+/// Header values are bytes, each of which becomes one character (Latin-1).
+type Headers = Vec<(String, String)>;
+
+#[derive(Serialize, Deserialize)]
+struct EncodedRequest {
+    method: String,
+    target: String,
+    headers: Headers,
+    /// The client certificate whose key was proven: DER in hexadecimal.
+    certificate: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct EncodedResponse {
+    status: u16,
+    headers: Headers,
+}
+
+pub(super) fn request(request: &HttpRequest) -> Result<Bytes> {
+    let certificate = request
+        .peer
+        .certificate
+        .as_ref()
+        .map(|certificate| hex::encode(&certificate.der));
+    let target = request
+        .uri
+        .path_and_query()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let method = request.method.to_string();
+    let headers = encode_headers(&request.headers, &OF_CONNECTIONS);
+    encode(
+        &EncodedRequest {
+            method,
+            target,
+            headers,
+            certificate,
+        },
+        &request.body,
+    )
+}
+
+pub(super) fn decode_request(bytes: &Bytes) -> Result<(RequestHead, Bytes)> {
+    let (head, body): (EncodedRequest, _) = decode(bytes)?;
+    let certificate = head.certificate.map(|der| {
+        let der = hex::decode(der).map_err(malformed)?;
+        ClientCertificate::from_der(&der).map_err(malformed)
+    });
+    let head = RequestHead {
+        method: head.method.parse().map_err(malformed)?,
+        uri: head.target.parse().map_err(malformed)?,
+        headers: decode_headers(&head.headers)?,
+        certificate: certificate.transpose()?,
+    };
+    Ok((head, body))
+}
+
+pub(super) fn response(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Bytes> {
+    encode(
+        &EncodedResponse {
+            status: status.as_u16(),
+            headers: encode_headers(headers, &[header::CONNECTION]),
+        },
+        body,
+    )
+}
+
+pub(super) fn decode_response(bytes: &Bytes) -> Result<(ResponseHead, Bytes)> {
+    let (head, body): (EncodedResponse, _) = decode(bytes)?;
+    let status = StatusCode::from_u16(head.status).map_err(malformed)?;
+    Ok((
+        ResponseHead {
+            status,
+            headers: decode_headers(&head.headers)?,
+        },
+        body,
+    ))
+}
+
+fn encode(head: &impl Serialize, body: &[u8]) -> Result<Bytes> {
+    let head = serde_json::to_vec(head).map_err(malformed)?;
+    let mut bytes = BytesMut::with_capacity(4 + head.len() + body.len());
+    bytes.put_u32(u32::try_from(head.len()).map_err(malformed)?);
+    bytes.put_slice(&head);
+    bytes.put_slice(body);
+    Ok(bytes.freeze())
+}
+
+/// Decodes a head. The body shares the bytes.
+fn decode<T: DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes)> {
+    let truncated = || malformed("the message is truncated");
+    let (length, rest) = bytes.split_first_chunk::<4>().ok_or_else(truncated)?;
+    let length = usize::try_from(u32::from_be_bytes(*length)).map_err(malformed)?;
+    let (head, body) = rest.split_at_checked(length).ok_or_else(truncated)?;
+    Ok((serde_json::from_slice(head).map_err(malformed)?, bytes.slice_ref(body)))
+}
+
+fn encode_headers(headers: &HeaderMap, excluded: &[HeaderName]) -> Headers {
+    let text = |value: &HeaderValue| value.as_bytes().iter().copied().map(char::from).collect();
+    let relevant = headers.iter().filter(|(name, _)| !excluded.contains(name));
+    relevant.map(|(name, value)| (name.to_string(), text(value))).collect()
+}
+
+fn decode_headers(headers: &Headers) -> Result<HeaderMap> {
+    let mut decoded = HeaderMap::with_capacity(headers.len());
+    for (name, value) in headers {
+        let value: Vec<u8> = value
+            .chars()
+            .map(u8::try_from)
+            .collect::<Result<_, _>>()
+            .map_err(malformed)?;
+        let name: HeaderName = name.parse().map_err(malformed)?;
+        decoded.append(name, HeaderValue::from_bytes(&value).map_err(malformed)?);
+    }
+    Ok(decoded)
+}
+
+fn malformed(why: impl ToString) -> ApiError {
+    ApiError::internal(format!("malformed node-to-node message: {}", why.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use crypto::{Curve, SigningKey, issue};
+
+    use super::*;
+    use crate::server::http::Peer;
+
+    #[test]
+    fn a_request_keeps_its_content_and_the_client_certificate() {
+        let key = SigningKey::generate(Curve::P384).unwrap();
+        let validity = issue::Validity {
+            from: 1_700_000_000,
+            days: 1,
+        };
+        let certificate = issue::self_signed(&key, "CN=member", &[], validity).unwrap();
+        let certificate = Some(ClientCertificate::from_der(certificate.der()).unwrap());
+        let mut headers = HeaderMap::new();
+        for (name, value) in [
+            ("x-a", &b"1"[..]),
+            ("x-a", b"\xe9 2"),
+            ("host", b"h"),
+            ("content-length", b"3"),
+        ] {
+            headers.append(name, HeaderValue::from_bytes(value).unwrap());
+        }
+        let peer = Arc::new(Peer {
+            certificate: certificate.clone(),
+            interface: super::super::interface(),
+        });
+        let uri = Uri::from_static("https://h:1/app/contracts/%C3%A9?a=1&b");
+        let sent = HttpRequest {
+            method: Method::PUT,
+            uri,
+            headers,
+            body: Bytes::from_static(&[0, 255, 1]),
+            peer,
+        };
+        let (head, body) = decode_request(&request(&sent).unwrap()).unwrap();
+        assert_eq!(
+            (head.method, head.uri.to_string()),
+            (Method::PUT, "/app/contracts/%C3%A9?a=1&b".into())
+        );
+        assert_eq!((head.certificate, &body[..]), (certificate, &[0, 255, 1][..]));
+        let values: Vec<_> = head.headers.get_all("x-a").iter().map(HeaderValue::as_bytes).collect();
+        assert_eq!((head.headers.len(), values), (2, vec![&b"1"[..], b"\xe9 2"]));
+    }
+
+    #[test]
+    fn a_response_keeps_its_content() {
+        let mut headers = HeaderMap::new();
+        headers.insert("x-ms-ccf-transaction-id", HeaderValue::from_static("2.17"));
+        let sent = response(StatusCode::CONFLICT, &headers, b"body").unwrap();
+        let (head, body) = decode_response(&sent).unwrap();
+        assert_eq!(
+            (head.status, head.headers, &body[..]),
+            (StatusCode::CONFLICT, headers, &b"body"[..])
+        );
+    }
+
+    #[test]
+    fn malformed_messages_are_refused() {
+        let good = response(StatusCode::OK, &HeaderMap::new(), b"").unwrap();
+        for bad in [
+            &b""[..],
+            b"\0\0\0",
+            b"\xff\xff\xff\xff{}",
+            b"\0\0\0\x02{}",
+            good.split_at(good.len() - 1).0,
+        ] {
+            assert!(decode_response(&Bytes::copy_from_slice(bad)).is_err(), "{bad:?}");
+        }
+    }
+}

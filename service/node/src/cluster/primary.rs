@@ -1,0 +1,162 @@
+//! The primary of the service: the leader of the raft group. Some work is done by it alone.
+
+use std::{future::pending, time::Duration};
+
+use kv::State;
+use protocol::JsonFields;
+use replication::{GroupMember, GroupRole, GroupView, Replica};
+use tokio::{sync::watch, time::timeout};
+
+use super::directory;
+use crate::NodeService;
+
+/// Time since the last answer of a node that can take over.
+const RECENT: Duration = Duration::from_secs(1);
+
+/// How long a node that stops waits for its successor.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Returns the node ID of the primary; `None` while there is none, or this node does not hear it.
+pub(crate) fn id(service: &NodeService) -> Option<String> {
+    let group = service.replica().group();
+    if group.role == GroupRole::Leader {
+        return Some(service.node().node_id.clone());
+    }
+    group.leader.filter(|leader| !leader.is_empty() && group.hears_leader)
+}
+
+/// Returns whether a primary can answer requests: this node with a majority, or another one that this node hears.
+pub(crate) fn answers(service: &NodeService) -> bool {
+    service.replica().group().hears_leader
+}
+
+/// Returns whether this node is the primary.
+pub(crate) fn is_own(service: &NodeService) -> bool {
+    leads(service.replica())
+}
+
+/// Returns whether the node of this replica is the primary.
+pub(crate) fn leads(replica: &Replica) -> bool {
+    replica.group().role == GroupRole::Leader
+}
+
+/// Returns the published address of the primary's interface with this name; `None` if the primary is unknown, or has no such
+/// interface.
+pub(crate) fn address(service: &NodeService, interface: &str) -> Option<String> {
+    address_of(&service.committed().state, &id(service)?, interface)
+}
+
+/// Returns the published address of an interface of a node; `None` if the node has no such interface.
+pub(super) fn address_of(state: &State, node_id: &str, interface: &str) -> Option<String> {
+    let record = directory::record(state, node_id)?;
+    let interface = record.get("rpc_interfaces")?.get(interface)?;
+    interface.text("published_address").map(str::to_owned)
+}
+
+/// Makes another node the primary before this one stops, so that the service does not wait until it is missed.
+pub(crate) async fn hand_over(replica: &Replica) {
+    let group = replica.group();
+    let is_near = |member: &GroupMember| member.is_voter && member.last_answer.is_some_and(|time| time < RECENT);
+    let others = group
+        .members
+        .iter()
+        .filter(|(id, member)| **id != group.node_id && is_near(member));
+    let successor = others.min_by_key(|(_, member)| member.lag.unwrap_or(u64::MAX));
+    let Some((successor, _)) = successor.filter(|_| group.role == GroupRole::Leader) else {
+        return;
+    };
+    match timeout(HAND_OVER_TIMEOUT, replica.hand_over(successor)).await {
+        Ok(Ok(())) => tracing::info!(node = successor, "handed over to a new primary"),
+        Ok(Err(error)) => tracing::warn!(%error, "handover failed; the other nodes must elect a new primary"),
+        Err(_) => tracing::warn!("handover timed out; the other nodes must elect a new primary"),
+    }
+}
+
+/// Runs `work` whenever this node becomes the primary, and drops it when another one takes over.
+pub(crate) async fn run<F: Future<Output = ()>>(service: &NodeService, work: impl FnMut() -> F) {
+    let own = service.replica().group().node_id;
+    run_while_leading(&own, service.replica().watch_group(), work).await;
+}
+
+async fn run_while_leading<F: Future<Output = ()>>(
+    own: &str,
+    mut views: watch::Receiver<GroupView>,
+    mut work: impl FnMut() -> F,
+) {
+    loop {
+        let term = wait(&mut views, |view| view.leader.as_deref() == Some(own)).await;
+        let to_the_end = async {
+            work().await;
+            pending::<()>().await;
+        };
+        tokio::select! {
+            _ = wait(&mut views, |view| view.term != term || view.leader.as_deref() != Some(own)) => {}
+            () = to_the_end => {}
+        }
+    }
+}
+
+/// Waits for a view of the group, and returns its term.
+async fn wait(views: &mut watch::Receiver<GroupView>, is_awaited: impl FnMut(&GroupView) -> bool) -> u64 {
+    let found = views.wait_for(is_awaited).await.map(|view| view.term);
+    match found {
+        Ok(term) => term,
+        // The node is about to stop.
+        Err(_) => pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, rc::Rc};
+
+    use super::*;
+
+    /// Counts running work.
+    struct Running(Rc<Cell<i32>>);
+
+    impl Drop for Running {
+        fn drop(&mut self) {
+            self.0.set(self.0.get() - 1);
+        }
+    }
+
+    #[tokio::test]
+    async fn work_of_the_primary_ends_with_its_term_and_begins_anew() {
+        let (views, watched) = watch::channel(GroupView::default());
+        let running = Rc::new(Cell::new(0));
+        let started = Rc::new(Cell::new(0));
+        let work = || {
+            started.set(started.get() + 1);
+            running.set(running.get() + 1);
+            let guard = Running(running.clone());
+            async move {
+                let _guard = guard;
+                pending::<()>().await;
+            }
+        };
+        let follow = async {
+            for (term, leader, expected) in [
+                (1, None, (0, 0)),
+                (1, Some("b"), (0, 0)),
+                (2, Some("a"), (1, 1)),
+                (3, None, (0, 1)),
+                (4, Some("a"), (1, 2)),
+            ] {
+                views.send_modify(|view| (view.term, view.leader) = (term, leader.map(str::to_owned)));
+                for _ in 0..10 {
+                    tokio::task::yield_now().await;
+                }
+                assert_eq!(
+                    (running.get(), started.get()),
+                    expected,
+                    "term {term}, leader {leader:?}"
+                );
+            }
+        };
+        tokio::select! {
+            () = run_while_leading("a", watched, work) => {}
+            () = follow => {}
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Checks of content for public tables. They apply to new requests only and are not part of the decisions: an audit repeats old
+//! decisions with the program of today, and must get the same results.
+
+use crypto::{Certificate, ExposedKey, PeerPublicKey, check_member_key, key_kind};
+use governance::{member_keys, members};
+use handler::{ApiError, Result};
+use kv::Tx;
+use protocol::{actions_in, given_name};
+use serde_json::Value;
+
+use crate::server::tls::check_client_certificate;
+
+/// Refuses a body that contains a private key: public tables are readable by every holder of the ledger, for ever.
+///
+/// # Errors
+/// 400 `PrivateKeyNotAllowed`, with the position and without any part of the key.
+pub(crate) fn check_public(body: &[u8]) -> Result {
+    let Some(key) = ExposedKey::find(body) else {
+        return Ok(());
+    };
+    let instead = if key.is_of_data() {
+        "Store the key as a secret instead, because secrets are only released to clean rooms."
+    } else {
+        "Send only the certificate or the public key."
+    };
+    let mut message = format!(
+        "The request contains {key}. Nothing was stored, because this data would be permanently public in the \
+         ledger. {instead}"
+    );
+    if key.form == "PEM" {
+        message += " If the key is only an example, remove the lines in the middle.";
+    }
+    Err(ApiError::bad_request("PrivateKeyNotAllowed", message))
+}
+
+/// Checks a new certificate or spare key. A certificate that cannot be used in TLS would lock the member out.
+///
+/// # Errors
+/// As [`check_public`]; 400 `InvalidInput`.
+pub(crate) fn check_key_change(payload: &[u8]) -> Result {
+    // Others are refused by the decision.
+    let Some((statement, certificate)) = member_keys::statement(payload) else {
+        return Ok(());
+    };
+    check_public(&statement)?;
+    let checked = certificate.map_or(Ok(()), |certificate| check_client_certificate(&certificate));
+    checked.map_err(|why| ApiError::bad_request("InvalidInput", format!("certificate: {why}")))
+}
+
+/// Checks the certificates in a new proposal.
+///
+/// # Errors
+/// 400 `ProposalFailedToValidate` for the certificate of a member or user that could never be used, and for a new member with the
+/// certificate of another one.
+pub(crate) fn check_proposal(tx: &mut Tx, proposal: &Value) -> Result {
+    for (index, action) in actions_in(proposal).enumerate() {
+        let Some(Ok(certificate)) = action.text("cert").map(Certificate::from_pem) else {
+            continue;
+        };
+        let checked = match action.name {
+            "set_member" => check_member(tx, &certificate, action.arguments)?,
+            "set_user" => check_user(&certificate),
+            _ => Ok(()),
+        };
+        checked.map_err(|why| {
+            let message = format!("Proposal failed to validate: actions[{index}].args.cert: {why}");
+            ApiError::bad_request("ProposalFailedToValidate", message)
+        })?;
+    }
+    Ok(())
+}
+
+/// Checks the certificate of a new member. The inner error is the text for the proposer.
+fn check_member(tx: &mut Tx, certificate: &Certificate, arguments: &Value) -> Result<Result<(), String>> {
+    if let Err(why) = check_member_key(certificate) {
+        return Ok(Err(format!(
+            "{why}. To create a suitable key and certificate, run `cgs member keygen`"
+        )));
+    }
+    if let Err(why) = check_client_certificate(certificate) {
+        return Ok(Err(why));
+    }
+    let id = certificate.id();
+    if let Some(owner) = member_keys::replaced_by(tx, &id)? {
+        return Ok(Err(format!(
+            "member {owner} has replaced this certificate, possibly because its key was stolen. To get the current \
+             certificate, run `cgs member show {owner} --output json`"
+        )));
+    }
+    let id = member_keys::named(tx, &id);
+    let Some(known) = members::info(tx, &id)? else {
+        return Ok(Ok(()));
+    };
+    let known = known.name();
+    let wanted = arguments.get("member_data").and_then(given_name);
+    Ok(match (known, wanted) {
+        (Some(known), Some(wanted)) if known != wanted => Err(format!(
+            "this certificate belongs to the existing member {known:?} ({id}), so {wanted:?} needs a different \
+             certificate. To rename a member, use set_member_data"
+        )),
+        _ => Ok(()),
+    })
+}
+
+/// Checks the certificate of a user. Users prove their key in the TLS handshake only, which accepts more kinds of keys.
+fn check_user(certificate: &Certificate) -> Result<(), String> {
+    if PeerPublicKey::from_spki_der(certificate.spki_der()).is_err() {
+        let kind = key_kind(certificate.spki_der());
+        return Err(format!(
+            "the certificate's key is {kind}, but users must have an RSA key of 2048 to 8192 bits, an EC key on \
+             P-256, P-384 or P-521, or an Ed25519 key"
+        ));
+    }
+    check_client_certificate(certificate)
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{
+        Curve, SigningKey,
+        issue::{Validity, carrier, self_signed},
+        wrap::generate_rsa_pair,
+    };
+    use kv::{State, TxId, WriteSet};
+    use ledger::tables;
+    use serde_json::json;
+
+    use super::*;
+
+    const VALIDITY: Validity = Validity {
+        from: 1_700_000_000,
+        days: 9,
+    };
+
+    fn certificate(name: &str) -> Certificate {
+        self_signed(&SigningKey::generate(Curve::P256).unwrap(), name, &[], VALIDITY).unwrap()
+    }
+
+    /// The code and the text of a refusal.
+    fn refusal(tx: &mut Tx, action: &str, arguments: &Value) -> Option<(String, String)> {
+        let proposal = json!({"actions": [{"name": "trigger_snapshot"}, {"name": action, "args": arguments}]});
+        let checked = check_public(proposal.to_string().as_bytes()).and_then(|()| check_proposal(tx, &proposal));
+        checked.err().map(|error| (error.code.to_owned(), error.message))
+    }
+
+    #[test]
+    fn private_keys_are_refused_wherever_they_stand() {
+        let key = SigningKey::generate(Curve::P256).unwrap().to_pem().unwrap().to_string();
+        let mut tx = Tx::new(State::default());
+        let both = format!("{}{key}", certificate("x").to_pem());
+        for (action, arguments, place) in [
+            ("set_member", json!({"cert": both}), "args.cert"),
+            (
+                "set_ca_cert_bundle",
+                json!({"name": "x", "cert_bundle": both}),
+                "args.cert_bundle",
+            ),
+            (
+                "set_member_data",
+                json!({"member_id": "x", "member_data": {"tls": [both]}}),
+                "args.member_data.tls[0]",
+            ),
+            (
+                "of_another_constitution",
+                json!({"x": {"kty": "EC", "d": "A".repeat(43)}}),
+                "args.x",
+            ),
+        ] {
+            let (code, message) = refusal(&mut tx, action, &arguments).unwrap();
+            assert_eq!(code, "PrivateKeyNotAllowed");
+            assert!(message.contains(&format!("in actions[1].{place}.")), "{message}");
+            assert!(!message.contains(key.lines().nth(1).unwrap()));
+        }
+        let ballot = json!({"ballot": format!("// {key}\nexport const vote = () => true")});
+        assert!(check_public(ballot.to_string().as_bytes()).is_err());
+        assert!(
+            check_public(
+                json!({"data": "-----BEGIN PRIVATE KEY----- is how it begins"})
+                    .to_string()
+                    .as_bytes()
+            )
+            .is_ok()
+        );
+    }
+
+    #[test]
+    fn members_and_users_can_prove_their_keys() {
+        let mut tx = Tx::new(State::default());
+        let rsa = PeerPublicKey::from_pem(&generate_rsa_pair().unwrap().0).unwrap();
+        let rsa = carrier(rsa.spki_der(), "x", VALIDITY).unwrap().to_pem();
+        let (code, message) = refusal(&mut tx, "set_member", &json!({"cert": rsa})).unwrap();
+        assert_eq!(code, "ProposalFailedToValidate");
+        assert!(
+            message.contains("actions[1].args.cert: the key is RSA with 2048 bits, but members must sign"),
+            "{message}"
+        );
+        assert_eq!(refusal(&mut tx, "set_user", &json!({"cert": rsa})), None);
+        for action in ["set_member", "set_user"] {
+            assert_eq!(
+                refusal(&mut tx, action, &json!({"cert": certificate("x").to_pem()})),
+                None
+            );
+            assert_eq!(
+                refusal(&mut tx, action, &json!({"cert": "no certificate"})),
+                None,
+                "said by the constitution"
+            );
+        }
+    }
+
+    #[test]
+    fn a_new_member_is_not_somebody_else() {
+        let uni = certificate("uni");
+        let mut state = State::default();
+        let mut writes = WriteSet::default();
+        let record = json!({"status": "Active", "member_data": {"identifier": "uni"}});
+        writes.put(tables::MEMBERS_INFO, uni.id(), record.to_string());
+        state.apply(TxId::new(2, 1), &writes);
+        let set = |data: Value| {
+            refusal(
+                &mut Tx::new(state.clone()),
+                "set_member",
+                &json!({"cert": uni.to_pem(), "member_data": data}),
+            )
+        };
+        let (_, message) = set(json!({"identifier": "bank"})).unwrap();
+        assert!(
+            message.contains("the existing member \"uni\"") && message.contains("set_member_data"),
+            "{message}"
+        );
+        assert_eq!((set(json!({"identifier": "uni"})), set(json!({}))), (None, None));
+    }
+}

@@ -1,0 +1,539 @@
+//! Runs requests of clean rooms. Evidence is verified, keys are made and responses are encrypted on threads that may take their
+//! time; a release is committed before it is made.
+
+mod nonces;
+
+use std::{
+    sync::{Arc, Mutex, PoisonError, TryLockError},
+    time::Duration,
+};
+
+use application::{
+    AttestedContext, AttestedOutput, AttestedResult, Caches, Dependency, HandlerError, PendingRelease, Resolved,
+    VerifiedEvidence,
+};
+use attestation::{Document, ParsedEvidence, Proven, Rejection, Trail, Verifier};
+use crypto::{Curve, Digest, RsaKey, SigningKey, sha256_parts};
+use evidence::{Certificates, IntelService};
+use handler::{ApiError, Output, Result};
+use kv::Tx;
+use limiter::{Limit, Limiter};
+use replication::PendingTransaction;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::{
+    counters::RefusalReason,
+    executor::{DecisionBase, DecisionResult, Executor, Retries, StateDecision, TransactionOutput},
+    rates::Rates,
+};
+use crate::clock::{now_millis, uptime};
+use nonces::Nonces;
+
+/// Slow steps of requests of clean rooms that run or wait for a thread.
+pub(crate) const ATTESTED_STEPS: Limit = Limit::slots("steps of attested requests", 512);
+
+/// Dependencies of one request: evidence, two signed statements, and keys.
+const MAX_DEPENDENCIES: usize = 5;
+
+/// Many clean rooms may ask for the releases of one budget at the same time, which conflict. After as many attempts as other
+/// handlers have, a request gets an exclusive slot.
+const RETRIES: Retries = Retries::then_exclusive(30, Duration::from_secs(2));
+
+/// Runs handlers of attested requests.
+pub(crate) struct AttestedExecutor {
+    executor: Executor,
+    verifiers: Arc<Verifiers>,
+    nonces: Nonces,
+    /// Releases of each contract to each piece of evidence (D33). Evidence is not secret, and each release writes to the ledger: without
+    /// a limit, any holder of evidence could fill the disk.
+    rates: Rates,
+    steps: Limiter,
+    threads: Semaphore,
+    caches: Arc<Caches>,
+    /// Certificates of processors whose host passes on none, as most hosts of pods do.
+    certificates: Option<Certificates>,
+    /// Intel's collateral for pods, which send none.
+    collateral: Option<IntelService>,
+    /// Anybody can have documents fetched, and AMD limits how often the nodes may ask.
+    lookups: Semaphore,
+}
+
+/// Size of a burst of releases, in seconds of their rate.
+const BURST_SECONDS: u32 = 10;
+
+/// Concurrent look-ups of certificates and collateral.
+const MAX_LOOKUPS: usize = 2;
+
+/// How long a request waits for a look-up. Pods that start together on one machine need the same certificates, which the first
+/// look-up keeps.
+const LOOKUP_PATIENCE: Duration = Duration::from_secs(10);
+
+impl AttestedExecutor {
+    /// `releases_per_second` bounds how often one contract is released to one piece of evidence.
+    ///
+    /// # Errors
+    /// If the operating system has no randomness.
+    pub(crate) fn new(executor: Executor, releases_per_second: u32) -> crypto::Result<Self> {
+        let threads = std::thread::available_parallelism().map_or(2, usize::from);
+        Ok(Self {
+            executor,
+            verifiers: Arc::new(Verifiers::new(threads)),
+            nonces: Nonces::new(crypto::random_bytes()?),
+            rates: Rates::new(releases_per_second, releases_per_second.saturating_mul(BURST_SECONDS)),
+            steps: Limiter::new(ATTESTED_STEPS),
+            threads: Semaphore::new(threads),
+            caches: Arc::default(),
+            certificates: None,
+            collateral: None,
+            lookups: Semaphore::new(MAX_LOOKUPS),
+        })
+    }
+
+    /// Fetches the certificates of processors that are missing beside a report.
+    pub(crate) fn with_certificates(mut self, certificates: Certificates) -> Self {
+        self.certificates = Some(certificates);
+        self
+    }
+
+    /// Fetches Intel's collateral for quotes that come without it.
+    pub(crate) fn with_collateral(mut self, service: IntelService) -> Self {
+        self.collateral = Some(service);
+        self
+    }
+
+    /// Adds the documents of the processor's maker to evidence that has none. If they are not found, the verification says what is
+    /// missing.
+    async fn complete(&self, evidence: &mut dyn ParsedEvidence) {
+        let report = evidence.snp_report().filter(|(_, chain)| chain.is_empty());
+        let report = report.map(|(report, _)| report.to_vec());
+        if let (Some(report), Some(certificates)) = (report, &self.certificates) {
+            let Some(_permit) = self.lookup().await else { return };
+            match certificates.chain_of(&report, None).await {
+                Ok(chain) => evidence.replace_chain(chain),
+                Err(why) => tracing::warn!(%why, "failed to fetch the certificates for a clean room's processor"),
+            }
+        } else if let (Some(quote), Some(service)) = (evidence.quote_without_collateral(), &self.collateral) {
+            let Some(_permit) = self.lookup().await else { return };
+            match service.collateral(quote).await {
+                Ok(collateral) => evidence.add_collateral(collateral),
+                Err(why) => tracing::warn!(%why, "failed to fetch Intel's collateral for a clean room's processor"),
+            }
+        }
+    }
+
+    /// Waits until a document may be fetched; `None` if others take too long.
+    async fn lookup(&self) -> Option<SemaphorePermit<'_>> {
+        let permit = tokio::time::timeout(LOOKUP_PATIENCE, self.lookups.acquire()).await;
+        permit.ok()?.ok()
+    }
+
+    /// Returns a nonce for evidence to bind (D28).
+    ///
+    /// # Errors
+    /// 500 if the operating system has no randomness.
+    pub(crate) fn nonce(&self) -> Result<[u8; 32]> {
+        self.nonces.issue().map_err(ApiError::internal)
+    }
+
+    /// Runs a handler until its dependencies are resolved and its transaction is committed. When this returns, the record of a
+    /// release is durable, committed and signed.
+    pub(crate) async fn run<F>(&self, handler: F) -> Result<TransactionOutput>
+    where
+        F: FnMut(&mut Tx, &mut AttestedContext) -> AttestedResult + Send,
+    {
+        let seed = crypto::random_bytes().map_err(ApiError::internal)?;
+        let context = AttestedContext::new(now_millis(), seed, self.caches.clone()).with_uptime(uptime());
+        let request = AttestedDecision {
+            shared: self,
+            handler,
+            context,
+            dependencies: 0,
+            is_rated: false,
+        };
+        let ((mut output, release), tx_id) = self.executor.execute(RETRIES, request).await?;
+        if let Some(release) = release {
+            output.body = self.step(move || release.finish()).await??;
+        }
+        Ok(TransactionOutput { output, tx_id })
+    }
+
+    /// Verifies evidence that must bind a key, given as its SubjectPublicKeyInfo, and a nonce of this node, if there is one.
+    pub(crate) async fn verify(&self, document: Document, key: &[u8], nonce: Option<[u8; 32]>) -> Result<Proven> {
+        let verifiers = self.verifiers.clone();
+        let proven = self
+            .step(move || verifiers.verify(document.evidence()))
+            .await?
+            .map_err(refused)?;
+        if let Some(nonce) = &nonce {
+            self.nonces.take(nonce, &proven.bound)?;
+        }
+        proven.bound.check_key_and_nonce(key, nonce.as_ref()).map_err(refused)?;
+        Ok(proven)
+    }
+
+    async fn resolve(&self, dependency: Dependency) -> Result<Resolved> {
+        match dependency {
+            Dependency::Evidence(mut evidence, nonce) => {
+                self.complete(&mut *evidence).await;
+                let verifiers = self.verifiers.clone();
+                let outcome = self.step(move || verifiers.verify(&*evidence)).await?.map(Arc::new);
+                let nonce = match (&outcome, nonce) {
+                    (Ok(proven), Some(nonce)) => self.nonces.take(&nonce, &proven.bound).map(|()| Some(nonce)),
+                    (_, nonce) => Ok(nonce),
+                };
+                Ok(Resolved::Evidence(
+                    nonce.map(|nonce| VerifiedEvidence { outcome, nonce }),
+                ))
+            }
+            Dependency::Statement(statement) => {
+                let checked = self.step(move || statement.verify()).await?;
+                Ok(Resolved::Statement(checked))
+            }
+            Dependency::RsaKey => {
+                let key = self.step(RsaKey::generate).await?.map_err(ApiError::internal)?;
+                Ok(Resolved::RsaKey(Arc::new(key)))
+            }
+            Dependency::EcKey => {
+                let key = self
+                    .step(|| SigningKey::generate(Curve::P384))
+                    .await?
+                    .map_err(ApiError::internal)?;
+                Ok(Resolved::EcKey(Arc::new(key)))
+            }
+        }
+    }
+
+    /// Runs a slow step on a thread that may block, as many at a time as there are processors.
+    async fn step<T: Send + 'static>(&self, step: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        let _permit = self.steps.admit().inspect_err(|_| self.count_refusal())?;
+        let _thread = self.threads.acquire().await.map_err(ApiError::internal)?;
+        tokio::task::spawn_blocking(step).await.map_err(ApiError::internal)
+    }
+
+    /// Counts a release.
+    ///
+    /// # Errors
+    /// 503 `TooManyReleases`, with the seconds after which a release is possible.
+    fn admit_release(&self, contract: &str, evidence: &Digest) -> Result {
+        if self.rates.admit(sha256_parts(&[evidence, contract.as_bytes()])) {
+            return Ok(());
+        }
+        self.count_refusal();
+        let text = format!(
+            "This clean room has exceeded the limit of {} key releases per second for this contract. Try again \
+             later, or cache the released values.",
+            self.rates.per_second()
+        );
+        Err(ApiError::new(503, "TooManyReleases", text).with_header("retry-after", "1"))
+    }
+
+    fn count_refusal(&self) {
+        self.executor.counters().refused(RefusalReason::CleanRoom);
+    }
+}
+
+/// One attested request: its dependencies are resolved once, however often its handler runs.
+struct AttestedDecision<'a, F> {
+    shared: &'a AttestedExecutor,
+    handler: F,
+    context: AttestedContext,
+    /// Dependencies resolved so far.
+    dependencies: usize,
+    /// Whether the release was counted among those of its evidence.
+    is_rated: bool,
+}
+
+impl<F> StateDecision for AttestedDecision<'_, F>
+where
+    F: FnMut(&mut Tx, &mut AttestedContext) -> AttestedResult + Send,
+{
+    type Value = (Output, Option<PendingRelease>);
+
+    async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<Self::Value>> {
+        let mut state = base.state.clone();
+        // An attempt may follow long after the request: what has ended by now is not released.
+        self.context.set_now(now_millis());
+        loop {
+            let mut tx = Tx::new(state);
+            let seen = tx.base().tx_id();
+            match (self.handler)(&mut tx, &mut self.context) {
+                Ok(outcome) => return self.admit(tx, outcome),
+                Err(HandlerError::Refused(error)) => return Ok(DecisionResult::Refused(error, seen)),
+                Err(HandlerError::Needs(_)) if self.dependencies == MAX_DEPENDENCIES => {
+                    return Err(ApiError::internal("a handler has too many dependencies"));
+                }
+                Err(HandlerError::Needs(dependency)) => {
+                    self.dependencies += 1;
+                    self.context.supply(self.shared.resolve(dependency).await?);
+                    state = self.shared.executor.state();
+                }
+            }
+        }
+    }
+}
+
+impl<F> AttestedDecision<'_, F> {
+    fn admit(&mut self, tx: Tx, outcome: AttestedOutput) -> Result<DecisionResult<(Output, Option<PendingRelease>)>> {
+        if let Some(record) = outcome.record().filter(|_| !self.is_rated) {
+            self.shared.admit_release(record.contract(), record.evidence())?;
+            self.is_rated = true;
+        }
+        let (output, release) = outcome.into_parts();
+        if tx.is_read_only() {
+            let seen = tx.base().tx_id();
+            return Ok(DecisionResult::Read((output, release), seen));
+        }
+        Ok(DecisionResult::Write(
+            PendingTransaction::new(tx, output.claims_digest),
+            (output, release),
+        ))
+    }
+}
+
+/// Certificate chains and endorsements that each verifier caches.
+const REMEMBERED: usize = 256;
+
+/// One verifier for each thread, so that threads do not wait for each other.
+struct Verifiers(Vec<Mutex<Verifier>>);
+
+impl Verifiers {
+    fn new(threads: usize) -> Self {
+        Self(
+            (0..threads.max(1))
+                .map(|_| Mutex::new(Verifier::new(REMEMBERED)))
+                .collect(),
+        )
+    }
+
+    /// Verifies evidence with a verifier that is free.
+    fn verify(&self, evidence: &dyn ParsedEvidence) -> Result<Proven, Rejection> {
+        let mut trail = Trail::default();
+        for verifier in &self.0 {
+            match verifier.try_lock() {
+                Ok(mut free) => return evidence.verify(&mut free, &mut trail),
+                Err(TryLockError::Poisoned(poisoned)) => {
+                    return evidence.verify(&mut poisoned.into_inner(), &mut trail);
+                }
+                Err(TryLockError::WouldBlock) => {}
+            }
+        }
+        match self.0.first() {
+            Some(first) => {
+                let mut first = first.lock().unwrap_or_else(PoisonError::into_inner);
+                evidence.verify(&mut first, &mut trail)
+            }
+            None => evidence.verify(&mut Verifier::new(1), &mut trail),
+        }
+    }
+}
+
+/// The refusal of evidence.
+pub(crate) fn refused(why: impl ToString) -> ApiError {
+    ApiError::new(
+        401,
+        "InvalidQuote",
+        format!("The node's evidence is invalid: {}.", why.to_string()),
+    )
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::io::{BufRead as _, Write as _};
+
+    use attestation::{any_from_guest_components, simulated::TdxMachine};
+    use base64::prelude::*;
+    use handler::{Caller, Input};
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::startup::tests::{Fixture, NOW};
+
+    /// The recorded evidence of a genuine container, and the digest of its container policy.
+    const EVIDENCE: &str = include_str!("../../../../tests/data/attestation/caci/encryption/attestation.json");
+
+    const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
+
+    /// Returns the request of a clean room for the secret `m_s` of contract `c`.
+    pub(crate) fn request() -> Input {
+        let recorded: Value = serde_json::from_str(EVIDENCE).unwrap();
+        let report = &recorded["report"]["snpCACI"];
+        let attestation = json!({
+            "evidence": report["attestation"],
+            "endorsements": report["platformCertificates"],
+            "uvm_endorsements": report["uvmEndorsements"],
+        });
+        let key = BASE64_STANDARD.encode(recorded["publicKey"].as_str().unwrap());
+        let body = json!({ "attestation": attestation, "encrypt": { "publicKey": key } });
+        let params = vec![("contractId", "c".to_owned()), ("secretName", "m_s".to_owned())];
+        Input {
+            params,
+            body: body.to_string().into(),
+            ..Input::default()
+        }
+    }
+
+    /// Returns the request of the same clean room to charge 500 thousandths of the budget `privacy`.
+    fn charge() -> Input {
+        let recorded: Value = serde_json::from_str(EVIDENCE).unwrap();
+        let mut asked = request();
+        let mut body: Value = serde_json::from_slice(&asked.body).unwrap();
+        let data = r#"{"amounts":{"privacy":500}}"#;
+        let key = RsaKey::from_pem(recorded["privateKey"].as_str().unwrap()).unwrap();
+        let signature = BASE64_STANDARD.encode(key.sign_pss(data.as_bytes()).unwrap());
+        body["sign"] = json!({ "publicKey": body["encrypt"]["publicKey"], "signature": signature });
+        body["data"] = BASE64_STANDARD.encode(data).into();
+        asked.body = body.to_string().into();
+        asked
+    }
+
+    /// Writes the accepted contract `c` with a secret, which it releases `most` times to the container of [`request`]. That can charge
+    /// its budget as often.
+    pub(crate) async fn accept_contract(executor: &Executor, most: usize) {
+        let budgets = json!([{ "name": "privacy", "most": 500 * most }]);
+        let terms = json!({ "limits": [{ "kind": "secret", "most": most }], "budgets": budgets });
+        let records = [
+            (
+                "public:ccf.gov.accepted_contracts",
+                "c",
+                json!({ "data": 1, "terms": terms }),
+            ),
+            (
+                "public:ccf.gov.contract_terms",
+                "c",
+                json!({ "terms": terms, "unanimous": true }),
+            ),
+            (
+                "public:ccf.gov.policies.cleanroom-c",
+                "x-ms-sevsnpvm-hostdata",
+                json!([HOST_DATA]),
+            ),
+            ("secrets-c", "m_s", json!({ "value": "v" })),
+        ];
+        let write = |tx: &mut Tx| {
+            records
+                .iter()
+                .for_each(|(table, key, record)| tx.put(table, *key, record.to_string()));
+            Ok(Output::empty())
+        };
+        executor.write(write).await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_last_units_of_a_budget_are_given_once() {
+        const ASKED: usize = 24;
+        for most in [1, 15] {
+            let started = Fixture::new().start_at(NOW).await.unwrap();
+            let executor = Executor::new(started.replica, Arc::default());
+            accept_contract(&executor, most).await;
+            let attested = Arc::new(AttestedExecutor::new(executor, 1000).unwrap());
+            type Handler = fn(&mut Tx, &Caller, &Input, &mut AttestedContext) -> AttestedResult;
+            let kinds: [(Handler, Input, &str); 2] = [
+                (application::secrets::get_secret, request(), "LimitReached"),
+                (application::charges::charge_budgets, charge(), "BudgetExhausted"),
+            ];
+            for (handler, input, refusal) in kinds {
+                let mut asked = tokio::task::JoinSet::new();
+                for _ in 0..ASKED {
+                    let attested = attested.clone();
+                    let input = input.clone();
+                    asked.spawn(async move {
+                        let caller = Caller::anonymous();
+                        let get = |tx: &mut Tx, context: &mut AttestedContext| handler(tx, &caller, &input, context);
+                        attested.run(get).await.map(drop).map_err(|why| why.code)
+                    });
+                }
+                let answers = asked.join_all().await;
+                let count = |answer: Result<(), &str>| answers.iter().filter(|one| **one == answer).count();
+                assert_eq!(
+                    (count(Ok(())), count(Err(refusal))),
+                    (most, ASKED - most),
+                    "{answers:?}"
+                );
+            }
+            attested.executor.replica().stop().await.unwrap();
+        }
+    }
+
+    /// Answers as Intel's service does for this collateral, and returns its address.
+    fn intel(collateral: &Value) -> String {
+        let text = |name: &str| collateral[name].as_str().unwrap().to_owned();
+        let chain = |header: &str, name: &str| {
+            let chain: String = text(name).bytes().map(|byte| format!("%{byte:02x}")).collect();
+            format!("{header}: {chain}\r\n")
+        };
+        let signed = |name: &str, part: &str| {
+            format!(
+                "{{\"{name}\":{},\"signature\":\"{}\"}}",
+                text(part),
+                text(&format!("{part}_signature"))
+            )
+        };
+        let replies = [
+            (
+                "tcb?",
+                chain("tcb-info-issuer-chain", "tcb_info_issuer_chain"),
+                signed("tcbInfo", "tcb_info"),
+            ),
+            (
+                "identity",
+                chain("sgx-enclave-identity-issuer-chain", "qe_identity_issuer_chain"),
+                signed("enclaveIdentity", "qe_identity"),
+            ),
+            (
+                "pckcrl",
+                chain("sgx-pck-crl-issuer-chain", "pck_crl_issuer_chain"),
+                text("pck_crl"),
+            ),
+            ("rootcacrl", String::new(), text("root_ca_crl")),
+        ];
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let mut lines = std::io::BufReader::new(stream.try_clone().unwrap()).lines();
+                let first = lines.next().unwrap().unwrap();
+                lines
+                    .take_while(|line| line.as_ref().is_ok_and(|line| !line.is_empty()))
+                    .for_each(drop);
+                let (_, headers, body) = replies.iter().find(|(path, ..)| first.contains(path)).unwrap();
+                let length = body.len();
+                let reply =
+                    format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n{headers}\r\n{body}");
+                stream.write_all(reply.as_bytes()).unwrap();
+            }
+        });
+        url
+    }
+
+    #[tokio::test]
+    async fn quotes_of_pods_get_the_collateral_of_their_processor() {
+        let machine = TdxMachine::new(1_800_000_000).unwrap();
+        let evidence = machine.evidence(&[7; 64]).unwrap();
+        let collateral = evidence.collateral.to_json();
+        let url = intel(&collateral);
+        let of_pod = json!({ "quote": BASE64_STANDARD.encode(&evidence.quote), "cc_eventlog": null });
+        let mut sent = any_from_guest_components(of_pod, None).unwrap();
+        let started = Fixture::new().start_at(NOW).await.unwrap();
+        let attested = AttestedExecutor::new(Executor::new(started.replica, Arc::default()), 100).unwrap();
+        attested.complete(&mut *sent).await;
+        assert!(sent.quote_without_collateral().is_some(), "no service is configured");
+        let attested = attested.with_collateral(IntelService::at(&url).unwrap());
+        attested.complete(&mut *sent).await;
+        assert_eq!(sent.to_json()["collateral"], collateral);
+        attested.executor.replica().stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn slow_steps_of_attested_requests_are_bounded() {
+        let started = Fixture::new().start_at(NOW).await.unwrap();
+        let attested = AttestedExecutor::new(Executor::new(started.replica, Arc::default()), 100).unwrap();
+        let others: Vec<_> = std::iter::from_fn(|| attested.steps.admit().ok()).collect();
+        assert_eq!(others.len(), 512);
+        let refusal = attested.step(|| ()).await.unwrap_err();
+        assert_eq!((refusal.status, refusal.code), (503, "TooManyPendingTransactions"));
+        assert_eq!(refusal.headers, [("retry-after", "1".to_owned())]);
+        drop(others);
+        attested.step(|| ()).await.unwrap();
+        attested.executor.replica().stop().await.unwrap();
+    }
+}

@@ -1,0 +1,147 @@
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
+
+use attestation::Bound;
+use crypto::{Zeroizing, hmac_sha256};
+use handler::{ApiError, Result};
+use supervisor::Mutex;
+
+/// Validity period of a nonce (D28).
+const LIFE: Duration = Duration::from_secs(300);
+
+/// Used nonces that have not expired. Only genuine evidence uses a nonce.
+const MAX_USED: usize = 65_536;
+
+/// Issues single-use nonces for evidence to bind.
+///
+/// Issued nonces are not stored, so that unauthenticated callers cannot fill memory. A nonce consists of its expiry (8 bytes:
+/// milliseconds since the node started), 8 random bytes and a MAC of 16 bytes. The expiry uses the monotonic clock, which the host
+/// cannot turn back by setting the time of day.
+pub(super) struct Nonces {
+    key: Zeroizing<[u8; 32]>,
+    started: Instant,
+    /// Used nonces until they expire.
+    used: Mutex<HashMap<[u8; 32], u64>>,
+}
+
+impl Nonces {
+    pub(super) fn new(key: [u8; 32]) -> Self {
+        Self {
+            key: Zeroizing::new(key),
+            started: Instant::now(),
+            used: Mutex::default(),
+        }
+    }
+
+    /// Returns a new nonce.
+    pub(super) fn issue(&self) -> crypto::Result<[u8; 32]> {
+        let ends = self.now() + millis(LIFE);
+        Ok(self.nonce(ends, &crypto::random_bytes::<8>()?))
+    }
+
+    /// Uses a nonce that the evidence binds. Other nonces remain usable.
+    ///
+    /// # Errors
+    /// 400 `NonceUnknown`; 503 over the limit of used nonces.
+    pub(super) fn take(&self, nonce: &[u8; 32], bound: &Bound) -> Result {
+        if bound.check_nonce(nonce).is_err() {
+            return Ok(());
+        }
+        self.take_at(nonce, self.now())
+    }
+
+    fn take_at(&self, nonce: &[u8; 32], now: u64) -> Result {
+        let ends = self.end_of(nonce).filter(|ends| *ends > now).ok_or_else(unknown)?;
+        let mut used = self.used.lock();
+        if used.contains_key(nonce) {
+            return Err(unknown());
+        }
+        if used.len() >= MAX_USED {
+            used.retain(|_, ends| *ends > now);
+        }
+        if used.len() >= MAX_USED {
+            let text = format!("The limit of {MAX_USED} recently used nonces has been reached. Try again later.");
+            return Err(ApiError::new(503, "TooManyPendingTransactions", text).with_header("retry-after", "10"));
+        }
+        used.insert(*nonce, ends);
+        Ok(())
+    }
+
+    fn nonce(&self, ends: u64, random: &[u8; 8]) -> [u8; 32] {
+        let said = [ends.to_be_bytes(), *random].concat();
+        let mac = hmac_sha256(&*self.key, &said);
+        let mut nonce = [0; 32];
+        nonce
+            .iter_mut()
+            .zip(said.iter().chain(&mac))
+            .for_each(|(byte, from)| *byte = *from);
+        nonce
+    }
+
+    /// Returns the expiry of a nonce; `None` if this node has not issued it.
+    fn end_of(&self, nonce: &[u8; 32]) -> Option<u64> {
+        let (ends, rest) = nonce.split_first_chunk::<8>()?;
+        let (random, _) = rest.split_first_chunk::<8>()?;
+        let ends = u64::from_be_bytes(*ends);
+        // It is compared as a whole; that the time of this tells something about the MAC would need more attempts than a
+        // nonce lives for.
+        (self.nonce(ends, random) == *nonce).then_some(ends)
+    }
+
+    fn now(&self) -> u64 {
+        millis(self.started.elapsed())
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn unknown() -> ApiError {
+    let text = "The nonce was not issued by this node, has already been used, or is more than five minutes old. \
+         Request a new nonce with GET /app/nonce.";
+    ApiError::bad_request("NonceUnknown", text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn d28_a_nonce_is_good_once_and_for_five_minutes() {
+        let nonces = Nonces::new([7; 32]);
+        let one = nonces.issue().unwrap();
+        let two = nonces.issue().unwrap();
+        assert_ne!(one, two);
+        assert_eq!(nonces.take_at(&one, 0), Ok(()));
+        assert_eq!(nonces.take_at(&one, 0).unwrap_err().code, "NonceUnknown");
+        assert_eq!(
+            nonces.take_at(&two, millis(LIFE) + 1_000).unwrap_err().code,
+            "NonceUnknown"
+        );
+        assert_eq!(nonces.take_at(&two, 1), Ok(()));
+    }
+
+    #[test]
+    fn d28_nonces_of_others_are_unknown() {
+        let nonces = Nonces::new([7; 32]);
+        let others = Nonces::new([8; 32]);
+        let mut forged = nonces.issue().unwrap();
+        forged[0] = 0xff;
+        for nonce in [[0; 32], others.issue().unwrap(), forged] {
+            assert_eq!(nonces.take_at(&nonce, 0).unwrap_err().code, "NonceUnknown");
+        }
+    }
+
+    #[test]
+    fn d28_what_the_evidence_does_not_bind_is_not_used_up() {
+        let nonces = Nonces::new([7; 32]);
+        let nonce = nonces.issue().unwrap();
+        let bound = |nonce: &[u8; 32]| Bound::ReportData(format!("{}{}", "ab".repeat(32), hex::encode(nonce)));
+        assert_eq!(nonces.take(&nonce, &bound(&[0; 32])), Ok(()));
+        assert_eq!(nonces.take(&nonce, &bound(&nonce)), Ok(()));
+        assert_eq!(nonces.take(&nonce, &bound(&nonce)).unwrap_err().code, "NonceUnknown");
+    }
+}

@@ -1,0 +1,302 @@
+//! Endorsements of earlier service identities, for the receipts of their transactions.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+
+use crypto::{Certificate, Digest, cose, issue::endorse_earlier_service};
+use governance::recovery::RECOVERIES;
+use handler::{ApiError, Result};
+use kv::{State, TxId};
+use limiter::{Limit, Limiter};
+use serde::Deserialize;
+use supervisor::Mutex;
+use tokio::sync::oneshot;
+
+use super::counters::{RefusalReason, RequestCounters};
+use crate::{
+    clock,
+    keys::{certificates::of_service, keystore::Identity},
+};
+
+/// Certifies the keys that the service had before its recoveries.
+pub(crate) struct Endorsements {
+    identity: Arc<Identity>,
+    made: Mutex<Made>,
+}
+
+/// The endorsements of this process, by the certificate (PEM) of the earlier identity.
+#[derive(Default)]
+struct Made {
+    /// PEM of the certificate that issued `certificates`.
+    issuer: String,
+    certificates: HashMap<String, String>,
+    messages: HashMap<String, Vec<u8>>,
+}
+
+/// A record in [`RECOVERIES`], without the members that are not needed here.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Recovery {
+    first_transaction_id: Option<String>,
+    last_transaction_id: String,
+    previous_service_identity: String,
+}
+
+/// An earlier identity of the service, and its transactions.
+struct Earlier {
+    certificate: String,
+    first: String,
+    last: TxId,
+}
+
+impl Endorsements {
+    pub(crate) fn new(identity: Arc<Identity>) -> Self {
+        Self {
+            identity,
+            made: Mutex::default(),
+        }
+    }
+
+    /// Returns the certificate (PEM) that the current service issued for the identity that signed transaction `seqno`;
+    /// `None` if the current identity signed it.
+    ///
+    /// # Errors
+    /// 500 for a damaged record.
+    pub(crate) fn certificate(&self, state: &State, seqno: u64) -> Result<Option<String>> {
+        let Some(earlier) = signer(state, seqno)? else {
+            return Ok(None);
+        };
+        let current = of_service(state, &self.identity).map_err(ApiError::internal)?;
+        let mut made = self.made.lock();
+        let issuer = current.to_pem();
+        if made.issuer != issuer {
+            made.issuer = issuer;
+            made.certificates.clear();
+        }
+        if let Some(known) = made.certificates.get(&earlier.certificate) {
+            return Ok(Some(known.clone()));
+        }
+        let endorsed = Certificate::from_pem(&earlier.certificate)
+            .and_then(|certificate| endorse_earlier_service(&certificate, &self.identity.service_key, &current));
+        let endorsed = endorsed.map_err(ApiError::internal)?.to_pem();
+        made.certificates.insert(earlier.certificate, endorsed.clone());
+        Ok(Some(endorsed))
+    }
+
+    /// Returns the same endorsement as a COSE_Sign1 message, in the form that CCF records at the end of a recovery.
+    /// `signed_root` returns the Merkle root that a signature transaction signed.
+    ///
+    /// # Errors
+    /// 500 for a damaged record; those of `signed_root`.
+    pub(crate) fn message(
+        &self,
+        state: &State,
+        seqno: u64,
+        signed_root: impl FnOnce(TxId) -> Result<Digest>,
+    ) -> Result<Option<Vec<u8>>> {
+        let Some(Earlier {
+            certificate,
+            first,
+            last,
+        }) = signer(state, seqno)?
+        else {
+            return Ok(None);
+        };
+        if let Some(known) = self.made.lock().messages.get(&certificate) {
+            return Ok(Some(known.clone()));
+        }
+        let root = signed_root(last)?;
+        let end = last.to_string();
+        let message = Certificate::from_pem(&certificate)
+            .and_then(|certificate| certificate.public_key())
+            .and_then(|key| {
+                cose::endorse_identity(
+                    &self.identity.service_key,
+                    &key,
+                    clock::now(),
+                    &first,
+                    Some((&end, &root)),
+                )
+            });
+        let message = message.map_err(ApiError::internal)?;
+        self.made.lock().messages.insert(certificate, message.clone());
+        Ok(Some(message))
+    }
+}
+
+/// Returns the earlier identity that signed a transaction; `None` for the current one.
+fn signer(state: &State, seqno: u64) -> Result<Option<Earlier>> {
+    let mut found: Option<Earlier> = None;
+    for (_, stored) in state.iter(RECOVERIES) {
+        let damaged = |why: String| ApiError::internal(format!("invalid record in {RECOVERIES}: {why}"));
+        let recovery: Recovery = serde_json::from_slice(&stored.value).map_err(|why| damaged(why.to_string()))?;
+        let last: TxId = recovery
+            .last_transaction_id
+            .parse()
+            .map_err(|_| damaged("lastTransactionId".into()))?;
+        if seqno <= last.seqno && found.as_ref().is_none_or(|other| last.seqno < other.last.seqno) {
+            found = Some(Earlier {
+                certificate: recovery.previous_service_identity,
+                first: recovery.first_transaction_id.unwrap_or_default(),
+                last,
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// Queries that read ledger files at the same time: each occupies a thread.
+const MAX_READING: usize = 16;
+
+/// Queries that read ledger files or wait for a thread.
+pub(crate) const LEDGER_QUERIES: Limit = Limit::slots("ledger queries", 512);
+
+/// Runs queries for old receipts and histories, which read ledger files and may take long on a busy disk.
+pub(crate) struct LedgerQueries {
+    limiter: Limiter,
+    queue: Arc<Mutex<QueryQueue>>,
+}
+
+/// Queries that wait for a thread. A thread takes one after the other: waking another one for each would take a good part of the
+/// time of a short query.
+#[derive(Default)]
+struct QueryQueue {
+    waiting: VecDeque<Box<dyn FnOnce() + Send>>,
+    /// Number of threads that take queries until none waits.
+    threads: usize,
+}
+
+impl Default for LedgerQueries {
+    fn default() -> Self {
+        Self {
+            limiter: Limiter::new(LEDGER_QUERIES),
+            queue: Arc::default(),
+        }
+    }
+}
+
+impl LedgerQueries {
+    /// Runs a query on a thread that may block. It occupies the thread until it ends, even if its client has gone.
+    ///
+    /// # Errors
+    /// 503 `TooManyPendingTransactions` over [`LEDGER_QUERIES`].
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        counters: &RequestCounters,
+        query: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T> {
+        let permit = self
+            .limiter
+            .admit()
+            .inspect_err(|_| counters.refused(RefusalReason::Past))?;
+        let (sender, answer) = oneshot::channel();
+        self.start(Box::new(move || {
+            if sender.is_closed() {
+                // The client has gone while this waited for a thread.
+                return;
+            }
+            let found = query();
+            drop(permit);
+            // Fails if the client has gone.
+            let _ = sender.send(found);
+        }));
+        answer
+            .await
+            .map_err(|_| ApiError::internal("a ledger query ended without a result (see the log)"))
+    }
+
+    fn start(&self, query: Box<dyn FnOnce() + Send>) {
+        let mut queue = self.queue.lock();
+        queue.waiting.push_back(query);
+        if queue.threads < MAX_READING {
+            queue.threads += 1;
+            let queue = self.queue.clone();
+            tokio::task::spawn_blocking(move || run_queries(&queue));
+        }
+    }
+}
+
+/// Runs queries until none waits.
+fn run_queries(queue: &Mutex<QueryQueue>) {
+    loop {
+        let mut state = queue.lock();
+        let Some(query) = state.waiting.pop_front() else {
+            state.threads -= 1;
+            return;
+        };
+        drop(state);
+        // The panic hook reports a panic, and the client gets an error.
+        let _ = catch_unwind(AssertUnwindSafe(query));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        sync::{
+            atomic::{AtomicUsize, Ordering::SeqCst},
+            mpsc,
+        },
+        time::Duration,
+    };
+
+    use tokio::{task::JoinSet, time::timeout};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn ledger_queries_are_bounded() {
+        let queries = Arc::new(LedgerQueries::default());
+        let counters = Arc::new(RequestCounters::default());
+        let (go, gate) = mpsc::channel::<()>();
+        let gate = Arc::new(std::sync::Mutex::new(gate));
+        let running = Arc::new(AtomicUsize::new(0));
+        let mut asked = JoinSet::new();
+        for _ in 0..LEDGER_QUERIES.slots + 5 {
+            let queries = queries.clone();
+            let counters = counters.clone();
+            let gate = gate.clone();
+            let running = running.clone();
+            asked.spawn(async move {
+                let read = move || {
+                    running.fetch_add(1, SeqCst);
+                    // The end of the channel lets all of them go on.
+                    gate.lock().unwrap().recv().unwrap_err();
+                };
+                queries.run(&counters, read).await
+            });
+        }
+        for _ in 0..5 {
+            let refused = timeout(Duration::from_secs(5), asked.join_next())
+                .await
+                .unwrap()
+                .unwrap()
+                .unwrap()
+                .unwrap_err();
+            assert_eq!((refused.status, refused.code), (503, "TooManyPendingTransactions"));
+            assert_eq!(refused.headers, [("retry-after", "1".to_owned())]);
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        assert!(running.load(SeqCst) <= MAX_READING);
+        drop(go);
+        while let Some(answer) = timeout(Duration::from_secs(5), asked.join_next()).await.unwrap() {
+            answer.unwrap().unwrap();
+        }
+        assert_eq!(running.load(SeqCst), LEDGER_QUERIES.slots);
+        queries.run(&counters, || ()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_panic_ends_only_its_own_query() {
+        let queries = LedgerQueries::default();
+        let counters = RequestCounters::default();
+        for _ in 0..2 * MAX_READING {
+            let failed = queries.run(&counters, || panic!("a fault")).await;
+            assert_eq!(failed.map(|()| 0).unwrap_err().status, 500);
+        }
+        assert_eq!(queries.run(&counters, || 7).await.unwrap(), 7);
+    }
+}

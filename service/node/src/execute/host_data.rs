@@ -1,0 +1,131 @@
+//! Signed statements about the host data of joining nodes, as in CCF 7: the service has registered them itself, and a program of the
+//! members judges them.
+//!
+//! CCF takes issuers with an EC key only. Here RSA is accepted too, since Microsoft and others sign their releases with it.
+
+use ::attestation::{
+    Rejection, Trail,
+    statement::{self, LedgerKey, Ledgers, Receipt, Statement, VerifiedStatement},
+};
+use application::statements::{is_registered, service_keys};
+use crypto::{Certificate, cose::Sign1};
+use governance::join::{Claims, HostDataStatement};
+use handler::Result;
+use kv::Tx;
+use ledger::tables::NODES_SNP_HOST_DATA;
+use serde_json::{Map, Value, json};
+
+use crate::execute::{attested::refused, service::NodeService};
+
+/// Verifiable data structure of CCF's ledger, in receipts.
+const CCF_LEDGER: u64 = 2;
+
+impl NodeService {
+    /// Adds the accepted statement about its host data to the claims of a node, if the join policy does not list them.
+    ///
+    /// # Errors
+    /// 401 `InvalidQuote` with the failed check, or the reason that the program of the members gives.
+    pub(crate) async fn add_host_data_statement(&self, claims: &mut Claims, message: &[u8]) -> Result {
+        let mut tx = Tx::new(self.state());
+        if tx.has(NODES_SNP_HOST_DATA, claims.host_data.as_bytes()) {
+            return Ok(());
+        }
+        let (verified, input) = verify(&mut tx, &claims.host_data, message)
+            .map_err(|why| refused(format!("the statement about its host data was rejected: {why}")))?;
+        let policy = self.judge_host_data(input).await?;
+        let registration = verified.registrations.first();
+        claims.host_data_statement = Some(HostDataStatement {
+            policy,
+            subject: verified.feed.unwrap_or_default(),
+            svn: verified.svn,
+            transaction: registration.map(|one| one.transaction.clone()).unwrap_or_default(),
+            issuer: verified.issuer,
+        });
+        Ok(())
+    }
+}
+
+/// Verifies a statement about these host data that this service has registered. Also returns what the program judges.
+fn verify(tx: &mut Tx, host_data: &str, message: &[u8]) -> Result<(VerifiedStatement, Value), String> {
+    let text = |why: &dyn ToString| why.to_string();
+    let keys = service_keys(tx).map_err(|why| why.message)?;
+    let parsed = Statement::from_bytes(message).map_err(|why| text(&why))?;
+    let mut own = Ledgers::default();
+    for receipt in parsed.receipts().flatten() {
+        own.trust(receipt.ledger(), keys.iter().cloned().map(LedgerKey::of));
+    }
+    let verified = statement::verify(message, &own, &mut Trail::new()).map_err(|why| text(&why))?;
+    // A key from before a recovery could be stolen by now, so a receipt alone is not enough.
+    if !is_registered(tx, message).map_err(|why| why.message)? {
+        return Err(
+            "the statement is not registered with this service. Register it with `cgs software register`".into(),
+        );
+    }
+    let message = Sign1::from_bytes(message).map_err(|why| text(&why))?;
+    if hex::encode(message.payload().unwrap_or_default()) != host_data {
+        let stated = verified
+            .digest
+            .as_ref()
+            .map_or_else(|| "no digest".to_owned(), hex::encode);
+        return Err(format!(
+            "the statement's payload must be the node's host data, {host_data}, but it refers to {stated}"
+        ));
+    }
+    let is_held = |receipt: &Result<Receipt, Rejection>| {
+        let receipt = receipt.as_ref().ok();
+        receipt.is_some_and(|receipt| parsed.check_receipt(receipt, &own).is_ok())
+    };
+    let held = parsed.receipts().zip(message.receipts());
+    let held = held.filter(|(receipt, _)| is_held(receipt));
+    let receipts: Vec<Value> = held.filter_map(|(_, bytes)| describe_receipt(bytes)).collect();
+    Ok((
+        verified,
+        json!([{ "phdr": describe_header(&message), "receipts": receipts }]),
+    ))
+}
+
+/// Returns the protected header as CCF shows it to the program.
+fn describe_header(message: &Sign1) -> Value {
+    let chain = message.x5chain().unwrap_or_default().into_iter();
+    let chain = chain.filter_map(|der| Some(Certificate::from_der(der).ok()?.to_pem()));
+    let mut claims = claims(message);
+    claims.extend(message.claimed_number("svn").map(|svn| ("svn".to_owned(), json!(svn))));
+    let mut header = Map::new();
+    header.insert("alg".into(), json!(message.algorithm()));
+    header.extend(message.content_type().map(|kind| ("cty".to_owned(), json!(kind))));
+    header.insert("x5chain".into(), chain.collect());
+    header.insert("cwt".into(), claims.into());
+    header.into()
+}
+
+fn describe_receipt(bytes: &[u8]) -> Option<Value> {
+    let receipt = Sign1::from_bytes(bytes).ok()?;
+    let signed = receipt.header("ccf.v1").and_then(|header| {
+        let mut fields = header.as_map()?.iter();
+        fields.find(|(name, _)| name.as_text() == Some("txid"))?.1.as_text()
+    });
+    let proofs = receipt.inclusion_proofs()?.into_iter();
+    let leaves = proofs.map(|proof| {
+        json!({
+            "claims_digest": hex::encode(proof.claims_digest),
+            "commit_evidence": proof.commit_evidence,
+            "write_set_digest": hex::encode(proof.write_set_digest),
+        })
+    });
+    Some(json!({
+        "alg": receipt.algorithm(),
+        "vds": CCF_LEDGER,
+        "kid": String::from_utf8_lossy(receipt.kid().unwrap_or_default()),
+        "cwt": claims(&receipt),
+        "ccf": { "txid": signed },
+        "leaves": leaves.collect::<Vec<_>>(),
+    }))
+}
+
+fn claims(message: &Sign1) -> Map<String, Value> {
+    let mut claims = Map::new();
+    claims.insert("iss".into(), json!(message.claimed_issuer().unwrap_or_default()));
+    claims.insert("sub".into(), json!(message.claimed_subject().unwrap_or_default()));
+    claims.extend(message.issued_at().map(|time| ("iat".to_owned(), json!(time))));
+    claims
+}

@@ -1,0 +1,269 @@
+//! Takes nodes into the service: verifies their evidence, records them, and gives keys to those that are trusted.
+
+use ::attestation::{Caci, Document};
+use base64::prelude::*;
+use crypto::PublicKey;
+use governance::join::{self, Claims, Host, NodeStatus, Platform};
+use handler::{ApiError, Result};
+use kv::{State, Tx, TxId};
+use ledger::{secrets::Secret, tables};
+use serde_json::{Value, json};
+
+use crate::{
+    clock,
+    cluster::directory,
+    config::CoseSignatures,
+    execute::{attested::refused, service::NodeService},
+    keys::certificates,
+    startup::{
+        attestation::claims,
+        join::protocol::{
+            CoseClaims, JoinRequest, JoinResponse, LedgerSecret, NetworkInfo, Peer, QuoteInfo, ServiceIdentity, invalid,
+        },
+        node_record,
+    },
+};
+
+impl NodeService {
+    /// Records a node that asks to join, after verifying its evidence. `key` is the key that it has proven to hold.
+    ///
+    /// # Errors
+    /// 401 `InvalidQuote`; others as [`join::join`].
+    pub(crate) async fn register_node(&self, key: &PublicKey, request: JoinRequest) -> Result {
+        let used = replication::format_level(&self.committed().state);
+        if request.format_level < used {
+            let why = format!("format_level: the service uses level {used}. Install a newer cgs version on the node");
+            return Err(invalid(why));
+        }
+        let mut claims = self.prove(key, &request).await?;
+        if let (Some(statement), Platform::Snp) = (request.host_data_statement()?, claims.platform) {
+            self.add_host_data_statement(&mut claims, &statement).await?;
+        }
+        let own = self.node().clone();
+        let pair = tokio::task::spawn_blocking(move || own.encryption_key.pair()).await;
+        let pair = pair.map_err(ApiError::internal)?.map_err(ApiError::internal)?;
+        let validity = certificates::validity(&self.node().config, &self.committed().state, clock::now());
+        let request = join::JoinRequest {
+            key: key.clone(),
+            info: record(key, &request, &claims),
+            claims,
+        };
+        let host = Host {
+            node_id: &self.node().node_id,
+            encryption_key: &pair.public,
+            issuer: self.identity(),
+            validity: validity?,
+            secret_version: self
+                .replica()
+                .secrets()
+                .latest()
+                .map(Secret::version)
+                .unwrap_or_default(),
+        };
+        let mut status = NodeStatus::Pending;
+        let write = |tx: &mut Tx| {
+            status = join::join(tx, &request, &host)?;
+            Ok(handler::Output::no_content())
+        };
+        self.write(write).await?;
+        tracing::info!(node = key.id(), status = status.name(), "received a join request");
+        Ok(())
+    }
+
+    /// Returns the status of a node, with the keys of the service if it is trusted. The state that decides includes
+    /// everything committed before, so a node that was removed gets nothing.
+    ///
+    /// # Errors
+    /// 404 `NodeUnknown`, 403 `NodeRetired`; 503 if this node is not the primary, and `NodeVotes` for a removed node while the group
+    /// counts its vote: it ends when it hears that it was removed, and without it there may be no majority to take the vote away.
+    pub(crate) async fn admission(&self, key: &PublicKey) -> Result<(JoinResponse, TxId)> {
+        let committed = self.replica().read_linearizable().await.map_err(|_| not_primary())?;
+        let state = &committed.state;
+        let id = key.id();
+        let status = join::status(&mut Tx::new(state.clone()), &id)?;
+        let network_info = match status {
+            None => {
+                let text = format!("Node {id} has not requested to join, or the members rejected its request.");
+                return Err(ApiError::not_found("NodeUnknown", text));
+            }
+            Some(NodeStatus::Retired) if self.votes(&id) => {
+                let text = format!(
+                    "Node {id} was removed from the service, but remains a voter until the other nodes no longer \
+                     need it."
+                );
+                return Err(ApiError::new(503, "NodeVotes", text).with_header("retry-after", "1"));
+            }
+            Some(NodeStatus::Retired) => return Err(join::retired(&id)),
+            Some(NodeStatus::Pending) => None,
+            Some(NodeStatus::Trusted) => Some(self.network_info(state, &id)?),
+        };
+        let node_status = status.map(NodeStatus::name).unwrap_or_default().to_owned();
+        Ok((
+            JoinResponse {
+                network_info,
+                node_id: id,
+                node_status,
+            },
+            state.tx_id(),
+        ))
+    }
+
+    /// Returns whether a node votes in the group.
+    fn votes(&self, node_id: &str) -> bool {
+        let members = self.replica().group().members;
+        members.get(node_id).is_some_and(|member| member.is_voter)
+    }
+
+    /// Collects what the trusted node `id` needs.
+    fn network_info(&self, state: &State, id: &str) -> Result<NetworkInfo> {
+        let certificate = state.get(tables::NODES_ENDORSED_CERTIFICATES, id.as_bytes());
+        let certificate =
+            certificate.ok_or_else(|| ApiError::internal(format!("node {id} is trusted but has no certificate")))?;
+        let service = certificates::of_service(state, self.identity()).map_err(ApiError::internal)?;
+        let key = self.identity().service_key.to_pem().map_err(ApiError::internal)?;
+        // A rekey that is not committed yet reaches the node by the ledger.
+        let secrets = self.replica().secrets().up_to(state.tx_id().seqno + 1);
+        let secret = |secret: &Secret| LedgerSecret {
+            version: secret.version(),
+            key: hex::encode(secret.key().as_bytes()),
+        };
+        let CoseSignatures { issuer, subject } = node_record::claims(state);
+        Ok(NetworkInfo {
+            cose_signatures_config: CoseClaims { issuer, subject },
+            endorsed_certificate: String::from_utf8_lossy(&certificate.value).into_owned(),
+            identity: ServiceIdentity {
+                cert: service.to_pem(),
+                priv_key: key.to_string(),
+            },
+            ledger_secrets: secrets.iter().map(secret).collect(),
+            nodes: peers(state, id),
+            resume: self.node().resume,
+            transaction_id: state.tx_id().to_string(),
+        })
+    }
+
+    /// Verifies the evidence of a node, and returns its claims.
+    async fn prove(&self, key: &PublicKey, request: &JoinRequest) -> Result<Claims> {
+        let QuoteInfo {
+            format,
+            quote,
+            endorsements,
+            uvm_endorsements,
+            endorsed_tcb,
+        } = &request.quote_info;
+        let decode = |name: &str, text: &str| {
+            BASE64_STANDARD
+                .decode(text)
+                .map_err(|why| invalid(format!("quote_info.{name}: invalid base64: {why}")))
+        };
+        let quote = decode("quote", quote)?;
+        match format.as_str() {
+            "Insecure_Virtual" => unprotected(key, &quote),
+            "AMD_SEV_SNP_v1" => {
+                let chain = String::from_utf8(decode("endorsements", endorsements)?);
+                let document = Document::Caci(Caci {
+                    report: quote,
+                    chain: chain.map_err(|_| invalid("quote_info.endorsements: not valid UTF-8"))?,
+                    uvm_endorsements: uvm_endorsements
+                        .as_ref()
+                        .map(|text| decode("uvm_endorsements", text))
+                        .transpose()?,
+                    endorsed_tcb: endorsed_tcb.clone(),
+                });
+                // The agent of a container binds no nonce. Nothing is lost without one: the report binds the key that the node has just
+                // proven in its TLS handshake, and software that the join policy allows keeps this key to its own guest. So an earlier
+                // report is of use to that guest only.
+                let proven = self.verify_evidence(document, key.spki_der(), request.nonce()?).await?;
+                claims(&proven).ok_or_else(|| refused("it does not contain a hardware attestation report"))
+            }
+            other => Err(refused(format!(
+                "its format is {other:?}, but must be AMD_SEV_SNP_v1 or Insecure_Virtual"
+            ))),
+        }
+    }
+}
+
+/// Reads the claims of a node on the virtual platform, which prove nothing.
+fn unprotected(key: &PublicKey, quote: &[u8]) -> Result<Claims> {
+    let Document::Virtual(evidence) = Document::from_json(quote).map_err(refused)? else {
+        return Err(refused("its format is not Insecure_Virtual"));
+    };
+    if evidence.report_data != crypto::sha256(key.spki_der()) {
+        return Err(refused("its report_data is not the SHA-256 hash of the node's key"));
+    }
+    Ok(Claims {
+        cpuid: None,
+        host_data: hex::encode(evidence.host_data),
+        host_data_statement: None,
+        measurement: evidence.measurement,
+        platform: Platform::Virtual,
+        tcb_version: None,
+        uvm_endorsement: None,
+    })
+}
+
+fn not_primary() -> ApiError {
+    let text = "This node is not the primary or cannot reach enough other nodes. Use another node or try again later.";
+    ApiError::new(503, "PrimaryNotFound", text).with_header("retry-after", "1")
+}
+
+/// Returns the record of a joining node in `nodes.info`, without its status.
+fn record(key: &PublicKey, request: &JoinRequest, claims: &Claims) -> Value {
+    let measurement = match claims.platform {
+        Platform::Virtual => hex::encode(&claims.measurement),
+        Platform::Snp => claims.measurement.clone(),
+    };
+    let mut record = json!({
+        "certificate_signing_request": request.certificate_signing_request,
+        "code_digest": measurement,
+        "encryption_pub_key": request.public_encryption_key,
+        "node_to_node_interface": request.node_info_network.node_to_node_interface,
+        "public_key": key.to_pem(),
+        "quote_info": request.quote_info,
+        "rpc_interfaces": request.node_info_network.rpc_interfaces,
+    });
+    if let (Some(data), Some(members)) = (&request.node_data, record.as_object_mut()) {
+        members.insert("node_data".into(), data.clone());
+    }
+    if request.keeps_encryption_key {
+        node_record::keep_encryption_key(&mut record);
+    }
+    node_record::add_format_level(&mut record, request.format_level);
+    record
+}
+
+/// Returns the other nodes that have the ledger, with their addresses: those that are trusted, and retired ones that have
+/// not left yet. The last of them may be retired, and wait for the joining one.
+fn peers(state: &State, id: &str) -> Vec<Peer> {
+    let others = directory::others(state, id).filter(|(_, address)| !address.is_empty());
+    others.map(|(node_id, address)| Peer { node_id, address }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use kv::WriteSet;
+
+    use super::*;
+
+    #[test]
+    fn a_joining_node_learns_of_all_nodes_that_have_the_ledger() {
+        let mut state = State::default();
+        let mut writes = WriteSet::default();
+        let interface = json!({ "published_address": "10.0.0.5:8090" });
+        for (id, status, has_left) in [
+            ("joining", "Trusted", false),
+            ("leaving", "Retired", false),
+            ("left", "Retired", true),
+            ("pending", "Pending", false),
+            ("trusted", "Trusted", false),
+        ] {
+            let record =
+                json!({ "node_to_node_interface": interface, "retired_committed": has_left, "status": status });
+            writes.put(tables::NODES_INFO, id.to_owned(), record.to_string());
+        }
+        state.apply(TxId::new(2, 1), &writes);
+        let mut found: Vec<_> = peers(&state, "joining").into_iter().map(|peer| peer.node_id).collect();
+        found.sort();
+        assert_eq!(found, ["leaving", "trusted"]);
+    }
+}

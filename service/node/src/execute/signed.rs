@@ -1,0 +1,507 @@
+//! Signed requests of members: decided with the scripts of the constitution, and committed.
+//!
+//! [`Governance::run`] has the steps in their order. The envelope and its signature are verified once
+//! ([`VerifiedGovernanceRequest`]). Others are decided between the steps, and one of them may remove the signer. So each step that
+//! rests on a state of its own looks the signer up in it again; a record of a proposal is read again for the same reason:
+//!
+//! 1. [`decider::queue_of`] refuses replays and wrong dates, and picks the queue, in which the requests of a member wait
+//!    for each other.
+//! 2. The constitution validates a new proposal; a ballot is checked against the quota of its member. Nothing is written
+//!    yet.
+//! 3. [`RequestDecision`] runs in a transaction, again if another one was committed in between: it records the request,
+//!    runs the ballots, has the constitution resolve the proposal and applies it.
+//! 4. Once that is committed, [`Governance::resolve_open_again`] resolves the other open proposals if the voters or the
+//!    rules have changed.
+
+mod again;
+mod decider;
+mod decisions;
+mod private_tables;
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+};
+
+use application::people::{self, PersonalData};
+use crypto::AesKey;
+use governance::envelope::{CONTENT_TYPE, MAX_CREATED_AT, MessageType, Policy, Signed, VerifiedEnvelope};
+use handler::{ApiError, Input, Result};
+use kv::{State, Tx};
+use limiter::{Exceeded, Limit, Limiter, Permit};
+use serde_json::Value;
+use supervisor::Mutex;
+use time::{Duration, OffsetDateTime, format_description::well_known::Rfc3339};
+use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
+
+use super::{
+    admission,
+    counters::RefusalReason,
+    executor::{Executor, Retries, TransactionOutput},
+};
+use crate::{clock, keys::keystore::Identity};
+use again::PreviewCache;
+pub(crate) use decider::Decider;
+use decider::{FollowUp, Valid};
+use decisions::{RequestDecision, ResolveDecision, blocking};
+pub(crate) use private_tables::{PrivateTablesReader, ReadProgress};
+
+/// Attempts beside other transactions: scripts run long enough for every one of them to conflict on a busy service.
+const OPTIMISTIC_ATTEMPTS: usize = 2;
+
+/// Attempts to resolve a proposal again.
+const RESOLVE_ATTEMPTS: usize = 5;
+
+/// Decides requests and has the decisions committed.
+pub(crate) struct Governance {
+    executor: Executor,
+    decider: Arc<Decider>,
+    queues: Queues,
+    previews: PreviewCache,
+    private_tables: PrivateTablesReader,
+    /// Seqno of the last decision after which unused personal data was deleted.
+    people_up_to: AtomicU64,
+}
+
+impl Governance {
+    pub(crate) fn new(executor: Executor, decider: Decider) -> Self {
+        let queues = Queues::default();
+        let previews = PreviewCache::default();
+        let decider = Arc::new(decider);
+        let private_tables = PrivateTablesReader::new(executor.clone(), decider.clone());
+        Self {
+            executor,
+            decider,
+            queues,
+            previews,
+            private_tables,
+            people_up_to: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns the keys of the service.
+    pub(crate) fn identity(&self) -> &Arc<Identity> {
+        &self.decider.issuer
+    }
+
+    /// Returns the part that ends a recovery.
+    pub(crate) fn private_tables(&self) -> &PrivateTablesReader {
+        &self.private_tables
+    }
+
+    /// Decides a request and commits the decision. Returns the ledger secret that recovery shares gave, if the request
+    /// submitted the last one.
+    pub(crate) async fn run(&self, request: GovernanceRequest) -> Result<(TransactionOutput, Option<AesKey>)> {
+        let state = self.executor.state();
+        let request = Arc::new(VerifiedGovernanceRequest::verify(request, state.clone())?);
+        admission::check_public(request.payload())?;
+        match request.kind {
+            Kind::Create => admission::check_proposal(&mut Tx::new(state.clone()), &request.proposal)?,
+            Kind::RenewCertificate | Kind::NameSpareKey => admission::check_key_change(request.payload())?,
+            _ => {}
+        }
+        let _turn = self.enter(decider::queue_of(&request, state, clock::now())?).await?;
+        let valid = match request.kind {
+            Kind::Create => Some(self.validate(&request).await?),
+            Kind::Ballot => self.check_ballot_quota(&request).await.map(|()| None)?,
+            _ => None,
+        };
+        let slot = self.decider.hold_limit(self.executor.state());
+        let decision = RequestDecision {
+            decider: self.decider.clone(),
+            request,
+            valid,
+        };
+        let retries = Retries::then_exclusive(OPTIMISTIC_ATTEMPTS, slot);
+        let ((output, follow_up), tx_id) = self.executor.execute(retries, decision).await?;
+        let ledger_secret = match follow_up {
+            Some(FollowUp::ReadPrivateTables(ledger_secret)) => Some(ledger_secret),
+            Some(FollowUp::ResumeConfirmed) => {
+                tracing::info!(%tx_id, "all members have confirmed the restart; the service is fully available again");
+                None
+            }
+            None => None,
+        };
+        Ok((TransactionOutput { output, tx_id }, ledger_secret))
+    }
+
+    /// Previews for a member what an open proposal would do. Nothing is written.
+    pub(crate) async fn preview(&self, member: &str, proposal: &str) -> Result<TransactionOutput> {
+        let _turn = self.enter((member.to_owned(), ReplayClass::New)).await?;
+        let _one = self.previews.turn.lock().await;
+        let state = self.executor.state();
+        let tx_id = state.tx_id();
+        if let Some(output) = self.previews.recall(proposal, &state) {
+            return Ok(TransactionOutput { output, tx_id });
+        }
+        let decider = self.decider.clone();
+        let id = proposal.to_owned();
+        let who = member.to_owned();
+        let (output, reads) = blocking(move || decider.preview(state, &id, &who)).await??;
+        self.previews.remember(proposal, &output, reads);
+        Ok(TransactionOutput { output, tx_id })
+    }
+
+    /// Deletes personal values whose invitation, identity or proposal has ended. A node does it after each decision, and at each
+    /// start, as it may have been stopped in between.
+    pub(crate) async fn forget_people(&self) {
+        let state = self.executor.state();
+        let Some(change) = people::last_change(&state) else {
+            return;
+        };
+        if change <= self.people_up_to.load(SeqCst) {
+            return;
+        }
+        let unused = blocking(move || people::has_unused(state))
+            .await
+            .and_then(std::convert::identity);
+        let deleted = match unused {
+            Ok(true) => self.executor.write(people::forget_unused).await.map(drop),
+            unused => unused.map(drop),
+        };
+        match deleted {
+            Ok(()) => drop(self.people_up_to.fetch_max(change, SeqCst)),
+            Err(error) => {
+                tracing::warn!(%error, "failed to delete personal data that is no longer needed; it will be deleted \
+                     with the next decision");
+            }
+        }
+    }
+
+    /// Has the program of the members judge verified statements about the host data of a node.
+    ///
+    /// # Errors
+    /// As [`governance::join::judge_statements`].
+    pub(crate) async fn judge_host_data(&self, statements: Value) -> Result<String> {
+        let decider = self.decider.clone();
+        let state = self.executor.state();
+        blocking(move || decider.judge_host_data(state, statements)).await?
+    }
+
+    async fn enter(&self, queue: QueueId) -> Result<Turn> {
+        let turn = self.queues.enter(queue).await;
+        Ok(turn.inspect_err(|_| self.executor.counters().refused(RefusalReason::Governance))?)
+    }
+
+    /// Asks the constitution whether a proposal may be made, before anything is written.
+    async fn validate(&self, request: &Arc<VerifiedGovernanceRequest>) -> Result<Valid> {
+        let decider = self.decider.clone();
+        let request = request.clone();
+        let state = self.executor.state();
+        blocking(move || decider.validate(&request, state)).await?
+    }
+
+    /// Checks a ballot against the quota of its member, before its script runs.
+    async fn check_ballot_quota(&self, request: &Arc<VerifiedGovernanceRequest>) -> Result {
+        let request = request.clone();
+        let state = self.executor.state();
+        blocking(move || decider::check_ballot_quota(&request, state)).await?
+    }
+
+    async fn resolve_again(&self, proposal: &str, member: &str, created_at: i64) -> Result {
+        let decision = ResolveDecision {
+            decider: self.decider.clone(),
+            proposal: proposal.to_owned(),
+            member: member.to_owned(),
+            created_at,
+        };
+        self.executor
+            .execute(Retries::optimistic(RESOLVE_ATTEMPTS), decision)
+            .await
+            .map(|((), _)| ())
+    }
+}
+
+/// An operation of the governance API that members sign.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// `POST /gov/members/proposals:create`
+    Create,
+    /// `POST /gov/members/proposals/{proposalId}:withdraw`
+    Withdraw,
+    /// `POST /gov/members/proposals/{proposalId}/ballots/{memberId}:submit`
+    Ballot,
+    /// `POST /gov/members/state-digests/{memberId}:update`
+    StateDigestUpdate,
+    /// `POST /gov/members/state-digests/{memberId}:ack`
+    StateDigestAck,
+    /// `POST /gov/recovery/members/{memberId}:recover`
+    RecoveryShare,
+    /// `POST /gov/recovery/members/{memberId}:rehearse`
+    Rehearsal,
+    /// `POST /gov/resume/members/{memberId}:witness`
+    Witness,
+    /// `POST /gov/members/keys/{memberId}:renew`
+    RenewCertificate,
+    /// `POST /gov/members/keys/{memberId}:spare`
+    NameSpareKey,
+}
+
+impl Kind {
+    /// Returns who may sign it, and the message type that the signature must name.
+    fn message(self) -> (Policy, MessageType) {
+        match self {
+            Self::Create => (Policy::ACTIVE, MessageType::Proposal),
+            Self::Withdraw => (Policy::ACTIVE, MessageType::Withdrawal),
+            Self::Ballot => (Policy::ACTIVE, MessageType::Ballot),
+            Self::StateDigestUpdate => (Policy::ANY, MessageType::StateDigest),
+            Self::StateDigestAck => (Policy::ANY, MessageType::Ack),
+            Self::RecoveryShare => (Policy::ACTIVE, MessageType::RecoveryShare),
+            Self::Rehearsal => (Policy::ACTIVE, MessageType::Rehearsal),
+            Self::Witness => (Policy::ACTIVE, MessageType::Resume),
+            Self::RenewCertificate => (Policy::ANY, MessageType::Certificate),
+            Self::NameSpareKey => (Policy::ANY, MessageType::SpareKey),
+        }
+    }
+}
+
+/// A signed request.
+#[derive(Debug, Clone)]
+pub struct GovernanceRequest {
+    /// The operation.
+    pub kind: Kind,
+    /// Path parameters (`proposalId`, `memberId`) and the COSE_Sign1 message as body.
+    pub input: Input,
+    /// The `content-type` header.
+    pub content_type: Option<String>,
+    /// The personal values that were sent beside a proposal.
+    pub personal_data: PersonalData,
+}
+
+impl GovernanceRequest {
+    /// Returns the request to create a proposal whose personal values are sent beside it.
+    ///
+    /// # Errors
+    /// As [`PersonalData::read`].
+    pub fn with_personal_data(mut input: Input) -> Result<Self> {
+        let (message, personal_data) = PersonalData::read(&input)?;
+        input.body = message.into();
+        Ok(Self {
+            kind: Kind::Create,
+            input,
+            content_type: Some(CONTENT_TYPE.into()),
+            personal_data,
+        })
+    }
+}
+
+/// A request whose signature was verified, once for all states that it is decided on.
+#[derive(Debug)]
+struct VerifiedGovernanceRequest {
+    kind: Kind,
+    input: Input,
+    personal_data: PersonalData,
+    /// The proposal to create; null for one that is no JSON, which the constitution refuses.
+    proposal: Value,
+    envelope: VerifiedEnvelope,
+}
+
+impl VerifiedGovernanceRequest {
+    /// Verifies the signature and authenticates the signer.
+    ///
+    /// # Errors
+    /// As [`VerifiedEnvelope::verify`].
+    fn verify(request: GovernanceRequest, state: State) -> Result<Self> {
+        let GovernanceRequest {
+            kind,
+            input,
+            content_type,
+            personal_data,
+        } = request;
+        let (policy, message) = kind.message();
+        let mut tx = Tx::new(state);
+        let envelope = VerifiedEnvelope::verify(&mut tx, &input.body, content_type.as_deref(), policy, message)?;
+        let proposal = if kind == Kind::Create {
+            serde_json::from_slice(&envelope.signed().payload).unwrap_or_default()
+        } else {
+            Value::Null
+        };
+        Ok(Self {
+            kind,
+            input,
+            personal_data,
+            proposal,
+            envelope,
+        })
+    }
+
+    /// Returns the signed payload.
+    fn payload(&self) -> &[u8] {
+        &self.envelope.signed().payload
+    }
+
+    /// Authenticates the signer on another state.
+    ///
+    /// # Errors
+    /// As [`VerifiedEnvelope::authenticate`].
+    fn authenticate(&self, tx: &mut Tx) -> Result<&Signed> {
+        self.envelope.authenticate(tx)
+    }
+}
+
+/// Clock skew in seconds: a signed request may be dated that far ahead of this node's clock.
+const MAX_SECONDS_AHEAD: i64 = 5 * 60;
+
+/// Refuses a signed request with a date in the future. The constitution uses the date as the current time, and later proposals of the
+/// member are compared with it. `now` is in seconds since 1970.
+fn check(signed: &Signed, now: i64) -> Result {
+    let ahead = signed.created_at.saturating_sub(now);
+    // Numbers that are no dates at all get another error where it matters.
+    if ahead <= MAX_SECONDS_AHEAD || signed.created_at > MAX_CREATED_AT {
+        return Ok(());
+    }
+    let message = format!(
+        "The request is dated {}, which is {} ahead of this node's clock ({}), but the limit is {} minutes. Correct \
+         the clock or time zone on the signing machine and sign again. If your clock is correct, contact the node's \
+         operator",
+        shown(signed.created_at),
+        length(ahead),
+        shown(now),
+        MAX_SECONDS_AHEAD / 60
+    );
+    Err(ApiError::bad_request("InvalidCreatedAt", message))
+}
+
+fn shown(seconds: i64) -> String {
+    let date = OffsetDateTime::from_unix_timestamp(seconds).ok();
+    date.and_then(|date| date.format(&Rfc3339).ok())
+        .unwrap_or_else(|| seconds.to_string())
+}
+
+fn length(seconds: i64) -> String {
+    let length = Duration::seconds(seconds);
+    match (length.whole_days(), length.whole_hours()) {
+        (0, 0) => format!("{} minutes", length.whole_minutes()),
+        (0, hours) => format!("{hours} h {} min", length.whole_minutes() % 60),
+        (days, _) => format!("{days} days"),
+    }
+}
+
+/// Governance requests that are decided or wait in the queue of their member. Each [`ReplayClass`] has a queue of its own.
+pub(crate) const GOVERNANCE_REQUESTS: Limit = Limit::slots("governance requests", usize::MAX).per_caller(80);
+
+/// Requests that are decided at the same time, of all members: each may occupy a thread for a script budget.
+const MAX_DECIDED: usize = 64;
+
+/// Queues that are kept. Over this number, empty ones are dropped.
+const MAX_QUEUES: usize = 4096;
+
+/// Whether a signed request can be a replay. The ledger shows old requests to all who read it, and anybody may send them again:
+/// they must not delay those that the member makes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum ReplayClass {
+    /// Only the member can have made it.
+    New,
+    /// A replay, or too late to have an effect.
+    Known,
+    /// Asks for a state digest: such a message names neither a time nor a service, so replays look like new ones.
+    Question,
+}
+
+/// The queue that a request waits in.
+type QueueId = (String, ReplayClass);
+
+/// Decides the requests of each queue one by one, as the member's scripts run: they neither conflict with each other nor occupy
+/// the threads of others.
+struct Queues {
+    limiter: Limiter,
+    queues: Mutex<HashMap<QueueId, Arc<tokio::sync::Mutex<()>>>>,
+    decided: Arc<Semaphore>,
+}
+
+/// The right to decide a request, until this is dropped.
+struct Turn {
+    _queue: OwnedMutexGuard<()>,
+    _decided: Option<OwnedSemaphorePermit>,
+    _permit: Permit,
+}
+
+impl Default for Queues {
+    fn default() -> Self {
+        Self {
+            limiter: Limiter::new(GOVERNANCE_REQUESTS),
+            queues: Mutex::default(),
+            decided: Arc::new(Semaphore::new(MAX_DECIDED)),
+        }
+    }
+}
+
+impl Queues {
+    /// Waits until it is the request's turn in its queue.
+    ///
+    /// # Errors
+    /// [`Exceeded`] immediately if the queue is full.
+    async fn enter(&self, id: QueueId) -> Result<Turn, Exceeded> {
+        let _permit = self.limiter.admit_caller(format!("{} {:?}", id.0, id.1))?;
+        let _queue = self.queue(id).lock_owned().await;
+        // The semaphore is never closed.
+        Ok(Turn {
+            _queue,
+            _decided: self.decided.clone().acquire_owned().await.ok(),
+            _permit,
+        })
+    }
+
+    fn queue(&self, id: QueueId) -> Arc<tokio::sync::Mutex<()>> {
+        let mut queues = self.queues.lock();
+        if queues.len() >= MAX_QUEUES {
+            queues.retain(|_, queue| Arc::strong_count(queue) > 1);
+        }
+        queues.entry(id).or_default().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use governance::{envelope::MessageType, member_keys::SigningRole};
+
+    use super::*;
+
+    const NOW: i64 = 1_750_000_000;
+
+    fn refusal(created_at: i64) -> Option<String> {
+        let signed = Signed {
+            member_id: "m0".into(),
+            signed_by: SigningRole::Certificate,
+            msg_type: MessageType::Ballot,
+            created_at,
+            proposal_id: None,
+            payload: "".into(),
+            signature: Vec::new(),
+            raw: "".into(),
+        };
+        let error = check(&signed, NOW).err()?;
+        assert_eq!((error.status, error.code), (400, "InvalidCreatedAt"));
+        Some(error.message)
+    }
+
+    #[test]
+    fn a_request_from_the_future_is_refused_with_both_times() {
+        let message = refusal(NOW + 8 * 3600).unwrap();
+        assert!(
+        message.starts_with(
+            "The request is dated 2025-06-15T23:06:40Z, which is 8 h 0 min ahead of this node's clock (2025-06-15T15:06:40Z)"
+        ),
+        "{message}"
+    );
+        for (ahead, told) in [
+            (301, "5 minutes ahead"),
+            (1800, "30 minutes ahead"),
+            (400 * 86_400, "400 days ahead"),
+        ] {
+            assert!(refusal(NOW + ahead).unwrap().contains(told), "{told}");
+        }
+    }
+
+    #[test]
+    fn clocks_may_differ_and_requests_may_be_signed_long_before_they_are_sent() {
+        for created_at in [NOW + MAX_SECONDS_AHEAD, NOW, NOW - 365 * 86_400, 0] {
+            assert_eq!(refusal(created_at), None, "{created_at}");
+        }
+        // Another refusal names it.
+        assert_eq!(refusal(MAX_CREATED_AT + 1), None);
+    }
+}

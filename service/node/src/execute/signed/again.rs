@@ -1,0 +1,345 @@
+//! Resolves open proposals again after a change of the electorate or of the rules: a member joined, became active (D20), left or has
+//! another role, or the constitution or a setting changed. The ballots that exist may be sufficient then, and no further ballot may come.
+
+use std::{collections::HashMap, sync::atomic::Ordering::SeqCst, time::Duration};
+
+use base64::prelude::*;
+use crypto::cose::Sign1;
+use governance::{proposals, running_time};
+use handler::{Body, Output, Result};
+use kv::{ReadSet, State, Tx, Versioned};
+use ledger::tables;
+use protocol::JsonFields;
+use serde_json::Value;
+use supervisor::Mutex;
+
+use super::Governance;
+use crate::{clock, execute::service::ResolvedAgain};
+
+const GOVERNANCE: &str = "public:ccf.gov.";
+
+/// Governance tables of the service that do not affect the resolution of proposals. Those of actions are named by the shipped
+/// constitution (`ownTable`). Another constitution may read any other table: each write to one has all open
+/// proposals resolved again. A table that is missing costs that time, and changes no decision.
+const OTHERS: [&str; 8] = [
+    tables::COSE_HISTORY,
+    tables::COSE_RECENT_PROPOSALS,
+    tables::JWT_PUBLIC_SIGNING_KEYS_METADATA,
+    tables::MEMBERS_ACKS,
+    tables::NODES_ENDORSED_CERTIFICATES,
+    tables::NODES_INFO,
+    tables::PROPOSALS,
+    tables::PROPOSALS_INFO,
+];
+
+/// Rounds of resolution. An accepted proposal may change the electorate again; each round leaves fewer open proposals, unless new
+/// ones are created.
+const MAX_ROUNDS: usize = 200;
+
+/// Attempts for a proposal while all script hosts are busy, and the pause after each.
+const MAX_BUSY: usize = 5;
+
+const BUSY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Returns the seqno of the last transaction after `known` that may have changed the electorate or the rules.
+fn last_change(state: &State, known: u64) -> Option<u64> {
+    // There are tables for each contract, and a decision changes few. So their names are looked at last.
+    let changes = state
+        .maps()
+        .map(|(table, map)| (table, map.changed().seqno))
+        .filter(|(table, change)| *change > known && affects_others(table));
+    changes.map(|(_, change)| change).max()
+}
+
+/// Returns whether the resolution of open proposals may depend on a table.
+fn affects_others(table: &str) -> bool {
+    let Some(name) = table.strip_prefix(GOVERNANCE) else {
+        return false;
+    };
+    let mut own = protocol::shipped_actions()
+        .values()
+        .filter_map(|action| action.own_table.as_ref());
+    !OTHERS.contains(&table) && !own.any(|table| is_table(name, table))
+}
+
+/// Returns whether a table has the name that an action gives to it: one for all, or one for each contract.
+fn is_table(name: &str, given: &str) -> bool {
+    match given.split_once('{') {
+        Some((prefix, _)) => name.starts_with(prefix),
+        None => name == given,
+    }
+}
+
+/// Returns the signer and the time of the signed request that a transaction recorded. Tables keep only the last request of each
+/// member: if it was overwritten, the last one of all members is returned, or `None` before the first.
+fn cause(state: &State, seqno: u64) -> Option<(String, i64)> {
+    let last = |table: &str| state.iter(table).max_by_key(|(_, record)| record.written.seqno);
+    let is_of = |record: &Versioned| record.written.seqno == seqno;
+    let decided = last(tables::COSE_HISTORY);
+    let acknowledged = last(tables::MEMBERS_ACKS).filter(|(_, record)| is_of(record) && message(record).is_some());
+    let (member, record) = match decided {
+        Some((_, record)) if is_of(record) => decided,
+        _ => acknowledged.or(decided),
+    }?;
+    let message = Sign1::from_bytes(&BASE64_STANDARD.decode(message(record)?).ok()?).ok()?;
+    Some((
+        String::from_utf8_lossy(member).into_owned(),
+        message.int_header("ccf.gov.msg.created_at")?,
+    ))
+}
+
+/// Returns the base64 of a signed request in a record of `cose_history` or `members.acks`.
+fn message(record: &Versioned) -> Option<String> {
+    let record: Value = serde_json::from_slice(&record.value).ok()?;
+    record
+        .as_str()
+        .or_else(|| record.text("cose_sign1_req"))
+        .map(str::to_owned)
+}
+
+impl Governance {
+    /// Resolves all open proposals again if the electorate or the rules have changed since the last time. A node does it at each start,
+    /// as it may have been stopped between a change and its consequences.
+    pub(crate) async fn resolve_open_again(&self, resolved_again: &ResolvedAgain) {
+        self.resolve_due_again(resolved_again).await;
+        let up_to = &resolved_again.up_to;
+        let state = self.executor.state();
+        if last_change(&state, up_to.load(SeqCst)).is_none() {
+            up_to.fetch_max(state.tx_id().seqno, SeqCst);
+            return;
+        }
+        // What follows may take long, and would keep the memory of an earlier state.
+        drop(state);
+        let _turn = resolved_again.turn.lock().await;
+        for _ in 0..MAX_ROUNDS {
+            let state = self.executor.state();
+            let change = last_change(&state, up_to.load(SeqCst));
+            up_to.fetch_max(state.tx_id().seqno, SeqCst);
+            let Some(change) = change else { return };
+            if let Some((member, created_at)) = cause(&state, change) {
+                self.resolve_each_again(state, &member, created_at).await;
+            }
+            if let Err(error) = self.executor.write(application::user_proposals::reconsider).await {
+                tracing::warn!(%error, "failed to re-evaluate user documents");
+            }
+        }
+    }
+
+    /// Adds the time that this primary has run to what waits for that.
+    pub(crate) async fn add_running_time(&self, ran: Duration) {
+        let seconds = i64::try_from(ran.as_secs()).unwrap_or(i64::MAX);
+        let add = |tx: &mut Tx| {
+            running_time::add(tx, seconds)?;
+            Ok(Output::no_content())
+        };
+        if let Err(error) = self.executor.write(add).await {
+            tracing::warn!(%error, "failed to record the service's running time; this interval is not counted");
+        }
+    }
+
+    /// Decides the proposals whose waiting time has passed, with the last signed request.
+    async fn resolve_due_again(&self, resolved_again: &ResolvedAgain) {
+        let due = |state: State| {
+            proposals::due(state, clock::now()).unwrap_or_else(|error| {
+                tracing::error!(%error, "failed to read the decisions that are in a waiting period");
+                Vec::new()
+            })
+        };
+        if due(self.executor.state()).is_empty() {
+            return;
+        }
+        let _turn = resolved_again.turn.lock().await;
+        let state = self.executor.state();
+        let Some((member, created_at)) = cause(&state, 0) else {
+            return;
+        };
+        self.resolve_all_again(due(state), &member, created_at).await;
+    }
+
+    async fn resolve_each_again(&self, state: State, member: &str, created_at: i64) {
+        let waiting = proposals::open_ids(&mut Tx::new(state)).unwrap_or_else(|error| {
+            tracing::error!(%error, "failed to re-evaluate open proposals");
+            Vec::new()
+        });
+        self.resolve_all_again(waiting, member, created_at).await;
+    }
+
+    async fn resolve_all_again(&self, proposals: Vec<String>, member: &str, created_at: i64) {
+        for proposal in proposals {
+            if let Err(error) = self.resolve_patiently(&proposal, member, created_at).await {
+                let next = "retrying at the next ballot or restart";
+                tracing::warn!(proposal, %error, next, "failed to re-evaluate an open proposal");
+            }
+        }
+    }
+
+    async fn resolve_patiently(&self, proposal: &str, member: &str, created_at: i64) -> Result {
+        for _ in 0..MAX_BUSY {
+            match self.resolve_again(proposal, member, created_at).await {
+                Err(busy) if busy.status == 503 => tokio::time::sleep(BUSY_PAUSE).await,
+                decided => return decided,
+            }
+        }
+        self.resolve_again(proposal, member, created_at).await
+    }
+}
+
+/// Cached previews.
+const MAX_KNOWN: usize = 64;
+
+/// Longest cached preview, in bytes.
+const MAX_REMEMBERED: usize = 256 << 10;
+
+/// Cache of previews of open proposals, valid until something in their read set changes.
+///
+/// A preview runs scripts and costs its caller nothing. So only members may ask, one preview is computed at a time, and each
+/// member has one slot in the queue for it.
+#[derive(Default)]
+pub(super) struct PreviewCache {
+    /// Held while a preview is computed, so that decisions can use the other script hosts.
+    pub(super) turn: tokio::sync::Mutex<()>,
+    known: Mutex<HashMap<String, Known>>,
+}
+
+struct Known {
+    output: Output,
+    reads: ReadSet,
+}
+
+impl PreviewCache {
+    /// Returns the cached preview of a proposal if it is valid on this state.
+    pub(super) fn recall(&self, proposal: &str, state: &State) -> Option<Output> {
+        let known = self.known.lock();
+        known
+            .get(proposal)
+            .filter(|known| known.reads.check(state).is_ok())
+            .map(|known| known.output.clone())
+    }
+
+    /// Caches a preview with its read set.
+    pub(super) fn remember(&self, proposal: &str, output: &Output, reads: ReadSet) {
+        if !matches!(&output.body, Body::Json(text) if text.len() <= MAX_REMEMBERED) {
+            return;
+        }
+        let mut known = self.known.lock();
+        if known.len() >= MAX_KNOWN {
+            known.clear();
+        }
+        known.insert(
+            proposal.to_owned(),
+            Known {
+                output: output.clone(),
+                reads,
+            },
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{Curve, SigningKey, cose};
+    use kv::{Tx, TxId, WriteSet};
+    use serde_json::json;
+
+    use super::*;
+
+    fn after(state: &State, writes: &[(&str, &str, String)]) -> State {
+        let mut set = WriteSet::default();
+        let mut state = state.clone();
+        writes
+            .iter()
+            .for_each(|(table, key, value)| set.put(table, (*key).to_owned(), value.clone()));
+        state.apply(TxId::new(2, state.tx_id().seqno + 1), &set);
+        state
+    }
+
+    #[test]
+    fn whatever_may_say_who_decides_is_a_change() {
+        let changes = |table: &str| {
+            let state = after(&State::default(), &[(table, "k", "v".into())]);
+            assert_eq!(last_change(&state, 1), None, "{table}");
+            last_change(&state, 0) == Some(1)
+        };
+        for table in [
+            tables::MEMBERS_INFO,
+            tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS,
+            tables::CONSTITUTION,
+            tables::SERVICE_CONFIG,
+            "public:ccf.gov.cgs_runtime_options",
+            "public:ccf.gov.a_table_of_another_constitution",
+        ] {
+            assert!(changes(table), "{table}");
+        }
+        for table in [
+            tables::PROPOSALS_INFO,
+            "public:ccf.gov.accepted_contracts",
+            "public:ccf.gov.policies.cleanroom-trial",
+            "public:ccf.internal.cgs_open_proposals",
+            "public:contracts",
+        ] {
+            assert!(!changes(table), "{table}");
+        }
+    }
+
+    #[test]
+    fn the_cause_is_the_request_of_the_transaction_that_changed_it() {
+        let key = SigningKey::generate(Curve::P256).unwrap();
+        let signed =
+            |at: i64| BASE64_STANDARD.encode(cose::sign_governance(&key, "m", "ballot", at, None, b"{}").unwrap());
+        let decided = |member, at| (tables::COSE_HISTORY, member, json!(signed(at)).to_string());
+        let asked = (tables::MEMBERS_ACKS, "new", json!({ "state_digest": "00" }).to_string());
+        let acknowledged = (
+            tables::MEMBERS_ACKS,
+            "new",
+            json!({ "cose_sign1_req": signed(3) }).to_string(),
+        );
+        assert_eq!(cause(&State::default(), 0), None);
+        // A ballot takes somebody in, who acknowledges later.
+        let taken_in = after(
+            &after(&State::default(), &[decided("ada", 1)]),
+            &[decided("birch", 2), asked],
+        );
+        assert_eq!(cause(&taken_in, 2), Some(("birch".into(), 2)));
+        let active = after(&taken_in, &[acknowledged]);
+        assert_eq!(cause(&active, 3), Some(("new".into(), 3)));
+        assert_eq!(
+            cause(&active, 1),
+            Some(("birch".into(), 2)),
+            "that of ada is not the last one any more"
+        );
+    }
+
+    fn changed(state: &State, key: &'static str) -> State {
+        let mut writes = WriteSet::default();
+        let mut state = state.clone();
+        writes.put("m", key, "v");
+        state.apply(TxId::new(2, state.tx_id().seqno + 1), &writes);
+        state
+    }
+
+    #[test]
+    fn an_effect_is_known_until_something_that_was_read_changes() {
+        let cache = PreviewCache::default();
+        let state = State::default();
+        let mut tx = Tx::new(state.clone());
+        tx.get("m", b"k");
+        let output = Output::json(&json!({ "a": 1 }));
+        cache.remember("p", &output, tx.into_parts().0);
+        assert_eq!(cache.recall("p", &changed(&state, "other")), Some(output));
+        assert_eq!(cache.recall("p", &changed(&state, "k")), None);
+        assert_eq!(cache.recall("q", &state), None);
+    }
+
+    #[test]
+    fn memory_is_bounded() {
+        let cache = PreviewCache::default();
+        let state = State::default();
+        let remember = |name: String, text: &str| {
+            cache.remember(&name, &Output::json(&json!(text)), ReadSet::default());
+            cache.recall(&name, &state).is_some()
+        };
+        assert!(!remember("long".into(), &"x".repeat(MAX_REMEMBERED)));
+        assert!((0..3 * MAX_KNOWN).all(|number| remember(number.to_string(), "x")));
+        assert!(cache.known.lock().len() <= MAX_KNOWN);
+    }
+}

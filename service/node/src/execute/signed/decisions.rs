@@ -1,0 +1,113 @@
+use std::sync::Arc;
+
+use crypto::Digest;
+use governance::NodeEffect;
+use handler::{ApiError, Output, Result};
+use kv::Tx;
+use ledger::secrets::LedgerSecrets;
+use replication::PendingTransaction;
+
+use super::{
+    VerifiedGovernanceRequest,
+    decider::{Decider, FollowUp, Outcome, Valid},
+};
+use crate::execute::executor::{DecisionBase, DecisionResult, StateDecision};
+
+/// A signed request to decide.
+pub(super) struct RequestDecision {
+    pub(super) decider: Arc<Decider>,
+    pub(super) request: Arc<VerifiedGovernanceRequest>,
+    pub(super) valid: Option<Valid>,
+}
+
+impl StateDecision for RequestDecision {
+    type Value = (Output, Option<FollowUp>);
+
+    async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<Self::Value>> {
+        let decider = self.decider.clone();
+        let request = self.request.clone();
+        let valid = self.valid.clone();
+        let committed = base.committed.clone();
+        Ok(
+            match blocking(move || decider.decide(&request, valid, &committed)).await? {
+                Ok(Outcome { tx, output, .. }) if tx.is_read_only() => {
+                    let seen = tx.base().tx_id();
+                    DecisionResult::Read((output, None), seen)
+                }
+                Ok(Outcome {
+                    tx,
+                    output,
+                    effects,
+                    follow_up,
+                }) => DecisionResult::Write(transaction(tx, &effects, output.claims_digest), (output, follow_up)),
+                Err((error, seen)) => DecisionResult::Refused(error, seen),
+            },
+        )
+    }
+}
+
+/// An open proposal to resolve without a new ballot, since the signed request of a member has changed who decides.
+pub(super) struct ResolveDecision {
+    pub(super) decider: Arc<Decider>,
+    pub(super) proposal: String,
+    pub(super) member: String,
+    pub(super) created_at: i64,
+}
+
+impl StateDecision for ResolveDecision {
+    type Value = ();
+
+    async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<()>> {
+        let decider = self.decider.clone();
+        let proposal = self.proposal.clone();
+        let member = self.member.clone();
+        let state = base.committed.state.clone();
+        let created_at = self.created_at;
+        let seen = state.tx_id();
+        let decided = blocking(move || decider.resolve_again(state, &proposal, &member, created_at)).await??;
+        Ok(match decided {
+            Some((tx, decided)) => {
+                DecisionResult::Write(transaction(tx, &decided.effects, decided.output.claims_digest), ())
+            }
+            None => DecisionResult::Read((), seen),
+        })
+    }
+}
+
+/// The end of a recovery, after the private tables were read.
+pub(super) struct CompleteDecision {
+    pub(super) decider: Arc<Decider>,
+    /// All ledger secrets.
+    pub(super) secrets: Arc<LedgerSecrets>,
+}
+
+impl StateDecision for CompleteDecision {
+    type Value = ();
+
+    async fn decide(&mut self, base: &DecisionBase) -> Result<DecisionResult<()>> {
+        let decider = self.decider.clone();
+        let secrets = self.secrets.clone();
+        let state = base.state.clone();
+        let tx = blocking(move || decider.complete_recovery(state, &secrets)).await??;
+        let transaction = PendingTransaction::new(tx, [0; 32]).with_precedence();
+        Ok(DecisionResult::Write(
+            transaction.with_chunk_after().with_snapshot(),
+            (),
+        ))
+    }
+}
+
+fn transaction(tx: Tx, effects: &[NodeEffect], claims_digest: Digest) -> PendingTransaction {
+    let transaction = PendingTransaction::new(tx, claims_digest).with_precedence();
+    effects.iter().fold(transaction, |transaction, effect| match effect {
+        NodeEffect::ChunkLedger => transaction.with_chunk_after(),
+        NodeEffect::Snapshot => transaction.with_snapshot(),
+        NodeEffect::Rekey(secret) => transaction.with_next_secret(secret.clone()),
+        _ => transaction,
+    })
+}
+
+/// Runs on a thread that may wait for scripts.
+pub(super) async fn blocking<T: Send + 'static>(run: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(run).await.map_err(ApiError::internal)
+}

@@ -1,0 +1,159 @@
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use crypto::AesKey;
+use governance::service::{self, ServiceStatus};
+use kv::{State, Tx, TxId};
+use replication::{PrivateTables, ReplicationError};
+use supervisor::Mutex;
+use tokio::{
+    sync::oneshot,
+    time::{MissedTickBehavior, interval_at, sleep},
+};
+
+use super::{
+    decider::Decider,
+    decisions::{CompleteDecision, blocking},
+};
+use crate::execute::executor::{Executor, Retries};
+
+/// Pause after a failure.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// Interval of log lines about the progress.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Progress of reading the private tables: sequence numbers of the last transaction read, and of the last one to read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ReadProgress {
+    pub(crate) done: u64,
+    pub(crate) total: u64,
+}
+
+/// Ends a recovery: reads the private tables of the earlier service with the ledger secret that the members' shares gave,
+/// and opens the service.
+pub(crate) struct PrivateTablesReader {
+    executor: Executor,
+    decider: Arc<Decider>,
+    /// The last transaction to read, and the last one read, while this runs.
+    progress: Mutex<Option<(u64, Arc<AtomicU64>)>>,
+}
+
+/// Returns the last transaction of the earlier service, which the first one of the recovery follows.
+fn last_before_recovery(state: State) -> u64 {
+    let first = service::record(&mut Tx::new(state))
+        .ok()
+        .and_then(|record| record.current_service_create_txid);
+    first
+        .and_then(|first| first.parse::<TxId>().ok())
+        .map_or(0, |first| first.seqno.saturating_sub(1))
+}
+
+impl PrivateTablesReader {
+    pub(super) fn new(executor: Executor, decider: Arc<Decider>) -> Self {
+        Self {
+            executor,
+            decider,
+            progress: Mutex::default(),
+        }
+    }
+
+    /// Returns the progress; `None` unless the private tables are being read.
+    pub(crate) fn progress(&self) -> Option<ReadProgress> {
+        let progress = self.progress.lock();
+        progress.as_ref().map(|(total, done)| ReadProgress {
+            done: done.load(Relaxed),
+            total: *total,
+        })
+    }
+
+    fn set_progress(&self, progress: Option<(u64, Arc<AtomicU64>)>) {
+        *self.progress.lock() = progress;
+    }
+
+    /// Reads the private tables and opens the service. After a failure, which the log explains, it tries again, since the
+    /// members would have to submit their shares again after a restart. Returns early if the node stops.
+    pub(crate) async fn run(&self, ledger_secret: AesKey) {
+        let last = last_before_recovery(self.executor.state());
+        let done = Arc::new(AtomicU64::new(0));
+        self.set_progress(Some((last, done.clone())));
+        tracing::info!(
+            last,
+            "reconstructed the ledger secret from the recovery shares; reading the private tables"
+        );
+        let mut is_adopted = false;
+        while let Err(why) = self.attempt(&ledger_secret, (last, &done), &mut is_adopted).await {
+            tracing::error!(
+                %why,
+                retry_in = ?RETRY_PAUSE,
+                "failed to read the private tables; the service remains closed"
+            );
+            tokio::select! {
+                () = sleep(RETRY_PAUSE) => {}
+                _ = self.executor.replica().stopped() => return,
+            }
+        }
+        self.set_progress(None);
+        tracing::info!("recovery is complete; the service is open");
+    }
+
+    async fn attempt(
+        &self,
+        ledger_secret: &AesKey,
+        progress: (u64, &Arc<AtomicU64>),
+        is_adopted: &mut bool,
+    ) -> Result<(), String> {
+        let replica = self.executor.replica();
+        // An earlier attempt may have been committed later than it waited.
+        if matches!(service::status(&mut Tx::new(replica.state())), Ok(ServiceStatus::Open)) {
+            return Ok(());
+        }
+        if !*is_adopted {
+            let private = self.read(ledger_secret.clone(), progress).await?;
+            let decider = self.decider.clone();
+            let secrets = private.secrets().clone();
+            // Stored first: the state must never hold tables that the next start cannot read.
+            let stored = blocking(move || decider.secrets.store_recovered(&secrets)).await;
+            stored.map_err(|why| why.message)?.map_err(|why| why.to_string())?;
+            replica.adopt_private(private).await.map_err(|why| why.to_string())?;
+            *is_adopted = true;
+        }
+        let decision = CompleteDecision {
+            decider: self.decider.clone(),
+            secrets: replica.secrets(),
+        };
+        let completed = self.executor.execute(Retries::HANDLER, decision).await;
+        completed.map(|((), _)| ()).map_err(|why| why.message)
+    }
+
+    async fn read(&self, secret: AesKey, (total, done): (u64, &Arc<AtomicU64>)) -> Result<PrivateTables, String> {
+        let (sender, mut result) = oneshot::channel::<Result<PrivateTables, ReplicationError>>();
+        let replica = self.executor.replica().clone();
+        let counter = done.clone();
+        // No task of the runtime, since its end would wait for this.
+        let read = move || {
+            let read = replica.read_private(secret, &|seqno| counter.store(seqno, Relaxed));
+            // The node may be stopping.
+            let _ = sender.send(read);
+        };
+        std::thread::Builder::new()
+            .name("private-tables".into())
+            .spawn(read)
+            .map_err(|why| why.to_string())?;
+        let mut clock = interval_at(tokio::time::Instant::now() + LOG_INTERVAL, LOG_INTERVAL);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                read = &mut result => {
+                    return read.map_err(|_| "the thread that reads the private tables panicked".to_owned())?
+                        .map_err(|why| why.to_string());
+                }
+                _ = clock.tick() => tracing::info!(done = done.load(Relaxed), total, "reading the private tables"),
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Statements that the service registers as a transparency ledger, and those that it makes itself.
+
+use ::attestation::did;
+use application::statements::{self, DECISION_TYPE, Decision, Registration};
+use crypto::{CryptoError, cose::StatementHeader, issue::statement_certificate};
+use governance::resume;
+use handler::{ApiError, Caller, Input, Output, Result};
+use kv::{State, Tx, TxId};
+
+use crate::{
+    clock,
+    execute::{admission, service::NodeService},
+    keys::certificates::{of_node, of_service},
+    startup::node_record,
+};
+
+impl NodeService {
+    /// Registers a statement of others, and returns the transaction that has it.
+    ///
+    /// # Errors
+    /// As [`statements::register`]; 503 `TooManyRequests` for a publisher that sends too many.
+    pub(crate) async fn register_statement(&self, caller: &Caller, input: &Input) -> Result<TxId> {
+        admission::check_public(&input.body)?;
+        self.place(|tx| statements::register(tx, caller, input)).await
+    }
+
+    /// Registers the statement of this service about an accepted proposal, unless there is one, and returns the transaction that
+    /// has it.
+    ///
+    /// # Errors
+    /// As [`statements::state_decision`].
+    pub(crate) async fn state_decision(&self, caller: &Caller, proposal: &str) -> Result<TxId> {
+        let sign = |state: &State, decision: &Decision| self.sign_statement(state, decision);
+        self.place(|tx| statements::state_decision(tx, caller, proposal, sign))
+            .await
+    }
+
+    /// Returns the name with which the service issues receipts.
+    pub(crate) fn receipt_issuer(&self) -> String {
+        node_record::claims(&self.committed().state).issuer
+    }
+
+    async fn place(&self, mut register: impl FnMut(&mut Tx) -> Result<Registration> + Send) -> Result<TxId> {
+        let mut known = None;
+        let mut is_counted = false;
+        let write = |tx: &mut Tx| {
+            resume::check(tx)?;
+            let mut output = Output::empty();
+            known = match register(tx)? {
+                Registration::Known(transaction) => Some(transaction),
+                Registration::New { claims, publisher } => {
+                    if let Some(publisher) = publisher.filter(|_| !is_counted) {
+                        self.admit_publisher(publisher)?;
+                        is_counted = true;
+                    }
+                    output.claims_digest = claims;
+                    None
+                }
+            };
+            Ok(output)
+        };
+        let written = self.write(write).await?;
+        Ok(known.unwrap_or(written.tx_id))
+    }
+
+    /// Signs with the key of this node, which the service has certified. The key of the service itself signs roots only.
+    fn sign_statement(&self, state: &State, decision: &Decision) -> Result<Vec<u8>> {
+        let identity = self.identity();
+        let service = of_service(state, identity).map_err(ApiError::internal)?;
+        let node = of_node(state, identity, &service).map_err(ApiError::internal)?;
+        let signer = statement_certificate(&node, &identity.service_key, &service).map_err(ApiError::internal)?;
+        let chain = [signer, service];
+        let nameless = "this node's certificate has no common name. Set node_certificate.subject_name to CN=…";
+        let issuer = did::of_signer(&chain).ok_or_else(|| ApiError::internal(nameless))?;
+        let header = StatementHeader {
+            issuer: &issuer,
+            subject: &decision.subject,
+            issued_at: clock::now(),
+            svn: None,
+            content_type: DECISION_TYPE,
+            hash: None,
+            chain: &chain,
+        };
+        let key = &identity.node_key;
+        let signed = header.sign(key.curve(), &decision.payload, |data| key.sign(data));
+        signed.map_err(|why: CryptoError| ApiError::internal(why))
+    }
+}

@@ -1,0 +1,31 @@
+//! The limits on concurrent work, in one list for the documentation.
+
+use limiter::Limit;
+use replication::{PENDING, PENDING_GOVERNANCE};
+
+use crate::{
+    api::{history::STREAMS, node::DOWNLOADS},
+    cluster::links::{FORWARDED_MEMORY, MESSAGE_MEMORY},
+    execute::{attested::ATTESTED_STEPS, endorsements::LEDGER_QUERIES, signed::GOVERNANCE_REQUESTS},
+    run::admin::ADMIN_CONNECTIONS,
+    server::http::{REQUEST_MEMORY, REQUESTS, RESPONSE_MEMORY},
+};
+
+/// Every limit on concurrent work of a node. Requests over one of them get 503 `TooManyPendingTransactions` immediately.
+pub const ALL: [Limit; 15] = [
+    REQUESTS,
+    REQUEST_MEMORY,
+    RESPONSE_MEMORY,
+    PENDING,
+    PENDING_GOVERNANCE,
+    GOVERNANCE_REQUESTS,
+    ATTESTED_STEPS,
+    LEDGER_QUERIES,
+    STREAMS,
+    DOWNLOADS,
+    ADMIN_CONNECTIONS,
+    MESSAGE_MEMORY,
+    FORWARDED_MEMORY,
+    node_transport::CONNECTIONS,
+    node_transport::HANDSHAKES,
+];

@@ -1,0 +1,89 @@
+//! The status of this process, for the service manager (sd_notify(3)) and for probes.
+
+use std::{
+    ffi::OsStr,
+    io,
+    os::{
+        linux::net::SocketAddrExt,
+        unix::{
+            ffi::OsStrExt,
+            net::{SocketAddr, UnixDatagram},
+        },
+    },
+    time::Duration,
+};
+
+use supervisor::Mutex;
+/// Names the socket of the service manager.
+const VARIABLE: &str = "NOTIFY_SOCKET";
+const SEND_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Status of this process in words.
+static STATUS: Mutex<String> = Mutex::new(String::new());
+
+/// Tells the service manager, if there is one, what this node does now, and that nothing has to wait for it: it serves requests,
+/// or waits for others, which may take days.
+pub(crate) fn announce(status: &str) {
+    tell("READY=1", status);
+}
+
+/// Tells the service manager, if there is one, that this node stops.
+pub(crate) fn announce_stop() {
+    tell("STOPPING=1", "stopping");
+}
+
+/// Returns the status that was announced last.
+pub(crate) fn status() -> String {
+    let status = STATUS.lock();
+    if status.is_empty() {
+        "starting up".to_owned()
+    } else {
+        status.clone()
+    }
+}
+
+fn tell(state: &str, status: &str) {
+    status.clone_into(&mut STATUS.lock());
+    if let Some(Err(why)) = std::env::var_os(VARIABLE).map(|socket| send(&socket, state, status)) {
+        tracing::warn!(%why, "{VARIABLE}: failed to report this node's status to the service manager");
+    }
+}
+
+fn send(socket: &OsStr, state: &str, status: &str) -> io::Result<()> {
+    let address = match socket.as_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(socket)?,
+    };
+    // A line feed would begin another variable.
+    let message = format!("{state}\nSTATUS={}", status.replace('\n', " "));
+    let sender = UnixDatagram::unbound()?;
+    // A service manager that does not read must not hold up the node.
+    sender.set_write_timeout(Some(SEND_TIMEOUT))?;
+    sender.send_to_addr(message.as_bytes(), &address).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readiness_reaches_sockets_with_and_without_a_path() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("notify");
+        let name = format!("cgs-readiness-{}", std::process::id());
+        let sockets = [
+            (UnixDatagram::bind(&path).unwrap(), path.clone().into_os_string()),
+            (
+                UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap(),
+                format!("@{name}").into(),
+            ),
+        ];
+        for (socket, address) in sockets {
+            send(&address, "READY=1", "serves\nwell").unwrap();
+            let mut message = [0; 64];
+            let length = socket.recv(&mut message).unwrap();
+            assert_eq!(&message[..length], b"READY=1\nSTATUS=serves well");
+        }
+        assert!(send(folder.path().join("absent").as_os_str(), "", "").is_err());
+    }
+}

@@ -1,0 +1,425 @@
+//! Runs a node from its start to its shutdown.
+
+pub(crate) mod admin;
+mod assemble;
+mod certificate_renewal;
+mod jwt_refresh;
+mod listeners;
+pub(crate) mod metrics;
+
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::{Duration, Instant},
+};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use node_transport::{Answering, Refusal};
+use rustls::ServerConfig;
+use tokio::{
+    net::TcpListener,
+    signal::unix::{Signal, SignalKind, signal},
+    sync::watch,
+    task::{JoinHandle, JoinSet},
+};
+
+use crate::{
+    NodeError, NodeService, Result,
+    api::dispatcher::Dispatcher,
+    clock,
+    cluster::{
+        clocks::Clocks,
+        forward::{self, Forwarder},
+        links::{AnswerForwarded, Links, Socket},
+        membership, primary,
+    },
+    config::{AppProtocol, Authority, CommandKind, Config, RpcInterface},
+    info::NodeInfo,
+    readiness,
+    server::{
+        http::{self, Endpoint, HttpInterface},
+        tls,
+    },
+    startup::{check::StartEffect, files},
+};
+use admin::Overview;
+use assemble::Ready;
+use certificate_renewal::{CertificateRenewer, Progress};
+use metrics::Metrics;
+
+/// How long sessions may take to end when the node stops.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
+/// How long a start may take to be completed when the node is asked to stop.
+const START_GRACE: Duration = Duration::from_secs(5);
+
+/// Runs a node until it receives SIGTERM or Ctrl-C, or cannot write its ledger any more. `program` is this binary: its
+/// subcommand `script-host` runs the scripts of governance.
+///
+/// # Errors
+/// [`NodeError`], whose message says what to do. No acknowledged write is lost.
+pub fn run(config: Config, program: PathBuf) -> Result {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if config.worker_threads > 0 {
+        builder.worker_threads(config.worker_threads);
+    }
+    let runtime = builder.enable_all().build().map_err(NodeError::Runtime)?;
+    runtime.block_on(run_async(config, program))
+}
+
+/// Checks a configuration as [`run`] does before it changes anything, and changes nothing. No address is opened, and no evidence
+/// is requested.
+///
+/// # Errors
+/// As [`run`].
+pub fn check(config: Config, program: PathBuf) -> Result<StartEffect> {
+    assemble::check(&Arc::new(config), program)
+}
+
+async fn run_async(mut config: Config, program: PathBuf) -> Result {
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
+    let mut signals = Signals::listen()?;
+    listeners::raise_file_limit(&config.network)?;
+    let (stop, stopping) = watch::channel(false);
+    let mut serving = JoinSet::new();
+    let overview = Overview::of_start();
+    let opened = tokio::select! {
+        opened = open_sockets(&mut config, &mut serving, &overview, &stopping) => opened?,
+        () = signals.received() => {
+            tracing::info!("stopped before this node had bound its addresses");
+            return Ok(());
+        }
+    };
+    let Sockets {
+        clients: listeners,
+        nodes,
+    } = opened;
+    let links = nodes
+        .map(|socket| Links::of(socket, stopping.clone()))
+        .unwrap_or_default();
+    let config = Arc::new(config);
+    // This may take days. Other starts serve the clients that wait, and are completed before they end, unless they wait for others.
+    let joins = matches!(config.command.kind, CommandKind::Join(_));
+    let ready = tokio::select! {
+        ready = assemble::prepare(config.clone(), program, links.clone()) => ready?,
+        () = close_while_waiting(&listeners, &links, joins) => return Ok(()),
+        () = signals.end_start(if joins { Duration::ZERO } else { START_GRACE }) => {
+            tracing::info!("stopped before this node accepted any requests");
+            return Ok(());
+        }
+    };
+    let service = &ready.service;
+    let interfaces: Vec<_> = config
+        .network
+        .rpc_interfaces
+        .iter()
+        .map(|one| Arc::new(HttpInterface::new(one)))
+        .collect();
+    let metrics = Metrics::new(service.clone(), service.counters(), interfaces.clone(), clock::now);
+    overview.store(Overview::of_service(service.clone(), metrics));
+    serve(&mut serving, &config, &ready, &links, &interfaces, listeners, &stopping)?;
+    let mut membership = start_background_work(&mut serving, service, &config, &stopping);
+    write_addresses(&config)?;
+    for interface in &config.network.rpc_interfaces {
+        // Scripts wait for the word "serving", so no earlier log line may contain it.
+        tracing::info!(interface = interface.name, address = interface.address.bind, "serving");
+    }
+    readiness::announce("serving requests");
+    let replica = service.replica().clone();
+    let mut is_retired = false;
+    let ended = tokio::select! {
+        () = signals.stop_requested(&config, service.node()) => Ok(()),
+        ended = replica.stopped() => {
+            is_retired = membership::is_retired(service);
+            ended
+        }
+        Ok(true) = &mut membership => {
+            is_retired = true;
+            Ok(())
+        }
+    };
+    if is_retired {
+        tracing::info!("this node is retired and has left the service; its directories are no longer needed");
+    }
+    tracing::info!("stopping");
+    readiness::announce_stop();
+    if ended.is_ok() {
+        primary::hand_over(&replica).await;
+    }
+    stop.send_replace(true);
+    let finish = async { while serving.join_next().await.is_some() {} };
+    if tokio::time::timeout(SHUTDOWN_GRACE, finish).await.is_err() {
+        tracing::warn!("closing sessions that did not finish in time");
+    }
+    let stopped = ended.and(replica.stop().await);
+    if is_retired {
+        Ok(())
+    } else {
+        stopped.map_err(NodeError::Stopped)
+    }
+}
+
+/// Closes the connections of clients while a start waits for other nodes. Does not return.
+async fn close_while_waiting(listeners: &[TcpListener], links: &Links, joins: bool) {
+    if !joins {
+        links.wait_for_others().await;
+    }
+    listeners::close_connections(listeners).await;
+}
+
+/// The open sockets of a node.
+struct Sockets {
+    clients: Vec<TcpListener>,
+    /// `None` if other nodes cannot reach this one.
+    nodes: Option<Socket>,
+}
+
+/// Opens all sockets, and answers the operator from then on.
+async fn open_sockets(
+    config: &mut Config,
+    serving: &mut JoinSet<()>,
+    overview: &Arc<ArcSwap<Overview>>,
+    stopping: &watch::Receiver<bool>,
+) -> Result<Sockets> {
+    let mut refused = None;
+    match listeners::for_admin(config).await {
+        Ok(Some(listener)) => {
+            let overview = overview.clone();
+            let stopping = stopping.clone();
+            serving.spawn(async move {
+                supervisor::restarted("admin listener", || {
+                    admin::serve(&listener, &overview, stopping.clone())
+                })
+                .await;
+            });
+        }
+        Ok(None) => {}
+        Err(why) => refused = Some(why),
+    }
+    let clients = listeners::for_clients(config).await?;
+    // If this very node runs already, the address for clients says more.
+    refused.map_or(Ok(()), Err)?;
+    Ok(Sockets {
+        clients,
+        nodes: listeners::for_nodes(config).await?,
+    })
+}
+
+/// Time after which the primary looks again for decisions whose waiting time has passed.
+const DECISION_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How often the primary writes for how long it has run, while something waits for that.
+const RUNNING_TIME_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// Starts what a node does besides answering requests. Returns the task that follows the membership, which ends with `true` once this
+/// node is retired.
+fn start_background_work(
+    serving: &mut JoinSet<()>,
+    service: &NodeService,
+    config: &Config,
+    stopping: &watch::Receiver<bool>,
+) -> JoinHandle<bool> {
+    let refreshed = service.clone();
+    let refresh_interval = config.jwt_key_refresh_interval;
+    let stops = stopping.clone();
+    serving.spawn(async move {
+        let refresh = || jwt_refresh::run(refreshed.clone(), refresh_interval, stops.clone());
+        supervisor::restarted("refresh of token issuers' keys", refresh).await;
+    });
+    let resolving = service.clone();
+    tokio::spawn(async move {
+        let decide = || async {
+            let mut counted = Instant::now();
+            loop {
+                resolving.resolve_open_again().await;
+                tokio::time::sleep(DECISION_INTERVAL).await;
+                if counted.elapsed() >= RUNNING_TIME_INTERVAL {
+                    resolving.add_running_time(counted.elapsed()).await;
+                    counted = Instant::now();
+                }
+            }
+        };
+        let resolve = || primary::run(&resolving, decide);
+        supervisor::restarted("decisions of open proposals", resolve).await;
+    });
+    let followed = service.clone();
+    let stops = stopping.clone();
+    tokio::spawn(async move {
+        supervisor::restarted("membership of the group", || {
+            membership::run(followed.clone(), stops.clone())
+        })
+        .await
+    })
+}
+
+/// The signals that the process handles, registered at its start.
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+    /// Whether a signal came during the start.
+    came_early: bool,
+}
+
+impl Signals {
+    fn listen() -> Result<Self> {
+        let listen = |kind| signal(kind).map_err(NodeError::Runtime);
+        let mut hangup = listen(SignalKind::hangup())?;
+        // Log rotation sends it to all services, and it would end the process.
+        tokio::spawn(async move {
+            while hangup.recv().await.is_some() {
+                tracing::info!("ignoring SIGHUP; the configuration is only read at startup");
+            }
+        });
+        Ok(Self {
+            terminate: listen(SignalKind::terminate())?,
+            interrupt: listen(SignalKind::interrupt())?,
+            came_early: false,
+        })
+    }
+
+    /// Returns at the first signal.
+    async fn received(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+
+    /// Returns when the start has to end: at a signal, after a time in which it may be completed.
+    async fn end_start(&mut self, grace: Duration) {
+        self.received().await;
+        self.came_early = true;
+        tokio::time::sleep(grace).await;
+    }
+
+    /// Returns when the process has to stop.
+    async fn stop_requested(mut self, config: &Config, node: &NodeInfo) {
+        if self.came_early {
+            return;
+        }
+        let terminated = async {
+            if config.ignore_first_sigterm {
+                self.terminate.recv().await;
+                node.stop_notice.store(true, Relaxed);
+                tracing::warn!("received SIGTERM and announced shutdown; a second SIGTERM will stop this node");
+            }
+            self.terminate.recv().await;
+        };
+        tokio::select! {
+            () = terminated => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+}
+
+/// Serves all interfaces, and renews the certificates that they present.
+fn serve(
+    serving: &mut JoinSet<()>,
+    config: &Arc<Config>,
+    ready: &Ready,
+    links: &Links,
+    interfaces: &[Arc<HttpInterface>],
+    listeners: Vec<TcpListener>,
+    stopping: &watch::Receiver<bool>,
+) -> Result {
+    let keys = &ready.identity;
+    let endorsed = tls::CertificateResolver::empty();
+    let own = tls::CertificateResolver::empty();
+    endorsed.replace(&keys.node_certificate, &keys.node_key)?;
+    own.replace(&keys.self_signed, &keys.node_key)?;
+    let clocks = Clocks {
+        links: links.clone(),
+        executor: ready.service.executor().clone(),
+        node_id: ready.service.node().node_id.clone(),
+    };
+    let mut renewer = CertificateRenewer {
+        executor: ready.service.executor().clone(),
+        node: ready.service.node().clone(),
+        identity: keys.clone(),
+        config: config.clone(),
+        names: ready.names.clone(),
+        signing_certificate: ready.signing_certificate.clone(),
+        endorsed: endorsed.clone(),
+        own: own.clone(),
+        clocks: clocks.clone(),
+        progress: Progress::default(),
+    };
+    // Pods need the certificate that follows that of the node.
+    renewer.apply_ledger();
+    let dispatcher = Dispatcher::new(ready.service.clone(), interfaces.to_vec());
+    dispatcher.end_streams_with(stopping.clone());
+    dispatcher.forward_with(Forwarder::new(links.clone(), ready.service.replica().clone()));
+    links.serve_requests(&dispatcher);
+    for ((interface, shared), listener) in config.network.rpc_interfaces.iter().zip(interfaces).zip(listeners) {
+        let endpoint = Endpoint {
+            interface: shared.clone(),
+            listener,
+            tls: server_tls(interface, &endorsed, &own)?,
+            idle_timeout: config.idle_connection_timeout,
+        };
+        serving.spawn(http::serve(endpoint, dispatcher.clone(), stopping.clone()));
+    }
+    let stops = stopping.clone();
+    serving.spawn(async move {
+        supervisor::restarted("comparison of clocks", || clocks.clone().run(stops.clone())).await;
+    });
+    let stopping = stopping.clone();
+    serving.spawn(async move {
+        supervisor::restarted("renewal of certificates", || {
+            renewer.clone().run(stopping.clone(), clock::now)
+        })
+        .await;
+    });
+    Ok(())
+}
+
+fn server_tls(
+    interface: &RpcInterface,
+    endorsed: &Arc<tls::CertificateResolver>,
+    own: &Arc<tls::CertificateResolver>,
+) -> Result<Option<Arc<ServerConfig>>> {
+    let protocols: &[&[u8]] = match interface.protocol {
+        AppProtocol::Http1 => &[b"h2", b"http/1.1"],
+        AppProtocol::Http2 => &[b"h2"],
+    };
+    let identity = match interface.authority {
+        Authority::Service => endorsed,
+        Authority::Node => own,
+        Authority::Unsecured => return Ok(None),
+    };
+    Ok(Some(tls::server_config(identity.clone(), protocols)?))
+}
+
+fn write_addresses(config: &Config) -> Result {
+    let Some(file) = &config.output_files.rpc_addresses_file else {
+        return Ok(());
+    };
+    let interfaces = config.network.rpc_interfaces.iter();
+    let addresses: BTreeMap<_, _> = interfaces.map(|one| (&one.name, &one.address.bind)).collect();
+    files::write(
+        "output_files.rpc_addresses_file",
+        file,
+        serde_json::json!(addresses).to_string(),
+    )
+}
+
+impl AnswerForwarded for Dispatcher {
+    fn answer(&self, request: Bytes) -> Answering<'_> {
+        let interface = self.forwarded_interface().clone();
+        Box::pin(forward::answer(request, interface, |request| {
+            self.answer_forwarded(request)
+        }))
+    }
+
+    fn fetch_keys(&self, issuers: Bytes) -> Answering<'_> {
+        Box::pin(async move {
+            let issuers: Vec<String> = serde_json::from_slice(&issuers).map_err(|why| Refusal::new(why.to_string()))?;
+            let last = self.fetch_keys_for_others(&issuers).await;
+            let last = last.ok_or_else(|| Refusal::new("this node is not the primary"))?;
+            Ok(last.to_string().into())
+        })
+    }
+}

@@ -1,0 +1,363 @@
+//! Renews the certificates of the service and its nodes before they expire, and presents those that the ledger names.
+
+use std::{sync::Arc, time::Duration};
+
+use application::key_broker::{self, PodAuthority};
+use crypto::{Certificate, issue::Validity};
+use governance::{Issuer as _, nodes, service};
+use handler::{ApiError, Output, Result};
+use kv::{State, Tx, TxId};
+use ledger::tables;
+use protocol::JsonFields;
+use replication::SigningCertificate;
+use serde_json::Value;
+use tokio::{
+    sync::watch,
+    time::{Instant, MissedTickBehavior, interval, sleep},
+};
+
+use crate::{
+    NodeError,
+    cluster::{clocks::Clocks, directory, primary},
+    config::Config,
+    execute::executor::Executor,
+    info::NodeInfo,
+    keys::{
+        certificates::{
+            CertificateSet, Certificates, DAY, endorse, is_due, maximum_days, of_node, of_service, self_signed,
+            valid_from, validity,
+        },
+        keystore::Identity,
+    },
+    server::{http::stopped, tls},
+    startup::files,
+};
+
+/// How often to look for certificates that are due. Short, since a clock that was wrong at the start is put right soon after, and
+/// clients reject certificates of the future.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Pause between two looks at the ledger for new certificates.
+const APPLY_PAUSE: Duration = Duration::from_millis(50);
+
+/// How often to check all certificates, and to repeat what has failed.
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+
+/// Minimum pause between two attempts to renew a certificate.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+
+/// Presents the certificates that the ledger names. The primary renews those of all nodes.
+#[derive(Clone)]
+pub(crate) struct CertificateRenewer {
+    pub(crate) executor: Executor,
+    pub(crate) node: NodeInfo,
+    /// The keys, and the certificates at the start.
+    pub(crate) identity: Arc<Identity>,
+    pub(crate) config: Arc<Config>,
+    /// The node's subject alternative names.
+    pub(crate) names: Vec<String>,
+    /// The certificate in ledger signatures.
+    pub(crate) signing_certificate: SigningCertificate,
+    /// Presented by interfaces with `endorsement.authority` Service.
+    pub(crate) endorsed: Arc<tls::CertificateResolver>,
+    /// Presented by interfaces with `endorsement.authority` Node.
+    pub(crate) own: Arc<tls::CertificateResolver>,
+    pub(crate) clocks: Clocks,
+    pub(crate) progress: Progress,
+}
+
+/// The progress of the renewal.
+#[derive(Clone, Default)]
+pub(crate) struct Progress {
+    /// The last applied writes to the tables of certificates.
+    applied: [TxId; 3],
+    /// The certificate of the service for pods, which follows that of the node.
+    for_pods: Option<ForPods>,
+    /// The content of the certificate files; `None` for the certificates at the start.
+    written: Option<CertificateSet>,
+    /// The time of the last warning, in seconds since 1970.
+    warned: Option<i64>,
+    /// The last check, and whether a certificate was still due after it.
+    checked: Option<(Instant, bool)>,
+}
+
+/// A certificate of the service that the authority of pods has issued.
+#[derive(Clone)]
+struct ForPods {
+    certificate: Certificate,
+    /// The certificates of the authority, the service and the node when it was issued.
+    issued_for: [Certificate; 3],
+}
+
+impl CertificateRenewer {
+    /// Runs until `stop` holds `true`. `now` returns the seconds since 1970.
+    pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>, now: fn() -> i64) {
+        let mut publications = self.executor.replica().watch_committed();
+        let mut clock = interval(LOOK_INTERVAL);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                () = stopped(&mut stop) => break,
+                _ = clock.tick() => self.look(now).await,
+                changed = publications.changed() => match changed {
+                    Ok(()) => {
+                        self.apply_ledger();
+                        // Under load there is a commit every millisecond.
+                        sleep(APPLY_PAUSE).await;
+                    }
+                    Err(_) => break,
+                },
+            }
+        }
+    }
+
+    /// Checks all certificates if one is due, or has not been checked for long. A clock that has just jumped would make all of them
+    /// due, so it is compared with the others first.
+    async fn look(&mut self, now: impl Fn() -> i64) {
+        let is_time = match self.progress.checked {
+            None => true,
+            Some((at, _)) if at.elapsed() >= CHECK_INTERVAL => true,
+            Some((at, has_failed)) => self.has_due(now()) && (!has_failed || at.elapsed() >= RETRY_PAUSE),
+        };
+        if is_time {
+            self.clocks.compare().await;
+            self.check(now()).await;
+        }
+    }
+
+    /// Applies the ledger, renews the node certificate if it is due, and warns about certificates that expire.
+    pub(crate) async fn check(&mut self, now: i64) {
+        // Retries failures of the previous check.
+        self.progress.applied = Default::default();
+        self.apply_ledger();
+        if let Err(why) = self.renew(now).await {
+            tracing::error!(error = %why, "failed to renew this node's certificate; retrying later");
+        }
+        self.apply_ledger();
+        self.progress.checked = Some((Instant::now(), self.has_due(now)));
+        self.warn(now);
+    }
+
+    /// Presents the certificates in the ledger, if they have changed.
+    pub(crate) fn apply_ledger(&mut self) {
+        let state = self.executor.state();
+        let changed = [
+            tables::SERVICE_INFO,
+            tables::NODES_ENDORSED_CERTIFICATES,
+            key_broker::AUTHORITY,
+        ]
+        .map(|table| state.changed(table));
+        if changed == self.progress.applied {
+            return;
+        }
+        self.progress.applied = changed;
+        let named = of_service(&state, &self.identity)
+            .and_then(|service| Ok((of_node(&state, &self.identity, &service)?, service)));
+        let shown = match named {
+            Ok((endorsed, service)) => {
+                let is_new = self.certify_for_pods(&state, &service, &endorsed);
+                self.present(service, endorsed, is_new)
+            }
+            Err(why) => Err(why.into()),
+        };
+        if let Err(why) = shown {
+            tracing::error!(
+                error = %why,
+                "rejected a certificate in the ledger; continuing with the previous certificate"
+            );
+        }
+    }
+
+    /// Has the authority of pods certify the service, if there is one. Returns whether another certificate follows that of the node
+    /// now. Without it pods are refused, and nobody else.
+    fn certify_for_pods(&mut self, state: &State, service: &Certificate, endorsed: &Certificate) -> bool {
+        let authority = match PodAuthority::read(&mut Tx::new(state.clone())) {
+            Ok(Some(authority)) => authority,
+            Ok(None) => return self.progress.for_pods.take().is_some(),
+            Err(why) => {
+                tracing::error!(error = %why, "failed to read the certificate authority for pods");
+                return false;
+            }
+        };
+        let issued_for = [authority.certificate(), service, endorsed].map(Clone::clone);
+        if self
+            .progress
+            .for_pods
+            .as_ref()
+            .is_some_and(|last| last.issued_for == issued_for)
+        {
+            return false;
+        }
+        match authority.certify(service, endorsed) {
+            Ok(certificate) => {
+                self.progress.for_pods = Some(ForPods {
+                    certificate,
+                    issued_for,
+                });
+                true
+            }
+            Err(why) => {
+                tracing::error!(error = %why, "failed to issue the server certificate for pods");
+                false
+            }
+        }
+    }
+
+    /// `is_chain_new` says whether another certificate follows that of the node.
+    fn present(&mut self, service: Certificate, endorsed: Certificate, is_chain_new: bool) -> Result<(), NodeError> {
+        let before = self.certificates().current();
+        if service != before.service {
+            tracing::info!(not_after = service.not_after(), "the service certificate has changed");
+        }
+        let mut shown = CertificateSet {
+            service,
+            endorsed,
+            self_signed: before.self_signed.clone(),
+        };
+        let key = &self.identity.node_key;
+        let is_endorsed_new = shown.endorsed != before.endorsed;
+        if is_endorsed_new || is_chain_new {
+            let mut chain = vec![&shown.endorsed];
+            chain.extend(self.progress.for_pods.as_ref().map(|issued| &issued.certificate));
+            self.endorsed.replace_chain(&chain, key)?;
+        }
+        if is_endorsed_new {
+            shown.self_signed = self_signed(&self.identity, &self.config, &self.names, &shown.endorsed)?;
+            self.own.replace(&shown.self_signed, key)?;
+            self.signing_certificate.replace(shown.endorsed.to_pem());
+            tracing::info!(
+                not_after = shown.endorsed.not_after(),
+                "this node's certificate has changed"
+            );
+        }
+        self.certificates().replace(shown.clone());
+        self.write_files(shown)
+    }
+
+    /// Updates the certificate files, after the change has taken effect for clients.
+    fn write_files(&mut self, shown: CertificateSet) -> Result<(), NodeError> {
+        let written = self
+            .progress
+            .written
+            .get_or_insert_with(|| CertificateSet::of(&self.identity));
+        if *written != shown {
+            files::write_service_certificate(&self.config, &shown.service)?;
+            files::replace(
+                "output_files.node_certificate_file",
+                &self.config.output_files.node_certificate_file,
+                shown.self_signed.to_pem(),
+            )?;
+            *written = shown;
+        }
+        Ok(())
+    }
+
+    /// Commits new certificates for the nodes whose current ones are due for renewal. The primary does it for all of them.
+    async fn renew(&self, now: i64) -> Result {
+        if !self.has_due(now) {
+            return Ok(());
+        }
+        self.executor.write(|tx| self.renewal(tx, now)).await.map(|_| ())
+    }
+
+    /// Returns whether this node is the primary, and the certificate of a node is due for renewal.
+    fn has_due(&self, now: i64) -> bool {
+        primary::leads(self.executor.replica())
+            && (is_due(&self.certificates().current().endorsed, now)
+                || !due(&self.executor.committed().state, &self.node.node_id, now).is_empty())
+    }
+
+    fn renewal(&self, tx: &mut Tx, now: i64) -> Result<Output> {
+        let state = tx.base().clone();
+        let service = of_service(&state, &self.identity).map_err(ApiError::internal)?;
+        // Adds the inputs of this decision to the read set, so that the transaction conflicts with changes of them.
+        for table in [tables::SERVICE_INFO, tables::SERVICE_CONFIG] {
+            tx.get(table, &kv::UNIT_KEY);
+        }
+        for due in due(&state, &self.node.node_id, now) {
+            match self.identity.endorse(&due.request, due.validity, &service) {
+                Ok(renewed) => put_certificate(tx, &due.node, &renewed)?,
+                Err(why) => {
+                    tracing::error!(node = due.node, error = %why, "failed to renew a node's certificate")
+                }
+            }
+        }
+        // The members may have renewed it concurrently.
+        if !of_node(&state, &self.identity, &service).is_ok_and(|current| !is_due(&current, now)) {
+            let validity = validity(&self.config, &state, now).map_err(ApiError::internal)?;
+            let renewed = endorse(&self.identity, &service, &self.config, &self.names, validity);
+            put_certificate(tx, &self.node.node_id, &renewed.map_err(ApiError::internal)?)?;
+        }
+        Ok(Output::no_content())
+    }
+
+    fn warn(&mut self, now: i64) {
+        // A time in the future is that of a clock which was put right since.
+        if self
+            .progress
+            .warned
+            .is_some_and(|last| (last..last.saturating_add(DAY)).contains(&now))
+        {
+            return;
+        }
+        self.progress.warned = Some(now);
+        for warning in self.certificates().current().warnings(now) {
+            tracing::warn!("{warning}");
+        }
+    }
+
+    fn certificates(&self) -> &Certificates {
+        &self.node.certificates
+    }
+}
+
+/// Writes the certificate of a node, unless it is not trusted any more.
+fn put_certificate(tx: &mut Tx, node: &str, certificate: &Certificate) -> Result {
+    tx.get(tables::NODES_ENDORSED_CERTIFICATES, node.as_bytes());
+    if nodes::is_trusted(tx, node)? {
+        tx.put(
+            tables::NODES_ENDORSED_CERTIFICATES,
+            node.to_owned(),
+            certificate.to_pem(),
+        );
+    }
+    Ok(())
+}
+
+// Certificates of other nodes.
+
+/// A certificate of another node that the primary renews.
+struct Due {
+    node: String,
+    /// The signing request of the node, PEM.
+    request: String,
+    /// As long as before, up to the maximum that the members allow.
+    validity: Validity,
+}
+
+/// Returns the certificates that are due for renewal of the trusted nodes other than `own`.
+fn due(state: &State, own: &str, now: i64) -> Vec<Due> {
+    let maximum = maximum_days(state).unwrap_or(service::DEFAULT_MAXIMUM_VALIDITY_DAYS);
+    let of = |(node, record): (String, Value)| {
+        let current = state.get(tables::NODES_ENDORSED_CERTIFICATES, node.as_bytes())?;
+        let current = Certificate::from_pem(&String::from_utf8_lossy(&current.value)).ok()?;
+        if !is_due(&current, now) {
+            return None;
+        }
+        let days = u64::try_from((current.not_after() - current.not_before() + 1) / DAY).unwrap_or(1);
+        let validity = Validity {
+            from: valid_from(now),
+            days: u32::try_from(days.min(maximum).max(1)).unwrap_or(u32::MAX),
+        };
+        Some(Due {
+            request: record.text("certificate_signing_request")?.to_owned(),
+            node,
+            validity,
+        })
+    };
+    let others = directory::trusted(state).filter(|(node, _)| node != own);
+    others.filter_map(of).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,505 @@
+//! Refreshes the keys of token issuers from their JSON Web Key Sets (OpenID Connect Discovery 1.0).
+//!
+//! Only issuers that the members voted with `auto_refresh` are asked, over TLS that trusts the voted certificate bundle
+//! and nothing else: immediately when the issuer's record or bundle changes, every `jwt.key_refresh_interval`, and when a
+//! token names a key that is not known ([`crate::execute::wanted_keys`]). The published keys replace the issuer's keys, in a
+//! transaction that reads the voted records again (D32). A failure keeps the old keys, is counted and logged, and is
+//! retried soon.
+//!
+//! Only the primary refreshes keys. The next one begins anew.
+
+mod discovery;
+mod fetch;
+
+use std::{collections::BTreeMap, time::Duration};
+
+use governance::jwt::{self, Bundle};
+use handler::{ApiError, Output};
+use kv::{State, Tx, TxId};
+use ledger::tables;
+use serde_json::{Value, json};
+use tokio::{
+    sync::watch,
+    task::JoinSet,
+    time::{Instant, sleep, sleep_until},
+};
+
+use crate::{NodeService, clock, cluster::primary};
+use fetch::{Failure, Fetcher};
+
+/// Maximum number of issuers that are asked; others are ignored, in the order of their names.
+const MAX_ISSUERS: usize = 64;
+
+/// Maximum number of concurrent refreshes.
+const MAX_CONCURRENT: usize = 4;
+
+/// Minimum pause between two looks at the issuer records. A busy service commits thousands of times a second.
+const LOOK_PAUSE: Duration = Duration::from_millis(50);
+
+/// Pause before the first retry of an issuer. It doubles with each failure, up to the refresh interval.
+const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// Pause without any issuer to refresh.
+const IDLE: Duration = Duration::from_secs(3600);
+
+/// Failures in a row after which the members are told: half a minute.
+const TOLD_AFTER: u32 = 3;
+
+/// Longest pause that an issuer can ask for.
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(24 * 3600);
+
+/// Refreshes keys until the node stops.
+pub(crate) async fn run(service: NodeService, interval: Duration, mut stopping: watch::Receiver<bool>) {
+    let refresh = || {
+        Refresher {
+            service: service.clone(),
+            plan: Plan::new(interval),
+            seen: None,
+            running: JoinSet::new(),
+        }
+        .work()
+    };
+    tokio::select! {
+        () = primary::run(&service, refresh) => {}
+        _ = stopping.wait_for(|stop| *stop) => {}
+    }
+}
+
+struct Refresher {
+    service: NodeService,
+    plan: Plan,
+    seen: Option<Versions>,
+    /// Refreshes in progress.
+    running: JoinSet<(Due, Result<Refreshed, Failure>)>,
+}
+
+/// The last changes of issuers and bundles.
+type Versions = [TxId; 2];
+
+fn versions(state: &State) -> Versions {
+    [
+        state.changed(tables::JWT_ISSUERS),
+        state.changed(tables::TLS_CA_CERT_BUNDLES),
+    ]
+}
+
+impl Refresher {
+    async fn work(mut self) {
+        let service = self.service.clone();
+        loop {
+            self.look();
+            self.hasten();
+            self.start();
+            let may_start = self.running.len() < MAX_CONCURRENT;
+            tokio::select! {
+                Some(Ok((due, outcome))) = self.running.join_next() => self.finish(&due, outcome).await,
+                () = sleep_until(self.plan.next(Instant::now())), if may_start => {}
+                () = changed(&service, self.seen) => {}
+                () = service.wanted_keys().added() => {}
+            }
+        }
+    }
+
+    /// Updates the plan, if issuers or bundles have changed.
+    fn look(&mut self) {
+        let state = self.service.state();
+        let now = versions(&state);
+        if self.seen.replace(now) != Some(now) {
+            self.plan.update(wanted(state), Instant::now());
+        }
+    }
+
+    /// Schedules the issuers whose keys are wanted.
+    fn hasten(&mut self) {
+        for issuer in self.service.wanted_keys().take() {
+            if !self.plan.hasten(&issuer, Instant::now()) {
+                self.service.wanted_keys().end(&issuer);
+            }
+        }
+    }
+
+    /// Starts the refreshes that are due.
+    fn start(&mut self) {
+        let free = MAX_CONCURRENT - self.running.len();
+        for due in self.plan.start(free, Instant::now()) {
+            let service = self.service.clone();
+            self.running.spawn(async move {
+                let refreshed = supervisor::caught(refresh_one(&service, &due)).await;
+                let outcome = refreshed.unwrap_or_else(|panicked| Err(panicked.to_string().into()));
+                (due, outcome)
+            });
+        }
+    }
+
+    async fn finish(&mut self, due: &Due, outcome: Result<Refreshed, Failure>) {
+        self.service.jwt_refresh().count(outcome.is_ok());
+        if self.plan.done(due, outcome.as_ref().map(|_| ()), Instant::now()) {
+            self.service.wanted_keys().end(&due.issuer);
+        }
+        let is_fetched = outcome.is_ok();
+        report(&due.issuer, outcome);
+        if is_fetched || self.plan.failures(&due.issuer) >= TOLD_AFTER {
+            self.tell(&due.issuer, is_fetched).await;
+        }
+    }
+
+    /// Tells the members whether the keys of an issuer can be fetched, unless they know.
+    async fn tell(&self, issuer: &str, is_fetched: bool) {
+        let is_noted = self
+            .service
+            .committed()
+            .state
+            .get(jwt::FAILURES, issuer.as_bytes())
+            .is_some();
+        if is_noted != is_fetched {
+            return;
+        }
+        let note = |tx: &mut Tx| {
+            jwt::note_outcome(tx, issuer, is_fetched, clock::now());
+            Ok(Output::no_content())
+        };
+        if let Err(error) = self.service.write(note).await {
+            tracing::warn!(issuer, %error, "failed to record a token issuer's refresh status for the members");
+        }
+    }
+}
+
+/// Waits until the issuers or bundles are not those that were seen.
+async fn changed(service: &NodeService, seen: Option<Versions>) {
+    loop {
+        let committed = service.committed();
+        if seen != Some(versions(&committed.state)) {
+            return;
+        }
+        let next = committed.state.tx_id().seqno + 1;
+        // The wait may be long, and would keep the memory of an earlier state.
+        drop(committed);
+        if service.replica().wait_for_commit(next).await.is_err() {
+            // The node is about to stop.
+            std::future::pending::<()>().await;
+        }
+        sleep(LOOK_PAUSE).await;
+    }
+}
+
+/// Returns the issuers to refresh, each with its bundle or the reason why there is none.
+fn wanted(state: State) -> Vec<Due> {
+    let mut tx = Tx::new(state);
+    let names: Vec<_> = tx
+        .entries(tables::JWT_ISSUERS)
+        .into_iter()
+        .map(|(name, _)| name)
+        .collect();
+    let of = |name: bytes::Bytes| {
+        let issuer = String::from_utf8_lossy(&name).into_owned();
+        let bundle = Bundle::of(&mut tx, &issuer).transpose()?;
+        Some(Due {
+            issuer,
+            bundle: bundle.map_err(|why| why.to_string()),
+        })
+    };
+    let mut wanted: Vec<_> = names.into_iter().filter_map(of).collect();
+    if wanted.len() > MAX_ISSUERS {
+        tracing::warn!(
+            MAX_ISSUERS,
+            found = wanted.len(),
+            "too many token issuers; the keys of some issuers will not be refreshed"
+        );
+        wanted.truncate(MAX_ISSUERS);
+    }
+    wanted
+}
+
+/// The outcome of a refresh.
+enum Refreshed {
+    /// The keys were replaced by this transaction.
+    Changed(TxId),
+    /// The keys are unchanged.
+    Same,
+    /// The voted records changed during the refresh.
+    Superseded,
+}
+
+async fn refresh_one(service: &NodeService, due: &Due) -> Result<Refreshed, Failure> {
+    let bundle = due.bundle.as_ref().map_err(Clone::clone)?;
+    let (name, jwks) = discovery::keys_of(&due.issuer, &Fetcher::trusting(bundle)?).await?;
+    let (keys, odd) = jwt::usable_keys(&due.issuer, &jwks, Some(&name))?;
+    // If no key is usable, the whole set is passed on: its refusal lists the reasons.
+    let jwks = if keys.is_empty() { jwks } else { json!({ "keys": keys }) };
+    for key in odd.iter().filter(|key| !key.is_for_others) {
+        tracing::warn!(issuer = due.issuer, why = key.why, "ignoring a token issuer's key");
+    }
+    Ok(commit(service, &due.issuer, bundle, &name, &jwks).await?)
+}
+
+/// Sets the keys of an issuer. `name` is the one that it gives itself.
+async fn commit(
+    service: &NodeService,
+    issuer: &str,
+    bundle: &Bundle,
+    name: &str,
+    jwks: &Value,
+) -> Result<Refreshed, String> {
+    let mut wanted = false;
+    let mut same = false;
+    let run = |tx: &mut Tx| {
+        wanted = jwt::refresh_keys(tx, issuer, bundle, jwks, name)?;
+        same = tx.is_read_only();
+        Ok::<_, ApiError>(Output::no_content())
+    };
+    let answer = service.write(run).await.map_err(|error| error.message)?;
+    Ok(match (wanted, same) {
+        (false, _) => Refreshed::Superseded,
+        (true, true) => Refreshed::Same,
+        (true, false) => Refreshed::Changed(answer.tx_id),
+    })
+}
+
+fn report(issuer: &str, outcome: Result<Refreshed, Failure>) {
+    match outcome {
+        Ok(Refreshed::Changed(tx_id)) => tracing::info!(issuer, %tx_id, "a token issuer's keys have changed"),
+        Ok(Refreshed::Same) => tracing::debug!(issuer, "a token issuer's keys are unchanged"),
+        Ok(Refreshed::Superseded) => {
+            tracing::info!(issuer, "a token issuer was changed while its keys were being fetched")
+        }
+        Err(Failure { why: reason, .. }) => {
+            tracing::warn!(
+                issuer,
+                reason,
+                "failed to fetch a token issuer's keys; keeping the previous keys"
+            );
+        }
+    }
+}
+
+// The schedule.
+
+/// An issuer to refresh.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Due {
+    /// The name of the issuer, which is its URL.
+    issuer: String,
+    /// The trusted certificates for its server, or the reason why there are none.
+    bundle: Result<Bundle, String>,
+}
+
+/// The schedule of refreshes.
+struct Plan {
+    interval: Duration,
+    issuers: BTreeMap<String, Planned>,
+}
+
+struct Planned {
+    due: Due,
+    at: Instant,
+    failures: u32,
+    /// The time that the server has named for the next request.
+    held_until: Option<Instant>,
+    is_running: bool,
+    /// Whether its keys are wanted by a request that no refresh has begun after.
+    is_wanted: bool,
+}
+
+impl Planned {
+    fn new(due: Due, now: Instant) -> Self {
+        Self {
+            due,
+            at: now,
+            failures: 0,
+            held_until: None,
+            is_running: false,
+            is_wanted: false,
+        }
+    }
+}
+
+impl Plan {
+    fn new(interval: Duration) -> Self {
+        Self {
+            interval,
+            issuers: BTreeMap::new(),
+        }
+    }
+
+    /// Replaces the issuers. New and changed ones are due immediately.
+    fn update(&mut self, wanted: Vec<Due>, now: Instant) {
+        let mut before = std::mem::take(&mut self.issuers);
+        let plan = |due: Due| {
+            let same = before.remove(&due.issuer).filter(|planned| planned.due == due);
+            (due.issuer.clone(), same.unwrap_or_else(|| Planned::new(due, now)))
+        };
+        self.issuers = wanted.into_iter().map(plan).collect();
+    }
+
+    /// Returns at most `most` issuers that are due, whose refresh begins now.
+    fn start(&mut self, most: usize, now: Instant) -> Vec<Due> {
+        let due = self
+            .issuers
+            .values_mut()
+            .filter(|planned| planned.at <= now && !planned.is_running);
+        due.take(most)
+            .map(|planned| {
+                planned.is_running = true;
+                planned.is_wanted = false;
+                planned.due.clone()
+            })
+            .collect()
+    }
+
+    /// Makes an issuer due, since its keys are wanted. Returns `false` if it is not refreshed, or its server has named a later time.
+    fn hasten(&mut self, issuer: &str, now: Instant) -> bool {
+        let planned = self.issuers.get_mut(issuer);
+        let Some(planned) = planned.filter(|planned| planned.held_until.is_none_or(|until| until <= now)) else {
+            return false;
+        };
+        planned.at = now;
+        planned.is_wanted = true;
+        true
+    }
+
+    /// Returns how many refreshes of an issuer have failed in a row.
+    fn failures(&self, issuer: &str) -> u32 {
+        self.issuers.get(issuer).map_or(0, |planned| planned.failures)
+    }
+
+    /// Returns the time of the next refresh.
+    fn next(&self, now: Instant) -> Instant {
+        let waiting = self.issuers.values().filter(|planned| !planned.is_running);
+        waiting.map(|planned| planned.at).min().unwrap_or(now + IDLE)
+    }
+
+    /// Schedules the next refresh of an issuer after an attempt, not before the time that its server has named. Returns whether nobody
+    /// waits for another one.
+    fn done(&mut self, due: &Due, outcome: Result<(), &Failure>, now: Instant) -> bool {
+        let planned = self.issuers.get_mut(&due.issuer);
+        let Some(planned) = planned.filter(|planned| planned.due == *due) else {
+            return true;
+        };
+        planned.is_running = false;
+        planned.failures = if outcome.is_ok() {
+            0
+        } else {
+            planned.failures.saturating_add(1)
+        };
+        let wait = match planned.failures {
+            0 => self.interval,
+            failures => self
+                .interval
+                .min(FIRST_RETRY_PAUSE.saturating_mul(1 << (failures - 1).min(16))),
+        };
+        let asked = outcome.err().and_then(|failure| failure.retry_after);
+        planned.held_until = asked.map(|pause| now + pause.min(MAX_RETRY_AFTER));
+        planned.at = (now + spread(wait)).max(planned.held_until.unwrap_or(now));
+        if planned.is_wanted && planned.held_until.is_none() {
+            planned.at = now;
+            return false;
+        }
+        true
+    }
+}
+
+/// Subtracts up to a tenth at random, so that nodes that were started together spread their requests.
+fn spread(wait: Duration) -> Duration {
+    let random = crypto::random_bytes::<1>().map_or(0, |[byte]| u32::from(byte));
+    wait - wait * random / 2560
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_secs(1800);
+
+    fn wanted(issuer: &str, text: &str) -> Due {
+        Due {
+            issuer: issuer.into(),
+            bundle: Ok(Bundle {
+                name: "b".into(),
+                text: text.into(),
+            }),
+        }
+    }
+
+    /// Starts what is due, and ends it with this outcome. Returns the names.
+    fn refreshed(plan: &mut Plan, outcome: Result<(), &Failure>, now: Instant) -> Vec<String> {
+        let due = plan.start(MAX_ISSUERS, now);
+        due.into_iter()
+            .map(|due| {
+                plan.done(&due, outcome, now);
+                due.issuer
+            })
+            .collect()
+    }
+
+    #[test]
+    fn changed_issuers_are_due_immediately_and_removed_ones_never() {
+        let now = Instant::now();
+        let mut plan = Plan::new(INTERVAL);
+        plan.update(vec![wanted("a", "1"), wanted("b", "1")], now);
+        assert_eq!(refreshed(&mut plan, Ok(()), now), ["a", "b"]);
+        assert_eq!(refreshed(&mut plan, Ok(()), now + INTERVAL / 2), [""; 0]);
+        plan.update(vec![wanted("a", "2"), wanted("b", "1")], now);
+        assert_eq!(refreshed(&mut plan, Ok(()), now), ["a"]);
+        assert_eq!(refreshed(&mut plan, Ok(()), now + INTERVAL), ["a", "b"]);
+        plan.update(vec![], now);
+        plan.done(&wanted("a", "2"), Ok(()), now);
+        assert_eq!(refreshed(&mut plan, Ok(()), now + INTERVAL * 2), [""; 0]);
+        assert_eq!(plan.next(now), now + IDLE);
+    }
+
+    #[test]
+    fn an_issuer_whose_keys_are_wanted_is_due_immediately() {
+        let now = Instant::now();
+        let mut plan = Plan::new(INTERVAL);
+        let a = wanted("a", "1");
+        plan.update(vec![a.clone()], now);
+        assert!(!plan.hasten("unknown", now));
+        assert_eq!(plan.start(1, now), std::slice::from_ref(&a));
+        assert!(plan.hasten("a", now));
+        assert_eq!(plan.start(1, now), [], "one request to an issuer at a time");
+        assert!(!plan.done(&a, Ok(()), now), "the refresh may have begun too early");
+        assert_eq!(plan.start(1, now), std::slice::from_ref(&a));
+        assert!(plan.done(&a, Ok(()), now));
+        let throttled = Failure {
+            retry_after: Some(INTERVAL),
+            ..String::new().into()
+        };
+        plan.done(&a, Err(&throttled), now);
+        assert!(!plan.hasten("a", now), "its server has named a later time");
+        assert!(plan.hasten("a", now + INTERVAL));
+    }
+
+    #[test]
+    fn failures_are_retried_with_growing_pauses() {
+        let now = Instant::now();
+        let mut plan = Plan::new(INTERVAL);
+        plan.update(vec![wanted("a", "1")], now);
+        let failure = Failure::from(String::new());
+        let mut wait = |success: bool| {
+            plan.done(&wanted("a", "1"), if success { Ok(()) } else { Err(&failure) }, now);
+            plan.next(now) - now
+        };
+        for seconds in [5, 10, 20, 40, 80, 160, 320, 640, 1280, 1800, 1800] {
+            let waited = wait(false);
+            let most = Duration::from_secs(seconds);
+            assert!(waited <= most && waited >= most * 9 / 10, "{waited:?} of {most:?}");
+        }
+        assert!(wait(true) > INTERVAL * 8 / 10);
+        assert!(wait(false) <= FIRST_RETRY_PAUSE);
+    }
+
+    #[test]
+    fn an_issuer_that_throttles_names_the_time_of_the_next_attempt() {
+        let now = Instant::now();
+        let mut plan = Plan::new(INTERVAL);
+        plan.update(vec![wanted("a", "1")], now);
+        for (asked, waited) in [(60, 60), (u64::MAX, 24 * 3600)] {
+            let throttled = Failure {
+                retry_after: Some(Duration::from_secs(asked)),
+                ..String::new().into()
+            };
+            plan.done(&wanted("a", "1"), Err(&throttled), now);
+            assert_eq!(plan.next(now) - now, Duration::from_secs(waited));
+        }
+    }
+}

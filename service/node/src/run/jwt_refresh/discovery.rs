@@ -1,0 +1,247 @@
+//! The keys of an issuer, by its discovery document (OpenID Connect Discovery 1.0, section 4).
+
+use governance::jwt::{is_published_by, other_version};
+use protocol::JsonFields;
+use serde_json::Value;
+
+use super::fetch::{Chosen, Failure, Fetcher, same_host};
+
+/// A source of JSON documents.
+pub(super) trait Documents {
+    /// Returns the document at an https URL.
+    fn get(&self, url: &str, chosen: Chosen) -> impl Future<Output = Result<Value, Failure>> + Send;
+}
+
+impl Documents for Fetcher {
+    async fn get(&self, url: &str, chosen: Chosen) -> Result<Value, Failure> {
+        Self::get(self, url, chosen).await
+    }
+}
+
+/// The members of the discovery document that are used.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Discovered {
+    /// The `iss` claim of its tokens.
+    pub(super) issuer: String,
+    /// The URL of its JSON Web Key Set.
+    pub(super) jwks_uri: String,
+}
+
+/// Returns the name that an issuer gives itself, and its JSON Web Key Set.
+///
+/// Entra has a document and a set for each version of its tokens, and validators need both (MicrosoftDocs/entra-docs,
+/// `docs/identity-platform/access-tokens.md`). Those of the version that the members have not named can be missing.
+pub(super) async fn keys_of(issuer: &str, documents: &impl Documents) -> Result<(String, Value), Failure> {
+    let (name, mut keys) = keys_at(issuer, documents).await?;
+    if let Some(other) = other_version(issuer) {
+        match keys_at(&other, documents).await {
+            Ok((_, more)) => add(&mut keys, &more),
+            Err(Failure { why, .. }) => {
+                tracing::warn!(
+                    issuer,
+                    why,
+                    "failed to fetch the keys for the issuer's other token version"
+                );
+            }
+        }
+    }
+    Ok((name, keys))
+}
+
+async fn keys_at(issuer: &str, documents: &impl Documents) -> Result<(String, Value), Failure> {
+    let document = documents.get(&document_url(issuer)?, Chosen::ByMembers).await?;
+    let found = read(issuer, &document)?;
+    let chosen = if same_host(issuer, &found.jwks_uri)? {
+        Chosen::ByMembers
+    } else {
+        Chosen::ByIssuer
+    };
+    let keys = documents.get(&found.jwks_uri, chosen).await?;
+    Ok((found.issuer, keys))
+}
+
+/// Adds the keys of another set whose ids are not known yet.
+fn add(keys: &mut Value, more: &Value) {
+    let Some(keys) = keys.get_mut("keys").and_then(Value::as_array_mut) else {
+        return;
+    };
+    for key in more.get("keys").and_then(Value::as_array).into_iter().flatten() {
+        if keys.iter().all(|known| known.get("kid") != key.get("kid")) {
+            keys.push(key.clone());
+        }
+    }
+}
+
+/// Returns the URL of an issuer's discovery document.
+fn document_url(issuer: &str) -> Result<String, String> {
+    if !issuer.starts_with("https://") || issuer.contains(['?', '#']) {
+        return Err("the issuer must be an https URL without a query or fragment".into());
+    }
+    Ok(format!(
+        "{}/.well-known/openid-configuration",
+        issuer.trim_end_matches('/')
+    ))
+}
+
+/// Reads the document. Its issuer must be the one that was asked, and the keys must be at an https URL.
+fn read(asked: &str, document: &Value) -> Result<Discovered, String> {
+    let issuer = text(document, "issuer")?;
+    if !is_published_by(asked, issuer) {
+        return Err(format!("the discovery document is for a different issuer: {issuer:?}"));
+    }
+    let jwks_uri = text(document, "jwks_uri")?;
+    if !jwks_uri.starts_with("https://") {
+        return Err(format!(
+            "jwks_uri in the discovery document is not an https URL: {jwks_uri:?}"
+        ));
+    }
+    Ok(Discovered {
+        issuer: issuer.to_owned(),
+        jwks_uri: jwks_uri.to_owned(),
+    })
+}
+
+/// Reads a string of limited length, since it may be logged.
+fn text<'a>(document: &'a Value, name: &str) -> Result<&'a str, String> {
+    let text = document.text(name).filter(|text| text.len() <= MAX_URL_BYTES);
+    text.ok_or_else(|| format!("{name} in the discovery document must be a string of at most {MAX_URL_BYTES} bytes"))
+}
+
+const MAX_URL_BYTES: usize = 2048;
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use serde_json::json;
+
+    use super::*;
+
+    /// Documents by their URLs.
+    struct Canned(BTreeMap<&'static str, Value>);
+
+    impl Documents for Canned {
+        async fn get(&self, url: &str, _: Chosen) -> Result<Value, Failure> {
+            self.0
+                .get(url)
+                .cloned()
+                .ok_or_else(|| format!("{url}: status 404 Not Found").into())
+        }
+    }
+
+    /// Documents that Entra publishes for a tenant (MicrosoftDocs/entra-docs, `docs/identity-platform/access-tokens.md`): only the keys of
+    /// version 2.0 name their issuer.
+    fn entra() -> Canned {
+        Canned(BTreeMap::from([
+            (
+                "https://login.microsoftonline.com/t1/.well-known/openid-configuration",
+                json!({
+                    "issuer": "https://sts.windows.net/t1/",
+                    "jwks_uri": "https://login.microsoftonline.com/common/discovery/keys",
+                }),
+            ),
+            (
+                "https://login.microsoftonline.com/t1/v2.0/.well-known/openid-configuration",
+                json!({
+                    "issuer": "https://login.microsoftonline.com/t1/v2.0",
+                    "jwks_uri": "https://login.microsoftonline.com/t1/discovery/v2.0/keys",
+                }),
+            ),
+            (
+                "https://login.microsoftonline.com/common/discovery/keys",
+                json!({"keys": [{"kid": "both"}, {"kid": "first"}]}),
+            ),
+            (
+                "https://login.microsoftonline.com/t1/discovery/v2.0/keys",
+                json!({"keys": [{"kid": "both", "issuer": "https://login.microsoftonline.com/t1/v2.0"}, {"kid": "second"}]}),
+            ),
+        ]))
+    }
+
+    fn kids(set: &Value) -> Vec<&str> {
+        set["keys"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|key| key["kid"].as_str().unwrap())
+            .collect()
+    }
+
+    #[tokio::test]
+    async fn keys_for_both_versions_of_entra_tokens_are_found_by_either_url() {
+        let (name, keys) = keys_of("https://login.microsoftonline.com/t1/v2.0", &entra())
+            .await
+            .unwrap();
+        assert_eq!(
+            (name.as_str(), kids(&keys)),
+            (
+                "https://login.microsoftonline.com/t1/v2.0",
+                vec!["both", "second", "first"]
+            )
+        );
+        let (name, keys) = keys_of("https://login.microsoftonline.com/t1", &entra()).await.unwrap();
+        assert_eq!(
+            (name.as_str(), kids(&keys)),
+            ("https://sts.windows.net/t1/", vec!["both", "first", "second"])
+        );
+        let mut only_second = entra();
+        only_second
+            .0
+            .remove("https://login.microsoftonline.com/common/discovery/keys");
+        let (_, keys) = keys_of("https://login.microsoftonline.com/t1/v2.0", &only_second)
+            .await
+            .unwrap();
+        assert_eq!(kids(&keys), ["both", "second"]);
+        assert!(
+            keys_of("https://login.microsoftonline.com/t1", &only_second)
+                .await
+                .is_err()
+        );
+    }
+
+    #[test]
+    fn the_document_url_extends_the_issuer() {
+        for issuer in ["https://idp.example.com/x", "https://idp.example.com/x/"] {
+            assert_eq!(
+                document_url(issuer).unwrap(),
+                "https://idp.example.com/x/.well-known/openid-configuration"
+            );
+        }
+        for issuer in [
+            "http://idp.example.com",
+            "idp.example.com",
+            "https://a?b",
+            "https://a#b",
+        ] {
+            assert!(document_url(issuer).is_err(), "{issuer}");
+        }
+    }
+
+    #[test]
+    fn a_document_must_be_that_of_the_issuer() {
+        let issuer = "https://idp.example.com/x/";
+        let found = read(
+            issuer,
+            &json!({"issuer": "https://idp.example.com/x", "jwks_uri": "https://keys.example.net/k"}),
+        );
+        assert_eq!(
+            found.unwrap(),
+            Discovered {
+                issuer: "https://idp.example.com/x".into(),
+                jwks_uri: "https://keys.example.net/k".into()
+            }
+        );
+        let refused = |document: Value| read(issuer, &document).unwrap_err();
+        let other = json!({"issuer": "https://idp.example.com/y", "jwks_uri": "https://a"});
+        assert_eq!(
+            refused(other),
+            r#"the discovery document is for a different issuer: "https://idp.example.com/y""#
+        );
+        let plain = json!({"issuer": issuer, "jwks_uri": "http://idp.example.com/k"});
+        assert!(refused(plain).starts_with("jwks_uri in the discovery document is not an https URL"));
+        assert!(refused(json!({"issuer": issuer})).starts_with("jwks_uri in the discovery document must be a string"));
+        let long = json!({"issuer": "x".repeat(MAX_URL_BYTES + 1)});
+        assert!(refused(long).starts_with("issuer in the discovery document must be"));
+        assert!(refused(json!([])).starts_with("issuer in"));
+    }
+}

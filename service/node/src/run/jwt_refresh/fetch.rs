@@ -1,0 +1,291 @@
+//! Fetches JSON from the issuers of tokens, and only from addresses that an issuer may name.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use governance::jwt::Bundle;
+use handler::from_unique_json;
+use http::{Request, Response, StatusCode, Uri, header};
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::{body::Incoming, client::conn::http1};
+use hyper_util::rt::TokioIo;
+use proxy::root_cause;
+use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::aws_lc_rs};
+use rustls_pki_types::{CertificateDer, ServerName};
+use serde_json::Value;
+use tokio::{
+    net::{TcpStream, lookup_host},
+    task::JoinSet,
+    time::timeout,
+};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+
+/// Timeout from name resolution to the last byte of the response.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum size of a response body, in bytes.
+const MAX_BODY: usize = 1 << 20;
+
+/// Maximum size of the response headers, in bytes.
+const MAX_HEAD: usize = 64 << 10;
+
+/// The media types of discovery documents and key sets (RFC 7517 section 8.5.1). The API server of Kubernetes refuses requests for its
+/// keys that name the first one only.
+const ACCEPTED: &str = "application/json, application/jwk-set+json";
+
+/// Maximum number of certificates in a bundle.
+const MAX_CERTIFICATES: usize = 512;
+
+/// The reason why nothing was fetched.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Failure {
+    pub(super) why: String,
+    /// Shortest pause before the next request, as the server asks for it (RFC 9110 section 10.2.3).
+    pub(super) retry_after: Option<Duration>,
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self { why, retry_after: None }
+    }
+}
+
+/// Fetches JSON over TLS, without redirects and proxies.
+pub(super) struct Fetcher {
+    tls: Arc<ClientConfig>,
+    timeout: Duration,
+}
+
+impl Fetcher {
+    /// Creates a fetcher that trusts the certificates of the bundle and nothing else.
+    pub(super) fn trusting(bundle: &Bundle) -> Result<Self, String> {
+        let wrong = |why: String| format!("the CA bundle {:?} cannot be used: {why}", bundle.name);
+        let certificates = crypto::certificates_from_pem(&bundle.text).map_err(|why| wrong(why.to_string()))?;
+        if certificates.len() > MAX_CERTIFICATES {
+            return Err(wrong(format!(
+                "it contains {} certificates, but the limit is {MAX_CERTIFICATES}",
+                certificates.len()
+            )));
+        }
+        let mut roots = RootCertStore::empty();
+        for certificate in certificates {
+            let der = CertificateDer::from(certificate.der().to_vec());
+            roots.add(der).map_err(|why| wrong(why.to_string()))?;
+        }
+        if roots.is_empty() {
+            return Err(wrong("it contains no certificates".into()));
+        }
+        let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|why| wrong(why.to_string()))?;
+        let mut tls = builder.with_root_certificates(roots).with_no_client_auth();
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        tls.resumption = Resumption::disabled();
+        Ok(Self {
+            tls: Arc::new(tls),
+            timeout: FETCH_TIMEOUT,
+        })
+    }
+
+    /// Fetches the JSON at an https URL. Errors name the URL and repeat nothing of the response.
+    pub(super) async fn get(&self, url: &str, chosen: Chosen) -> Result<Value, Failure> {
+        let target = Target::of(url)?;
+        let fetched = match timeout(self.timeout, self.exchange(&target, chosen)).await {
+            Ok(fetched) => fetched,
+            Err(_) => Err(format!("no complete response within {:?}", self.timeout).into()),
+        };
+        let body = fetched.map_err(|failure| Failure {
+            why: format!("{url}: {}", failure.why),
+            ..failure
+        })?;
+        from_unique_json(&body).map_err(|why| format!("{url}: the response is not valid JSON: {why}").into())
+    }
+
+    async fn exchange(&self, target: &Target, chosen: Chosen) -> Result<Bytes, Failure> {
+        let stream = self.connect(target, chosen).await?;
+        let mut client = http1::Builder::new();
+        client.max_buf_size(MAX_HEAD);
+        let (mut sender, connection) = client
+            .handshake(TokioIo::new(stream))
+            .await
+            .map_err(|why| root_cause(&why))?;
+        // Dropping the future drops the connection too.
+        let mut driver = JoinSet::new();
+        driver.spawn(connection);
+        let response = sender
+            .send_request(target.request()?)
+            .await
+            .map_err(|why| root_cause(&why))?;
+        read(response).await
+    }
+
+    async fn connect(&self, target: &Target, chosen: Chosen) -> Result<TlsStream<TcpStream>, String> {
+        let found = lookup_host((target.host.as_str(), target.port))
+            .await
+            .map_err(|why| root_cause(&why))?;
+        let addresses = allowed_addresses(&target.host, chosen, found)?;
+        let stream = dial::connect_to_any(&addresses).await.map_err(|why| root_cause(&why))?;
+        let connector = TlsConnector::from(self.tls.clone());
+        connector
+            .connect(target.name.clone(), stream)
+            .await
+            .map_err(|why| explain(&why.to_string()))
+    }
+}
+
+/// Describes a TLS error. A common mistake in generating certificates has an obscure name.
+fn explain(why: &str) -> String {
+    if !why.contains("CaUsedAsEndEntity") {
+        return format!("TLS: {why}");
+    }
+    "TLS: the server presented a CA certificate (CA:TRUE), such as `openssl req -x509` creates. Give the server a \
+     certificate issued by a CA, and add that CA to the bundle"
+        .into()
+}
+
+async fn read(response: Response<Incoming>) -> Result<Bytes, Failure> {
+    match response.status() {
+        StatusCode::OK => {}
+        status if status.is_redirection() => return Err(format!("status {status}; redirects are not followed").into()),
+        status => {
+            return Err(Failure {
+                why: format!("status {status}"),
+                retry_after: proxy::retry_after(response.headers()),
+            });
+        }
+    }
+    let body = Limited::new(response.into_body(), MAX_BODY).collect().await;
+    body.map(http_body_util::Collected::to_bytes).map_err(|why| {
+        let why = if why.is::<http_body_util::LengthLimitError>() {
+            format!("the response exceeds the limit of {MAX_BODY} bytes")
+        } else {
+            why.to_string()
+        };
+        why.into()
+    })
+}
+
+/// Returns whether two https URLs name the same host.
+pub(super) fn same_host(one: &str, other: &str) -> Result<bool, String> {
+    Ok(Target::of(one)?.host.eq_ignore_ascii_case(&Target::of(other)?.host))
+}
+
+/// The target of a request: address, server name and URI.
+struct Target {
+    uri: Uri,
+    host: String,
+    port: u16,
+    name: ServerName<'static>,
+}
+
+impl Target {
+    fn of(url: &str) -> Result<Self, String> {
+        let wrong = |why: &str| format!("{url:?} is not a usable https URL: {why}");
+        let uri: Uri = url
+            .parse()
+            .map_err(|why: http::uri::InvalidUri| wrong(&why.to_string()))?;
+        let authority = uri.authority().filter(|_| uri.scheme_str() == Some("https"));
+        let authority = authority.filter(|authority| !authority.as_str().contains('@'));
+        let authority = authority.ok_or_else(|| wrong("it must start with https://host"))?;
+        let host = authority
+            .host()
+            .trim_start_matches('[')
+            .trim_end_matches(']')
+            .to_owned();
+        let port = authority.port_u16().unwrap_or(443);
+        let name = ServerName::try_from(host.clone()).map_err(|why| wrong(&why.to_string()))?;
+        Ok(Self { uri, host, port, name })
+    }
+
+    fn request(&self) -> Result<Request<Empty<Bytes>>, String> {
+        let path = self.uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
+        let host = self
+            .uri
+            .authority()
+            .map_or(self.host.as_str(), http::uri::Authority::as_str);
+        let request = Request::get(path)
+            .header(header::HOST, host)
+            .header(header::ACCEPT, ACCEPTED)
+            // A server that is told no encoding may choose any (RFC 9110 section 12.5.3).
+            .header(header::ACCEPT_ENCODING, "identity")
+            .header(header::CONNECTION, "close");
+        request.body(Empty::new()).map_err(|why| why.to_string())
+    }
+}
+
+// Allowed addresses: protection against server-side request forgery.
+//
+// The node may be in a network that the issuer cannot reach, and an issuer can point anywhere, through its discovery
+// document or its DNS records. Nothing is requested before the voted certificates have authenticated the server, but even
+// connection attempts can do harm.
+
+/// The origin of a URL's host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Chosen {
+    /// Voted by the members: the host of the issuer.
+    ByMembers,
+    /// Named by the issuer in its discovery document.
+    ByIssuer,
+}
+
+/// Returns the addresses of a host to which connections are allowed.
+///
+/// # Errors
+/// No address is allowed.
+fn allowed_addresses(
+    host: &str,
+    chosen: Chosen,
+    addresses: impl Iterator<Item = SocketAddr>,
+) -> Result<Vec<SocketAddr>, String> {
+    let (good, bad): (Vec<_>, Vec<_>) = addresses.partition(|address| is_allowed(host, chosen, address.ip()));
+    match (good.is_empty(), bad.first()) {
+        (false, _) => Ok(good),
+        (true, Some(bad)) => Err(format!(
+            "{host} resolves to {}, and fetching keys from that address is not allowed",
+            bad.ip()
+        )),
+        (true, None) => Err(format!("{host} does not resolve to any address")),
+    }
+}
+
+fn is_allowed(host: &str, chosen: Chosen, address: IpAddr) -> bool {
+    let by_members = chosen == Chosen::ByMembers;
+    match address.to_canonical() {
+        address if address.is_unspecified() || address.is_multicast() || is_link_local(address) => false,
+        address if address.is_loopback() => by_members && names_loopback(host),
+        address => by_members || !is_private(address),
+    }
+}
+
+/// Returns whether an address is link-local, like the metadata services of clouds, broadcast, or in 0.0.0.0/8.
+fn is_link_local(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => address.is_link_local() || address.is_broadcast() || address.octets()[0] == 0,
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    }
+}
+
+/// Returns whether an address is in a private network.
+fn is_private(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => address.is_private() || is_shared(address),
+        IpAddr::V6(address) => address.is_unique_local(),
+    }
+}
+
+/// The shared address space 100.64.0.0/10 (RFC 6598).
+fn is_shared(address: Ipv4Addr) -> bool {
+    matches!(address.octets(), [100, 64..=127, ..])
+}
+
+/// Returns whether a host name explicitly denotes this machine.
+fn names_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests;

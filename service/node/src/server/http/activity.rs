@@ -1,0 +1,224 @@
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use limiter::Permit;
+use supervisor::Mutex;
+use tokio::sync::oneshot;
+
+use super::{HttpInterface, SMALL_RESPONSE};
+
+/// Time for reading a long response, and a second more for each [`SLOW_CLIENT_BYTES_PER_SECOND`] of it.
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// The slowest accepted reading speed of clients.
+const SLOW_CLIENT_BYTES_PER_SECOND: usize = 64 << 10;
+
+/// The activity of a session, which decides whether it is idle.
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    /// Number of requests received, modulo 2^32.
+    begun: AtomicU32,
+    /// Number of requests answered, modulo 2^32.
+    answered: AtomicU32,
+    /// Read deadlines of long responses that are not read completely.
+    unread: Mutex<Vec<tokio::time::Instant>>,
+    /// Whether the session has to end, so that nothing more is waited for.
+    pub(super) ending: AtomicBool,
+    /// Whether the response in progress ends only with its client. Sessions of HTTP/1.1 have one response at a time.
+    pub(super) following: AtomicBool,
+}
+
+impl Activity {
+    /// Counts a request until the returned guard is dropped.
+    pub(super) fn begin(self: &Arc<Self>) -> Busy {
+        self.begun.fetch_add(1, Relaxed);
+        Busy(self.clone())
+    }
+
+    /// Returns whether a long response is past its read deadline; `None` if all are read.
+    fn is_late(&self) -> Option<bool> {
+        let now = tokio::time::Instant::now();
+        self.unread.lock().iter().map(|until| *until <= now).max()
+    }
+}
+
+/// A request in progress.
+pub(super) struct Busy(Arc<Activity>);
+
+impl Busy {
+    /// Marks the response as one that ends only with its client.
+    pub(super) fn follow(&self) {
+        self.0.following.store(true, Relaxed);
+    }
+
+    /// Returns the response body. A long one counts as unread until its last bytes are sent.
+    pub(super) fn answered(self, answer: Bytes) -> Bytes {
+        if answer.len() <= SMALL_RESPONSE {
+            return answer;
+        }
+        let more = Duration::from_secs(u64::try_from(answer.len() / SLOW_CLIENT_BYTES_PER_SECOND).unwrap_or(u64::MAX));
+        let until = tokio::time::Instant::now() + READ_TIMEOUT + more;
+        self.0.unread.lock().push(until);
+        Bytes::from_owner(Unread {
+            answer,
+            until,
+            activity: self.0.clone(),
+        })
+    }
+}
+
+/// A response body that its client has not read completely.
+struct Unread {
+    answer: Bytes,
+    until: tokio::time::Instant,
+    activity: Arc<Activity>,
+}
+
+impl AsRef<[u8]> for Unread {
+    fn as_ref(&self) -> &[u8] {
+        &self.answer
+    }
+}
+
+impl Drop for Unread {
+    fn drop(&mut self) {
+        let mut unread = self.activity.unread.lock();
+        if let Some(place) = unread.iter().position(|until| *until == self.until) {
+            unread.swap_remove(place);
+        }
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        self.0.following.store(false, Relaxed);
+        self.0.answered.fetch_add(1, Relaxed);
+    }
+}
+
+/// The open sessions of an interface. Locked only when a session starts or ends, and a few times a minute.
+#[derive(Debug, Default)]
+pub(super) struct Sessions {
+    open: Mutex<Open>,
+}
+
+#[derive(Debug, Default)]
+struct Open {
+    next: u64,
+    stopping: bool,
+    sessions: HashMap<u64, OpenSession>,
+}
+
+#[derive(Debug)]
+struct OpenSession {
+    activity: Arc<Activity>,
+    end: oneshot::Sender<()>,
+    seen: u32,
+    since: Instant,
+}
+
+/// An open session, counted until it is dropped.
+pub(super) struct Session {
+    pub(super) activity: Arc<Activity>,
+    /// Signals that the session has to end.
+    pub(super) end: oneshot::Receiver<()>,
+    /// Whether the session exceeds the soft limit: it is answered with 503 and closed.
+    pub(super) surplus: bool,
+    pub(super) place: Place,
+}
+
+/// The registration of a session.
+pub(super) struct Place {
+    id: u64,
+    sessions: Arc<Sessions>,
+    pub(super) interface: Arc<HttpInterface>,
+    _permit: Permit,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.sessions.open.lock().sessions.remove(&self.id);
+    }
+}
+
+impl Sessions {
+    /// Registers a new session; `None` above the hard limit.
+    pub(super) fn enter(self: &Arc<Self>, interface: &Arc<HttpInterface>) -> Option<Session> {
+        let permit = interface.admit_session()?;
+        let activity = Arc::new(Activity::default());
+        let (send, end) = oneshot::channel();
+        let mut open = self.open.lock();
+        let id = open.next;
+        open.next += 1;
+        if open.stopping {
+            // The session will receive the signal when it starts.
+            let _ = send.send(());
+        } else {
+            let entry = OpenSession {
+                activity: activity.clone(),
+                end: send,
+                seen: 0,
+                since: Instant::now(),
+            };
+            open.sessions.insert(id, entry);
+        }
+        let surplus = interface.is_surplus(&permit);
+        let place = Place {
+            id,
+            sessions: self.clone(),
+            interface: interface.clone(),
+            _permit: permit,
+        };
+        Some(Session {
+            activity,
+            end,
+            surplus,
+            place,
+        })
+    }
+
+    /// Ends sessions without a request for `timeout`, and those whose clients do not read their responses. A session
+    /// with a request in progress, or whose client still reads, is not idle.
+    pub(super) fn end_idle(&self, timeout: Duration) {
+        let now = Instant::now();
+        let mut open = self.open.lock();
+        let idle: Vec<u64> = open
+            .sessions
+            .iter_mut()
+            .filter_map(|(id, entry)| entry.idle(now, timeout).then_some(*id))
+            .collect();
+        for id in idle {
+            if let Some(entry) = open.sessions.remove(&id) {
+                // The session may have ended by itself.
+                let _ = entry.end.send(());
+            }
+        }
+    }
+
+    /// Ends all sessions, and new ones immediately.
+    pub(super) fn end_all(&self) {
+        let mut open = self.open.lock();
+        open.stopping = true;
+        for (_, entry) in open.sessions.drain() {
+            let _ = entry.end.send(());
+        }
+    }
+}
+
+impl OpenSession {
+    fn idle(&mut self, now: Instant, timeout: Duration) -> bool {
+        let answered = self.activity.answered.load(Relaxed);
+        let late = self.activity.is_late();
+        let busy = self.activity.begun.load(Relaxed) != answered || late.is_some();
+        if busy || answered != self.seen {
+            (self.seen, self.since) = (answered, now);
+        }
+        now.duration_since(self.since) >= timeout || late == Some(true)
+    }
+}

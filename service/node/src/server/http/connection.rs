@@ -1,0 +1,351 @@
+//! One connection: TLS, the version of HTTP, and the requests of the session.
+
+use std::{
+    convert::Infallible,
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use handler::{ApiError, Result};
+use http::{HeaderMap, Method, Version, request::Parts};
+use hyper::{
+    body::Incoming,
+    server::conn::{http1, http2},
+    service::service_fn,
+};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use limiter::{Exceeded, Limiter, Permit};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    sync::oneshot,
+    time::timeout,
+};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
+
+use super::{
+    Answer, ErrorForm, HttpHandler, HttpRequest, HttpResponse, Peer,
+    activity::{Activity, Place, Session},
+    body::{self, NoBody},
+    increment,
+    opening::{self, Opening, SessionStream},
+    refuse_in,
+};
+use crate::{config::HttpLimits, server::tls::ClientCertificate};
+
+/// Timeout of a TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a session may take to end gracefully.
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
+
+/// How long an HTTP/2 session above the soft limit may receive its 503 responses. An HTTP/1.1 session ends with its
+/// first response.
+const SURPLUS_GRACE: Duration = Duration::from_secs(1);
+
+/// Maximum size of all headers of a request, in bytes.
+const MAX_HEADER_BYTES: usize = 128 << 10;
+
+/// HTTP/2: initial flow control window of a connection, unless the window of a stream is larger.
+const CONNECTION_WINDOW: u32 = 1 << 20;
+
+/// Number of headers that are read beyond the limit, so that the refusal can name the limit.
+const EXCESS_HEADERS: usize = 64;
+
+/// Headers up to this size need no reservation of memory.
+const UNRESERVED_BYTES: usize = 4 << 10;
+
+/// Serves one accepted connection until it ends.
+pub(super) async fn run<H: HttpHandler>(
+    stream: TcpStream,
+    tls: Option<TlsAcceptor>,
+    session: Session,
+    handler: Arc<H>,
+) {
+    // Otherwise a small response could wait for the acknowledgement of the previous one (Nagle's algorithm).
+    let _ = stream.set_nodelay(true);
+    let Some(tls) = tls else {
+        return serve(stream, None, None, session, handler).await;
+    };
+    // Clients are notified of a failed handshake by a TLS alert.
+    let handshake = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await;
+    let Ok(Ok(stream)) = handshake else {
+        return increment(&session.place.interface.refused.handshake);
+    };
+    let Ok(certificate) = client_certificate(&stream) else {
+        return;
+    };
+    let http2 = stream.get_ref().1.alpn_protocol().map(|protocol| protocol == b"h2");
+    serve(stream, certificate, http2, session, handler).await;
+}
+
+fn client_certificate(stream: &TlsStream<TcpStream>) -> crypto::Result<Option<ClientCertificate>> {
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    chain
+        .first()
+        .map(|certificate| ClientCertificate::from_der(certificate))
+        .transpose()
+}
+
+/// Detects the HTTP version and serves the connection. `http2` is the result of ALPN, if any.
+async fn serve<S, H>(
+    mut stream: S,
+    certificate: Option<ClientCertificate>,
+    http2: Option<bool>,
+    session: Session,
+    handler: Arc<H>,
+) where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    H: HttpHandler,
+{
+    let Session {
+        activity,
+        mut end,
+        surplus,
+        place,
+    } = session;
+    let interface = place.interface.clone();
+    let opening = match http2 {
+        Some(true) => Opening::Http2(Bytes::new()),
+        _ => tokio::select! {
+            biased;
+            opening = opening::read(&mut stream) => opening,
+            _ = &mut end => return,
+        },
+    };
+    let session_handler = Arc::new(SessionHandler {
+        handler,
+        peer: Arc::new(Peer { certificate, interface }),
+        activity: activity.clone(),
+        surplus,
+        _place: place,
+    });
+    match opening {
+        Opening::Http1(prefix) => {
+            let link = SessionStream::new(stream, prefix, activity).noticing_end();
+            serve_http1(link, session_handler, end).await;
+        }
+        Opening::Http2(prefix) => serve_http2(SessionStream::new(stream, prefix, activity), session_handler, end).await,
+        Opening::Other(bytes) => {
+            increment(&session_handler.peer.interface.refused.parsing);
+            opening::refuse(&mut SessionStream::new(stream, Bytes::new(), activity), &bytes).await;
+        }
+        Opening::Closed => {}
+    }
+}
+
+async fn serve_http1<S, H>(link: SessionStream<S>, session_handler: Arc<SessionHandler<H>>, end: oneshot::Receiver<()>)
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+    H: HttpHandler,
+{
+    let interface = session_handler.peer.interface.clone();
+    let service = service_fn(|request| session_handler.clone().answer(request));
+    let connection = http1::Builder::new()
+        .auto_date_header(false)
+        .half_close(true)
+        .header_read_timeout(None)
+        .max_buf_size(MAX_HEADER_BYTES)
+        .max_headers(interface.limits.max_headers_count + EXCESS_HEADERS)
+        .serve_connection(TokioIo::new(link), service);
+    let mut connection = pin!(connection);
+    let outcome = tokio::select! {
+        biased;
+        outcome = connection.as_mut() => outcome,
+        _ = end => {
+            session_handler.activity.ending.store(true, Relaxed);
+            connection.as_mut().graceful_shutdown();
+            timeout(SHUTDOWN_GRACE, connection).await.unwrap_or(Ok(()))
+        }
+    };
+    if let Err(error) = outcome
+        && error.is_parse()
+    {
+        increment(if error.is_parse_too_large() {
+            &interface.refused.header_too_large
+        } else {
+            &interface.refused.parsing
+        });
+    }
+}
+
+async fn serve_http2<S, H>(link: SessionStream<S>, session_handler: Arc<SessionHandler<H>>, end: oneshot::Receiver<()>)
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    H: HttpHandler,
+{
+    let limits = &session_handler.peer.interface.limits.clone();
+    let activity = session_handler.activity.clone();
+    let surplus = session_handler.surplus;
+    let service = service_fn(move |request| session_handler.clone().answer(request));
+    let connection = http2::Builder::new(TokioExecutor::new())
+        .auto_date_header(false)
+        .initial_stream_window_size(limits.initial_window_size)
+        .initial_connection_window_size(limits.initial_window_size.max(CONNECTION_WINDOW))
+        .max_concurrent_streams(limits.max_concurrent_streams)
+        .max_frame_size(limits.max_frame_size)
+        .max_header_list_size(u32::try_from(MAX_HEADER_BYTES).unwrap_or(u32::MAX))
+        .serve_connection(TokioIo::new(link), service);
+    let mut connection = pin!(connection);
+    let end = async {
+        let limit = if surplus { SURPLUS_GRACE } else { Duration::MAX };
+        let _ = timeout(limit, end).await;
+    };
+    tokio::select! {
+        biased;
+        _ = connection.as_mut() => {}
+        () = end => {
+            activity.ending.store(true, Relaxed);
+            connection.as_mut().graceful_shutdown();
+            let _ = timeout(SHUTDOWN_GRACE, connection).await;
+        }
+    }
+}
+
+/// The state that the requests of a session share.
+struct SessionHandler<H> {
+    handler: Arc<H>,
+    peer: Arc<Peer>,
+    activity: Arc<Activity>,
+    surplus: bool,
+    _place: Place,
+}
+
+impl<H: HttpHandler> SessionHandler<H> {
+    async fn answer(self: Arc<Self>, request: hyper::Request<Incoming>) -> Result<HttpResponse, Infallible> {
+        let busy = self.activity.begin();
+        let version = request.version();
+        let is_head = request.method() == Method::HEAD;
+        let form = self.handler.error_form(request.uri(), request.headers());
+        let _permit = match self.peer.interface.admit_request() {
+            Ok(permit) => permit,
+            Err(exceeded) => return Ok(self.refuse_and_close(exceeded.into(), version, form)),
+        };
+        let response = match self.receive(request).await {
+            // The memory of the request is released after its response.
+            Ok((request, _taken)) => self.handler.answer(request).await,
+            Err(error) => self.refuse_and_close(error, version, form),
+        };
+        // The answer to `HEAD` has the headers of that to `GET` alone. With HTTP/2, a body would be an error of the protocol.
+        let response = if is_head {
+            response.map(|_| Answer::whole(Bytes::new()))
+        } else {
+            response
+        };
+        Ok(response.map(|answer| answer.to(busy)))
+    }
+
+    /// Receives a request with its body, and reserves their memory, unless a limit is exceeded.
+    async fn receive(&self, request: hyper::Request<Incoming>) -> Result<(HttpRequest, [Option<Permit>; 2])> {
+        if self.surplus {
+            let text = "Service is currently busy and unable to serve new connections";
+            return Err(ApiError::new(503, "SessionCapExhausted", text).with_header("retry-after", "1"));
+        }
+        let (parts, body) = request.into_parts();
+        let interface = &self.peer.interface;
+        check_headers(&parts.headers, &interface.limits)
+            .inspect_err(|_| increment(&interface.refused.header_too_large))?;
+        let head = admit_headers(&parts, &interface.request_memory).map_err(|why| self.no_body(&why.into()))?;
+        let limit = interface.limits.max_body_size.bytes;
+        let (body, room) = body::read(body, limit, &interface.request_memory)
+            .await
+            .map_err(|why| self.no_body(&why))?;
+        let method = parts.method;
+        let uri = parts.uri;
+        let headers = parts.headers;
+        Ok((
+            HttpRequest {
+                method,
+                uri,
+                headers,
+                body,
+                peer: self.peer.clone(),
+            },
+            [head, room],
+        ))
+    }
+
+    fn no_body(&self, why: &NoBody) -> ApiError {
+        let interface = &self.peer.interface;
+        match why {
+            NoBody::TooLarge => {
+                increment(&interface.refused.body_too_large);
+                let most = &interface.limits.max_body_size.text;
+                let text = format!("HTTP request body is too large (max size allowed: {most})");
+                ApiError::new(413, "RequestBodyTooLarge", text)
+            }
+            NoBody::Late => ApiError::new(408, "InvalidInput", "The request body did not arrive in time."),
+            NoBody::NoMemory(exceeded) => {
+                increment(&interface.refused.no_room);
+                (*exceeded).into()
+            }
+            NoBody::Broken => {
+                increment(&interface.refused.parsing);
+                ApiError::bad_request("InvalidInput", "Failed to read the request body.")
+            }
+        }
+    }
+
+    /// Refuses a request and closes an HTTP/1.1 connection, since the rest of the request was not read.
+    fn refuse_and_close(&self, error: ApiError, version: Version, form: ErrorForm) -> HttpResponse {
+        let error = if version >= Version::HTTP_2 {
+            error
+        } else {
+            error.with_header("connection", "close")
+        };
+        refuse_in(&self.peer.interface, &error, form)
+    }
+}
+
+// Headers.
+
+/// Checks the number and sizes of the headers.
+///
+/// # Errors
+/// 431 with the texts of the reference.
+fn check_headers(headers: &HeaderMap, limits: &HttpLimits) -> Result {
+    if headers.len() > limits.max_headers_count {
+        return Err(too_large(format!(
+            "Too many headers (max number allowed: {})",
+            limits.max_headers_count
+        )));
+    }
+    let most = limits.max_header_size.bytes;
+    for (name, value) in headers {
+        let (part, bytes) = if name.as_str().len() > value.len() {
+            ("key", name.as_str().len())
+        } else {
+            ("value", value.len())
+        };
+        if u64::try_from(bytes).unwrap_or(u64::MAX) > most {
+            let text = &limits.max_header_size.text;
+            let name = name.as_str();
+            return Err(too_large(format!(
+                "Header {part} for '{name}' is too large (max size allowed: {text})"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Admits a head until its request is answered. Heads of ordinary size need no permit.
+fn admit_headers(head: &Parts, memory: &Limiter) -> Result<Option<Permit>, Exceeded> {
+    let target = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
+    let bytes: usize = head
+        .headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len())
+        .sum();
+    if target + bytes <= UNRESERVED_BYTES {
+        return Ok(None);
+    }
+    memory
+        .admit_bytes(u64::try_from(target + bytes).unwrap_or(u64::MAX))
+        .map(Some)
+}
+
+fn too_large(message: String) -> ApiError {
+    ApiError::new(431, "RequestHeaderTooLarge", message)
+}

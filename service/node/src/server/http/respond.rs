@@ -1,0 +1,305 @@
+//! Builds HTTP responses: lower-case header names in order, and reason phrases spelled as CCF does.
+
+use bytes::Bytes;
+use handler::{ApiError, Body, Output};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use hyper::ext::ReasonPhrase;
+use kv::TxId;
+use limiter::Permit;
+use tokio::sync::mpsc;
+
+use super::{Answer, HttpInterface, HttpResponse};
+
+/// The transaction that a response is about.
+pub(crate) const TRANSACTION_ID: HeaderName = HeaderName::from_static("x-ms-ccf-transaction-id");
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
+const TEXT: HeaderValue = HeaderValue::from_static("text/plain");
+const JAVASCRIPT: HeaderValue = HeaderValue::from_static("text/javascript");
+/// Reason phrases that differ from [`StatusCode::canonical_reason`].
+const REASONS: [(u16, ReasonPhrase); 20] = [
+    (204, ReasonPhrase::from_static(b"NO_CONTENT")),
+    (202, ReasonPhrase::from_static(b"ACCEPTED")),
+    (400, ReasonPhrase::from_static(b"BAD_REQUEST")),
+    (401, ReasonPhrase::from_static(b"UNAUTHORIZED")),
+    (403, ReasonPhrase::from_static(b"FORBIDDEN")),
+    (404, ReasonPhrase::from_static(b"NOT_FOUND")),
+    (405, ReasonPhrase::from_static(b"METHOD_NOT_ALLOWED")),
+    (406, ReasonPhrase::from_static(b"NOT_ACCEPTABLE")),
+    (408, ReasonPhrase::from_static(b"REQUEST_TIMEOUT")),
+    (409, ReasonPhrase::from_static(b"CONFLICT")),
+    (412, ReasonPhrase::from_static(b"PRECONDITION_FAILED")),
+    (413, ReasonPhrase::from_static(b"PAYLOAD_TOO_LARGE")),
+    (431, ReasonPhrase::from_static(b"REQUEST_HEADER_FIELDS_TOO_LARGE")),
+    (500, ReasonPhrase::from_static(b"INTERNAL_SERVER_ERROR")),
+    (501, ReasonPhrase::from_static(b"NOT_IMPLEMENTED")),
+    (503, ReasonPhrase::from_static(b"SERVICE_UNAVAILABLE")),
+    (206, ReasonPhrase::from_static(b"PARTIAL_CONTENT")),
+    (304, ReasonPhrase::from_static(b"NOT_MODIFIED")),
+    (307, ReasonPhrase::from_static(b"TEMPORARY_REDIRECT")),
+    (308, ReasonPhrase::from_static(b"PERMANENT_REDIRECT")),
+];
+
+/// Builds a response. `tx_id` is the transaction that `x-ms-ccf-transaction-id` names.
+#[must_use]
+pub fn respond(output: Output, tx_id: Option<TxId>) -> HttpResponse {
+    let (content_type, bytes) = match output.body {
+        Body::Empty => (None, Bytes::new()),
+        Body::Json(text) => (Some(JSON), text.into()),
+        Body::Text(text) => (Some(TEXT), text.into()),
+        Body::JavaScript(text) => (Some(JAVASCRIPT), text.into()),
+        Body::Raw(bytes) => (None, bytes),
+    };
+    build(output.status, content_type, bytes, &output.headers, tx_id)
+}
+
+/// Builds a response to a read, if its size fits into the response memory of the interface until the client has read
+/// it.
+///
+/// # Errors
+/// 503 `TooManyPendingTransactions`
+pub fn respond_within(
+    interface: &HttpInterface,
+    output: Output,
+    tx_id: Option<TxId>,
+) -> Result<HttpResponse, ApiError> {
+    let permit = interface.admit_response(length(&output.body))?;
+    Ok(hold(permit, respond(output, tx_id)))
+}
+
+/// Holds a permit until the client has read the response.
+fn hold(permit: Option<Permit>, response: HttpResponse) -> HttpResponse {
+    let Some(permit) = permit else { return response };
+    response.map(|body| {
+        Answer::whole(Bytes::from_owner(Held {
+            bytes: body.into_whole(),
+            _permit: permit,
+        }))
+    })
+}
+
+/// Bytes that hold their permit until the last reference to them is dropped.
+struct Held {
+    bytes: Bytes,
+    _permit: Permit,
+}
+
+impl AsRef<[u8]> for Held {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+fn length(body: &Body) -> usize {
+    match body {
+        Body::Empty => 0,
+        Body::Json(text) | Body::Text(text) | Body::JavaScript(text) => text.len(),
+        Body::Raw(bytes) => bytes.len(),
+    }
+}
+
+/// Builds a response that streams server-sent events.
+#[must_use]
+pub fn stream(events: mpsc::Receiver<Bytes>) -> HttpResponse {
+    let mut response = HttpResponse::new(Answer::endless(events));
+    response
+        .headers_mut()
+        .insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    response
+        .headers_mut()
+        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    response
+}
+
+/// Builds a response whose body has `length` bytes and arrives in pieces; without them, the response to `HEAD`.
+#[must_use]
+pub fn respond_in_pieces(output: Output, length: u64, pieces: Option<mpsc::Receiver<Bytes>>) -> HttpResponse {
+    let mut response = respond(output, None);
+    response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+    match pieces {
+        Some(pieces) => response.map(|_| Answer::pieces(pieces)),
+        None => response,
+    }
+}
+
+/// The form of errors that a client reads.
+#[derive(Debug, Clone, Copy)]
+pub struct ErrorForm {
+    /// The content type.
+    pub content_type: &'static str,
+    /// Returns the body.
+    pub body: fn(&ApiError) -> Bytes,
+}
+
+impl ErrorForm {
+    /// As all endpoints have them that follow no other protocol.
+    pub const JSON: Self = Self {
+        content_type: "application/json",
+        body: |error| error.body().into(),
+    };
+}
+
+/// Builds an error response. It may repeat parts of the request, so a long one needs memory like any other response;
+/// without it, the message is shortened.
+#[must_use]
+pub fn refuse_in(interface: &HttpInterface, error: &ApiError, form: ErrorForm) -> HttpResponse {
+    let content_type = HeaderValue::from_static(form.content_type);
+    let say = |body: Bytes| build(error.status, Some(content_type.clone()), body, &error.headers, None);
+    let body = (form.body)(error);
+    match interface.admit_response(body.len()) {
+        Ok(permit) => hold(permit, say(body)),
+        Err(_) => {
+            let text = "The error details were omitted because too many responses are waiting to be read by clients.";
+            say((form.body)(&ApiError::new(error.status, error.code, text)))
+        }
+    }
+}
+
+/// Builds a response without a body.
+#[must_use]
+pub fn empty(status: u16, headers: &[(&'static str, String)]) -> HttpResponse {
+    build(status, None, Bytes::new(), headers, None)
+}
+
+fn build(
+    status: u16,
+    content_type: Option<HeaderValue>,
+    body: Bytes,
+    extra: &[(&'static str, String)],
+    tx_id: Option<TxId>,
+) -> HttpResponse {
+    let length = body.len();
+    let mut response = with_status(
+        StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
+        body,
+    );
+    let headers = response.headers_mut();
+    headers.reserve(3 + extra.len());
+    insert(headers, extra, |name| name < "content-length");
+    // RFC 9110 section 8.6. Some proxies refuse the response otherwise.
+    if status != StatusCode::NO_CONTENT.as_u16() {
+        headers.insert(header::CONTENT_LENGTH, length.into());
+    }
+    if let Some(content_type) = content_type {
+        headers.insert(header::CONTENT_TYPE, content_type);
+    }
+    insert(headers, extra, |name| name >= "content-length");
+    if let Some(tx_id) = tx_id {
+        headers.insert(TRANSACTION_ID, transaction_id(tx_id));
+    }
+    response
+}
+
+/// Builds a response from the parts of one that another node has built.
+#[must_use]
+pub fn relay(status: StatusCode, headers: HeaderMap, body: Bytes) -> HttpResponse {
+    let mut response = with_status(status, body);
+    *response.headers_mut() = headers;
+    response
+}
+
+fn with_status(status: StatusCode, body: Bytes) -> HttpResponse {
+    let mut response = HttpResponse::new(Answer::whole(body));
+    *response.status_mut() = status;
+    if status != StatusCode::OK
+        && let Some((_, reason)) = REASONS.iter().find(|(code, _)| *code == status.as_u16())
+    {
+        response.extensions_mut().insert(reason.clone());
+    }
+    response
+}
+
+fn insert(headers: &mut HeaderMap, extra: &[(&'static str, String)], wanted: impl Fn(&str) -> bool) {
+    for (name, value) in extra.iter().filter(|(name, _)| wanted(name)) {
+        // An invalid header value is a bug here, not an error of the client, which still gets its response.
+        if let Ok(value) = HeaderValue::from_str(value) {
+            headers.insert(HeaderName::from_static(name), value);
+        }
+    }
+}
+
+/// Formats `view.seqno` without allocation, since this runs for every read.
+fn transaction_id(id: TxId) -> HeaderValue {
+    let mut buffer = [0; 41];
+    let mut at = buffer.len();
+    let mut push = |byte: u8| {
+        at = at.saturating_sub(1);
+        if let Some(place) = buffer.get_mut(at) {
+            *place = byte;
+        }
+    };
+    digits(id.seqno, &mut push);
+    push(b'.');
+    digits(id.view, &mut push);
+    HeaderValue::from_bytes(buffer.get(at..).unwrap_or_default()).unwrap_or(HeaderValue::from_static("0.0"))
+}
+
+/// Pushes the decimal digits of a number, the last one first.
+fn digits(mut number: u64, push: &mut impl FnMut(u8)) {
+    loop {
+        push(b'0' + (number % 10) as u8);
+        number /= 10;
+        if number == 0 {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::tests::settings, *};
+
+    fn names(response: &HttpResponse) -> Vec<&str> {
+        response.headers().keys().map(HeaderName::as_str).collect()
+    }
+
+    #[test]
+    fn headers_are_in_order() {
+        let output = Output::new(202, Body::Text("later".into()))
+            .with_header("retry-after", "3")
+            .with_header("cache-control", "no-cache");
+        let response = respond(output, Some(TxId::new(2, 17)));
+        let expected = [
+            "cache-control",
+            "content-length",
+            "content-type",
+            "retry-after",
+            "x-ms-ccf-transaction-id",
+        ];
+        assert_eq!(names(&response), expected);
+        assert_eq!(response.headers()["x-ms-ccf-transaction-id"], "2.17");
+        assert_eq!(response.headers()["content-length"], "5");
+        assert_eq!(
+            response.extensions().get::<ReasonPhrase>().unwrap().as_bytes(),
+            b"ACCEPTED"
+        );
+    }
+
+    #[test]
+    fn responses_without_content_have_no_length() {
+        assert_eq!(
+            names(&respond(Output::no_content(), Some(TxId::new(2, 17)))),
+            ["x-ms-ccf-transaction-id"]
+        );
+        assert!(names(&empty(204, &[])).is_empty());
+        assert_eq!(names(&respond(Output::empty(), None)), ["content-length"]);
+    }
+
+    #[test]
+    fn refusals_are_json() {
+        let error = ApiError::new(405, "UnsupportedHttpVerb", "no").with_header("allow", "OPTIONS, GET");
+        let response = refuse_in(&HttpInterface::new(&settings()), &error, ErrorForm::JSON);
+        assert_eq!(names(&response), ["allow", "content-length", "content-type"]);
+        assert_eq!(
+            response.extensions().get::<ReasonPhrase>().unwrap().as_bytes(),
+            b"METHOD_NOT_ALLOWED"
+        );
+        assert!(respond(Output::empty(), None).extensions().is_empty());
+    }
+
+    #[test]
+    fn transaction_ids_of_any_size_are_written() {
+        for id in [TxId::default(), TxId::new(2, 10), TxId::new(u64::MAX, u64::MAX)] {
+            assert_eq!(transaction_id(id), id.to_string());
+        }
+    }
+}

@@ -1,0 +1,381 @@
+//! Server-side TLS 1.2 and 1.3, with any well-formed client certificate or none.
+//!
+//! A client certificate only proves possession of its key, which is checked here; its owner is looked up for each
+//! request. A session of TLS 1.3 may be resumed within the hour in which the key was proven (see [`Sessions`]), and
+//! then has the same certificate. There is no early data (0-RTT), so handshakes cannot be replayed.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    fmt,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use arc_swap::ArcSwapOption;
+use crypto::{Certificate, SigningKey, Zeroizing};
+use rustls::{
+    Error, ServerConfig,
+    crypto::aws_lc_rs,
+    server::{ClientHello, ParsedCertificate, ResolvesServerCert, StoresServerSessions},
+    sign::CertifiedKey,
+};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use supervisor::Mutex;
+use tls_verifier::PeerVerifier;
+
+/// Maximum number of stored sessions; the oldest are evicted.
+const MAX_SESSIONS: usize = 4096;
+
+/// Maximum size of a session in bytes, most of which is the client's certificate chain.
+const MAX_SESSION_BYTES: usize = 16 << 10;
+
+/// Maximum size of all sessions, in bytes.
+const MAX_BYTES: usize = 8 << 20;
+
+/// All sessions are dropped at the end of each period.
+const PERIOD: Duration = Duration::from_secs(3600);
+
+/// At the start of a period no session is stored for this time: several times the duration of a handshake.
+const PAUSE: Duration = Duration::from_secs(60);
+
+/// An error of the TLS configuration.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TlsError {
+    /// The key cannot be used, or does not match the certificate.
+    #[error("the node's key and certificate cannot be used for TLS: {0}")]
+    Identity(String),
+    /// The provider does not support the configuration.
+    #[error("failed to set up TLS: {0}")]
+    Setup(#[from] Error),
+}
+
+/// Selects the certificate that the node presents, which can be replaced while connections are open. Without one,
+/// handshakes fail.
+#[derive(Debug, Default)]
+pub struct CertificateResolver {
+    current: ArcSwapOption<CertifiedKey>,
+}
+
+impl CertificateResolver {
+    /// Creates a resolver without a certificate.
+    #[must_use]
+    pub fn empty() -> Arc<Self> {
+        Arc::default()
+    }
+
+    /// The current certificate, DER.
+    #[cfg(test)]
+    pub(crate) fn current(&self) -> Option<Vec<u8>> {
+        self.chain().into_iter().next()
+    }
+
+    /// The current certificate and those that follow it, DER.
+    #[cfg(test)]
+    pub(crate) fn chain(&self) -> Vec<Vec<u8>> {
+        let current = self.current.load();
+        let chain = current.iter().flat_map(|key| &key.cert);
+        chain.map(|one| one.to_vec()).collect()
+    }
+
+    /// Presents a certificate on new connections.
+    ///
+    /// # Errors
+    /// [`TlsError::Identity`] if the key does not match the certificate.
+    pub fn replace(&self, certificate: &Certificate, key: &SigningKey) -> Result<(), TlsError> {
+        self.replace_chain(&[certificate], key)
+    }
+
+    /// Presents a certificate on new connections, followed by those of issuers.
+    ///
+    /// # Errors
+    /// As [`Self::replace`].
+    pub fn replace_chain(&self, chain: &[&Certificate], key: &SigningKey) -> Result<(), TlsError> {
+        let wrong = |why: &dyn ToString| TlsError::Identity(why.to_string());
+        let der = key.to_pkcs8_der().map_err(|why| wrong(&why))?;
+        let der = PrivateKeyDer::try_from(der.as_slice()).map_err(|why| wrong(&why))?;
+        let key = aws_lc_rs::sign::any_ecdsa_type(&der).map_err(|why| wrong(&why))?;
+        let chain = chain.iter().map(|one| CertificateDer::from(one.der().to_vec()));
+        let certified = CertifiedKey::new(chain.collect(), key);
+        certified.keys_match().map_err(|why| wrong(&why))?;
+        self.current.store(Some(Arc::new(certified)));
+        Ok(())
+    }
+}
+
+impl ResolvesServerCert for CertificateResolver {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.current.load_full()
+    }
+}
+
+/// Creates the server configuration. `protocols` are offered by ALPN, the preferred one first.
+///
+/// # Errors
+/// [`TlsError::Setup`]
+pub fn server_config(identity: Arc<CertificateResolver>, protocols: &[&[u8]]) -> Result<Arc<ServerConfig>, TlsError> {
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    // Any certificate that can be parsed is accepted, from any issuer.
+    let is_well_formed = |client: &CertificateDer<'_>| ParsedCertificate::try_from(client).map(drop);
+    let verifier = Arc::new(PeerVerifier::of_clients(&provider, is_well_formed).optional());
+    let mut config = ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(verifier)
+        .with_cert_resolver(identity);
+    config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
+    config.session_storage = Arc::new(Sessions::default());
+    // A ticket is valid once, and each resumed session gets the next one.
+    config.send_tls13_tickets = 1;
+    config.max_early_data_size = 0;
+    Ok(Arc::new(config))
+}
+
+/// Checks that a client can authenticate with a certificate. TLS rejects some that are well-formed, for example those
+/// of X.509 version 1.
+///
+/// # Errors
+/// The reason, and the command that makes a usable certificate for the same key.
+pub(crate) fn check_client_certificate(certificate: &Certificate) -> Result<(), String> {
+    let der = CertificateDer::from(certificate.der());
+    let Err(why) = ParsedCertificate::try_from(&der) else {
+        return Ok(());
+    };
+    let why = match why.to_string() {
+        why if why.contains("UnsupportedCertVersion") => {
+            "the certificate is X.509 version 1, but TLS requires version 3".into()
+        }
+        why => format!("the certificate cannot be used for TLS ({why})"),
+    };
+    Err(format!(
+        "{why}. To create a new certificate for the same key, run: openssl req -x509 -new -key KEY -days 365 -subj \
+         /CN=NAME -out CERT"
+    ))
+}
+
+// Client certificates.
+
+/// A client certificate whose key was proven. Its owner is not stored, since that may change between two requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientCertificate {
+    /// SHA-256 of the DER, in hexadecimal: the id of the member or user.
+    pub id: String,
+    /// Start of validity, in seconds since 1970.
+    pub not_before: i64,
+    /// End of validity, in seconds since 1970.
+    pub not_after: i64,
+    /// The certificate itself.
+    pub der: Vec<u8>,
+}
+
+impl ClientCertificate {
+    /// Parses a certificate.
+    ///
+    /// # Errors
+    /// [`crypto::CryptoError::Certificate`] if it cannot be parsed.
+    pub fn from_der(der: &[u8]) -> crypto::Result<Self> {
+        let certificate = Certificate::from_der(der)?;
+        Ok(Self {
+            id: certificate.id(),
+            not_before: certificate.not_before(),
+            not_after: certificate.not_after(),
+            der: der.to_vec(),
+        })
+    }
+}
+
+// Resumption.
+
+/// Sessions of TLS 1.3 that clients may resume.
+///
+/// A client that resumes a session signs nothing: it knows a secret from the handshake in which its key was proven.
+/// That proof must not be extended indefinitely from session to session, so it ends with the period: a session that is
+/// resumed shortly before the end gets its new ticket within the time of a handshake, when nothing is stored.
+///
+/// Sessions are in memory only. Each ticket is valid once, on the interface and in the process that issued it, and
+/// there is no ticket key that could be stolen. TLS 1.2 sessions are not resumed.
+struct Sessions {
+    began: Instant,
+    kept: Mutex<Kept>,
+}
+
+#[derive(Default)]
+struct Kept {
+    period: u64,
+    bytes: usize,
+    next: u64,
+    by_ticket: HashMap<Vec<u8>, u64>,
+    by_age: BTreeMap<u64, Session>,
+}
+
+struct Session {
+    ticket: Vec<u8>,
+    value: Zeroizing<Vec<u8>>,
+}
+
+impl Default for Sessions {
+    fn default() -> Self {
+        Self {
+            began: Instant::now(),
+            kept: Mutex::default(),
+        }
+    }
+}
+
+impl fmt::Debug for Sessions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Sessions")
+    }
+}
+
+impl Sessions {
+    fn with<T>(&self, now: Duration, run: impl FnOnce(&mut Kept) -> T) -> T {
+        let mut kept = self.kept.lock();
+        let period = now.as_secs() / PERIOD.as_secs();
+        if kept.period != period {
+            *kept = Kept {
+                period,
+                ..Kept::default()
+            };
+        }
+        run(&mut kept)
+    }
+
+    fn keep(&self, now: Duration, ticket: Vec<u8>, value: Vec<u8>) -> bool {
+        let value = Zeroizing::new(value);
+        let pauses = now >= PERIOD && now.as_secs() % PERIOD.as_secs() < PAUSE.as_secs();
+        if pauses || value.len() > MAX_SESSION_BYTES {
+            return false;
+        }
+        self.with(now, |kept| kept.add(ticket, value));
+        true
+    }
+}
+
+impl Kept {
+    fn add(&mut self, ticket: Vec<u8>, value: Zeroizing<Vec<u8>>) {
+        self.bytes += value.len();
+        self.by_ticket.insert(ticket.clone(), self.next);
+        self.by_age.insert(self.next, Session { ticket, value });
+        self.next += 1;
+        while self.by_age.len() > MAX_SESSIONS || self.bytes > MAX_BYTES {
+            let Some((_, oldest)) = self.by_age.pop_first() else {
+                return;
+            };
+            self.by_ticket.remove(&oldest.ticket);
+            self.bytes -= oldest.value.len();
+        }
+    }
+
+    fn take(&mut self, ticket: &[u8]) -> Option<Vec<u8>> {
+        let number = self.by_ticket.remove(ticket)?;
+        let mut session = self.by_age.remove(&number)?;
+        self.bytes -= session.value.len();
+        Some(std::mem::take(&mut *session.value))
+    }
+}
+
+impl StoresServerSessions for Sessions {
+    fn put(&self, key: Vec<u8>, value: Vec<u8>) -> bool {
+        self.keep(self.began.elapsed(), key, value)
+    }
+
+    /// Only used by TLS 1.2.
+    fn get(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn take(&self, key: &[u8]) -> Option<Vec<u8>> {
+        self.with(self.began.elapsed(), |kept| kept.take(key))
+    }
+
+    /// Only used by TLS 1.2, before it offers resumption.
+    fn can_cache(&self) -> bool {
+        false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{Curve, issue};
+
+    use super::*;
+
+    #[test]
+    fn a_key_must_match_its_certificate() {
+        let key = SigningKey::generate(Curve::P384).unwrap();
+        let validity = issue::Validity {
+            from: 1_700_000_000,
+            days: 1,
+        };
+        let certificate = issue::self_signed(&key, "CN=x", &[], validity).unwrap();
+        let identity = CertificateResolver::empty();
+        identity.replace(&certificate, &key).unwrap();
+        let other = SigningKey::generate(Curve::P384).unwrap();
+        assert!(matches!(
+            identity.replace(&certificate, &other),
+            Err(TlsError::Identity(_))
+        ));
+        let known = ClientCertificate::from_der(certificate.der()).unwrap();
+        assert_eq!((known.id, known.not_before), (certificate.id(), 1_700_000_000));
+    }
+
+    const START: Duration = Duration::ZERO;
+
+    fn ticket(number: usize) -> Vec<u8> {
+        number.to_le_bytes().to_vec()
+    }
+
+    fn take(sessions: &Sessions, now: Duration, number: usize) -> Option<Vec<u8>> {
+        sessions.with(now, |kept| kept.take(&ticket(number)))
+    }
+
+    #[test]
+    fn a_ticket_is_valid_once() {
+        let sessions = Sessions::default();
+        assert!(sessions.keep(START, ticket(1), vec![7]));
+        assert_eq!(take(&sessions, START, 2), None);
+        assert_eq!(take(&sessions, START, 1), Some(vec![7]));
+        assert_eq!(take(&sessions, START, 1), None);
+        assert_eq!(sessions.get(&ticket(1)), None);
+    }
+
+    #[test]
+    fn no_proof_of_a_key_outlives_its_period() {
+        let sessions = Sessions::default();
+        let last = PERIOD - Duration::from_secs(1);
+        for number in 0..3 {
+            assert!(sessions.keep(last, ticket(number), vec![7]));
+        }
+        assert!(take(&sessions, last, 0).is_some());
+        // The session that was resumed last gets its next ticket after the end of the period, and that ticket is
+        // invalid.
+        for late in [PERIOD, PERIOD + PAUSE - Duration::from_secs(1)] {
+            assert_eq!(take(&sessions, late, 1), None);
+            assert!(!sessions.keep(late, ticket(3), vec![7]));
+        }
+        assert!(sessions.keep(PERIOD + PAUSE, ticket(4), vec![7]));
+        assert!(take(&sessions, 2 * PERIOD - Duration::from_secs(1), 4).is_some());
+    }
+
+    #[test]
+    fn memory_is_bounded_by_number_and_by_size() {
+        let sessions = Sessions::default();
+        for number in 0..2 * MAX_SESSIONS {
+            assert!(sessions.keep(START, ticket(number), vec![7; 100]));
+        }
+        assert_eq!(
+            sessions.with(START, |kept| (kept.by_age.len(), kept.by_ticket.len())),
+            (MAX_SESSIONS, MAX_SESSIONS)
+        );
+        assert_eq!(take(&sessions, START, 0), None, "the oldest are gone");
+        assert!(!sessions.keep(START, ticket(1), vec![7; MAX_SESSION_BYTES + 1]));
+        for number in 0..MAX_SESSIONS {
+            sessions.keep(START, ticket(number), vec![7; MAX_SESSION_BYTES]);
+        }
+        sessions.with(START, |kept| {
+            let bytes: usize = kept.by_age.values().map(|session| session.value.len()).sum();
+            assert!(bytes == kept.bytes && bytes <= MAX_BYTES, "{bytes} and {}", kept.bytes);
+            assert_eq!(kept.by_age.len(), kept.by_ticket.len());
+        });
+    }
+}

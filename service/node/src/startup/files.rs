@@ -1,0 +1,227 @@
+//! Files that the configuration names. Errors name the setting.
+
+use std::{
+    io::{self, ErrorKind},
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use base64::prelude::*;
+use crypto::{Certificate, ExposedKey, shell_path};
+use handler::NotKept;
+use rustix::process::geteuid;
+use serde_json::Value;
+use strict_input::text::Access;
+
+use crate::{
+    NodeError, Result,
+    config::{CommandKind, Config, read_text},
+    keys::keystore::Identity,
+};
+
+/// Reads a text file.
+pub(crate) fn text(setting: &str, file: &Path) -> Result<String> {
+    read_text(file).map_err(|why| failed(setting, file, why))
+}
+
+/// The error for a file.
+pub(crate) fn failed(setting: &str, file: &Path, why: impl ToString) -> NodeError {
+    NodeError::File {
+        setting: setting.to_owned(),
+        file: file.to_owned(),
+        why: why.to_string(),
+    }
+}
+
+/// Reads the signed statement about the host data of a node that joins, in base64.
+pub(crate) fn statement(config: &Config) -> Result<Option<String>> {
+    let CommandKind::Join(join) = &config.command.kind else {
+        return Ok(None);
+    };
+    let Some(file) = &join.code_transparent_statement_path else {
+        return Ok(None);
+    };
+    let bytes = std::fs::read(file);
+    let bytes = bytes.map_err(|why| failed("command.join.code_transparent_statement_path", file, why))?;
+    Ok(Some(BASE64_STANDARD.encode(bytes)))
+}
+
+/// Refuses a file for the ledger if a private key was found in it.
+pub(crate) fn check_public(setting: &str, file: &Path, found: Option<ExposedKey>) -> Result {
+    let refused = |key| {
+        failed(
+            setting,
+            file,
+            format!("the file contains {key}, which would become public in the ledger"),
+        )
+    };
+    found.map_or(Ok(()), |key| Err(refused(key)))
+}
+
+/// Reads a JSON file.
+pub(crate) fn json(setting: &str, file: &Path) -> Result<Value> {
+    handler::from_unique_json(text(setting, file)?.as_bytes())
+        .map_err(|why| failed(setting, file, format!("invalid JSON: {why}")))
+}
+
+/// Reads a JSON file that is stored in the ledger, where each number must keep its value.
+pub(crate) fn kept_json(setting: &str, file: &Path) -> Result<Value> {
+    handler::from_kept_json(text(setting, file)?.as_bytes()).map_err(|why| match why {
+        NotKept::Json(why) => failed(setting, file, format!("invalid JSON: {why}")),
+        NotKept::Number(number) => failed(setting, file, number),
+    })
+}
+
+/// Replaces a file atomically for concurrent readers, or in place if the directory does not allow it. A file that has this
+/// content already is left alone, so a full disk does not matter to it.
+pub(crate) fn replace(setting: &str, file: &Path, content: impl AsRef<[u8]>) -> Result {
+    // The target of a link is replaced, not the link.
+    let target = file.canonicalize().unwrap_or_else(|_| file.to_path_buf());
+    if std::fs::metadata(&target).is_ok_and(|found| !found.is_file()) {
+        // A device or a pipe, such as `/dev/null`.
+        return write(setting, file, content);
+    }
+    if std::fs::read(&target).is_ok_and(|present| present == content.as_ref()) {
+        return Ok(());
+    }
+    match strict_input::text::replace(&target, content.as_ref(), Access::Kept) {
+        Err(why) if is_fixed(&why) => write(setting, file, content),
+        replaced => replaced.map_err(|why| failed(setting, file, why)),
+    }
+}
+
+/// Returns whether an error is typical of a file that is mounted by itself into a container, or lies in a read-only
+/// directory.
+fn is_fixed(why: &io::Error) -> bool {
+    matches!(
+        why.kind(),
+        ErrorKind::ResourceBusy | ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem
+    )
+}
+
+/// Writes a file.
+pub(crate) fn write(setting: &str, file: &Path, content: impl AsRef<[u8]>) -> Result {
+    std::fs::write(file, content).map_err(|why| failed(setting, file, unwritten(file, &why)))
+}
+
+/// Describes why a file cannot be written, with the command that allows it.
+fn unwritten(file: &Path, why: &io::Error) -> String {
+    if why.kind() != ErrorKind::PermissionDenied {
+        return why.to_string();
+    }
+    let user = geteuid().as_raw();
+    let word = shell_path(&absolute(file));
+    let command = match std::fs::metadata(file) {
+        Ok(found) if found.uid() == user => return format!("{why}. To grant access, run `chmod u+w {word}`"),
+        Ok(_) => format!("chown {user} {word}"),
+        Err(_) => format!("install -m 644 -o {user} /dev/null {word}"),
+    };
+    format!("{why}. This process runs as user {user}. To grant access, run `{command}` as root")
+}
+
+/// Writes the configured output files: certificates, process id and node-to-node address. Scripts wait for them, and read them as
+/// soon as they exist.
+pub(crate) fn write_outputs(config: &Config, identity: &Identity) -> Result {
+    let outputs = &config.output_files;
+    write_service_certificate(config, &identity.service_certificate)?;
+    let self_signed = identity.self_signed.to_pem();
+    replace(
+        "output_files.node_certificate_file",
+        &outputs.node_certificate_file,
+        self_signed,
+    )?;
+    if let Some(file) = &outputs.pid_file {
+        replace("output_files.pid_file", file, std::process::id().to_string())?;
+    }
+    if let Some(file) = &outputs.node_to_node_address_file {
+        replace(
+            "output_files.node_to_node_address_file",
+            file,
+            &config.network.node_to_node.published,
+        )?;
+    }
+    Ok(())
+}
+
+/// Writes the certificate of the service where the configuration names it: programs and members take it from there. A node that
+/// joins has read it from there first, so its operator has pinned this key.
+pub(crate) fn write_service_certificate(config: &Config, service: &Certificate) -> Result {
+    let file = &config.command.service_certificate_file;
+    let written = replace("command.service_certificate_file", file, service.to_pem());
+    match (&config.command.kind, written) {
+        // It may be mounted for reading only. The node needs its key alone, which stays.
+        (CommandKind::Join(_), Err(why)) => {
+            tracing::warn!(
+                %why,
+                "failed to update the service certificate file, which still contains the previous certificate"
+            );
+            Ok(())
+        }
+        (_, written) => written,
+    }
+}
+
+/// Returns the absolute form of a path, for messages whose reader does not know the working directory.
+pub(crate) fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, os::unix::fs::PermissionsExt};
+
+    use super::*;
+
+    #[test]
+    fn a_file_in_a_read_only_directory_is_replaced_in_place() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("service_cert.pem");
+        fs::write(&file, "the certificate before").unwrap();
+        // This does not restrict root.
+        fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o500)).unwrap();
+        replace("command.service_certificate_file", &file, "another").unwrap();
+        assert_eq!(fs::read(&file).unwrap(), b"another");
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+        fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o700)).unwrap();
+    }
+
+    #[test]
+    fn an_output_keeps_its_link_and_devices_are_written_to() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("certificate.pem");
+        let link = folder.path().join("link.pem");
+        fs::write(&file, "before").unwrap();
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        replace("a", &link, "after").unwrap();
+        assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
+        assert_eq!(fs::read(&file).unwrap(), b"after");
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
+        replace("a", &file, "after it").unwrap();
+        assert_eq!(fs::metadata(&file).unwrap().mode() & 0o777, 0o640);
+        replace("a", &file, "after").unwrap();
+        let inode = || fs::metadata(&file).unwrap().ino();
+        let before = inode();
+        replace("a", &file, "after").unwrap();
+        assert_eq!(inode(), before, "nothing was written");
+        let device = folder.path().join("device");
+        std::os::unix::fs::symlink("/dev/null", &device).unwrap();
+        replace("a", &device, "x").unwrap();
+        assert!(!fs::metadata("/dev/null").unwrap().is_file());
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_written_comes_with_a_command() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("my certificate.pem");
+        let advice = || unwritten(&file, &io::Error::from(ErrorKind::PermissionDenied));
+        let user = geteuid().as_raw();
+        let word = format!("'{}'", file.display());
+        assert!(
+            advice().ends_with(&format!("`install -m 644 -o {user} /dev/null {word}` as root")),
+            "{}",
+            advice()
+        );
+        std::fs::write(&file, "").unwrap();
+        assert!(advice().ends_with(&format!("`chmod u+w {word}`")), "{}", advice());
+    }
+}

@@ -1,0 +1,387 @@
+//! Requests of a node that is not part of the service yet, or does not know whether it is.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use crypto::{Certificate, SigningKey};
+use http::{Method, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::{body::Incoming, client::conn::http1};
+use hyper_util::rt::TokioIo;
+use kv::State;
+use protocol::JsonFields;
+use proxy::root_cause;
+use rustls::{CertificateError, ClientConfig, client::Resumption, crypto::aws_lc_rs, version::TLS13};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tls_verifier::{PeerVerifier, PresentedServer};
+use tokio::{
+    net::TcpStream,
+    task::JoinSet,
+    time::{error::Elapsed, timeout},
+};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+
+use crate::{
+    NodeError,
+    cluster::directory::{self, Standing},
+    config::{CommandKind, Config},
+};
+
+/// Timeout of an attempt, from name resolution to the last byte of the response.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Maximum size of a response, in bytes: thousands of ledger secrets.
+const MAX_BODY: usize = 4 << 20;
+
+/// Maximum number of redirects that lead to the primary.
+const MAX_REDIRECTS: usize = 4;
+
+/// Timeout of a question to all nodes.
+pub(super) const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The result type of requests.
+pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
+
+/// Why a request failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Failure {
+    /// Nobody answers, or the service cannot answer now. A later attempt may succeed.
+    Unavailable(String),
+    /// The service refuses the request, or is another one.
+    Refused {
+        /// The OData code; empty if there is none.
+        code: String,
+        /// The reason.
+        why: String,
+    },
+}
+
+impl Failure {
+    fn refused(why: impl ToString) -> Self {
+        Self::Refused {
+            code: String::new(),
+            why: why.to_string(),
+        }
+    }
+
+    fn unavailable(why: impl ToString) -> Self {
+        Self::Unavailable(why.to_string())
+    }
+}
+
+/// Sends requests to the service, over TLS 1.3 with the key of the node.
+pub(super) struct Client {
+    tls: TlsConnector,
+    /// `host:port` of the node that is asked.
+    address: String,
+    follows_redirects: bool,
+}
+
+impl Client {
+    /// Creates a client that accepts only nodes with a certificate issued by `service`. `identity` is the node's key with its
+    /// self-signed certificate.
+    pub(super) fn new(
+        address: &str,
+        follows_redirects: bool,
+        service: &Certificate,
+        identity: Option<(&SigningKey, &Certificate)>,
+    ) -> Result<Self, NodeError> {
+        let failed = |why: rustls::Error| NodeError::Tls(why.into());
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        // The service issues certificates to its nodes only. Dates are not checked: the host sets the clock.
+        let service = service.clone();
+        let is_issued = move |server: &PresentedServer<'_>| {
+            Certificate::from_der(server.certificate)
+                .and_then(|node| node.verify_issued_by(&service))
+                .map_err(|_| CertificateError::UnknownIssuer.into())
+        };
+        let verifier = Arc::new(PeerVerifier::of_servers(&provider, is_issued));
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(&[&TLS13])
+            .map_err(failed)?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier);
+        let mut tls = match identity {
+            None => builder.with_no_client_auth(),
+            Some((key, certificate)) => {
+                let key = PrivateKeyDer::Pkcs8(key.to_pkcs8_der()?.to_vec().into());
+                let chain = vec![CertificateDer::from(certificate.der().to_vec())];
+                builder.with_client_auth_cert(chain, key).map_err(failed)?
+            }
+        };
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        tls.resumption = Resumption::disabled();
+        Ok(Self {
+            tls: TlsConnector::from(Arc::new(tls)),
+            address: address.to_owned(),
+            follows_redirects,
+        })
+    }
+
+    /// Returns the address that was asked last.
+    pub(super) fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Sends later requests to another address.
+    pub(super) fn turn_to(&mut self, address: &str) {
+        address.clone_into(&mut self.address);
+    }
+
+    /// Returns whether a node with a certificate of the service answers, whatever it serves.
+    async fn is_answered(&self) -> bool {
+        matches!(timeout(ATTEMPT_TIMEOUT, self.connect()).await, Ok(Ok(_)))
+    }
+
+    /// Sends a request and parses the JSON of the response. Redirects to the primary also apply to later requests.
+    pub(super) async fn send<T: DeserializeOwned>(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<T> {
+        let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
+        for _ in 0..=MAX_REDIRECTS {
+            let exchange = self.exchange(&method, path, body.clone());
+            let (status, location, answer) = match timeout(ATTEMPT_TIMEOUT, exchange).await {
+                Ok(exchanged) => exchanged?,
+                Err(_) => {
+                    return Err(Failure::unavailable(format!(
+                        "no complete response within {ATTEMPT_TIMEOUT:?}"
+                    )));
+                }
+            };
+            if !status.is_redirection() {
+                return read(status, &answer);
+            }
+            let primary = location.as_deref().and_then(|location| authority(location, path));
+            let primary = primary.ok_or_else(|| {
+                Failure::refused(format!(
+                    "received status {status} without an HTTPS address to redirect to"
+                ))
+            })?;
+            if !self.follows_redirects {
+                let why = format!(
+                    "the primary is at {primary}. Set command.join.target_rpc_address to that address, or enable \
+                     command.join.follow_redirect"
+                );
+                return Err(Failure::refused(why));
+            }
+            self.address = primary;
+        }
+        Err(Failure::unavailable(format!("more than {MAX_REDIRECTS} redirects")))
+    }
+
+    async fn exchange(&self, method: &Method, path: &str, body: Bytes) -> Result<(StatusCode, Option<String>, Bytes)> {
+        let stream = self.connect().await?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
+            .await
+            .map_err(|why| Failure::unavailable(root_cause(&why)))?;
+        // Dropping the future drops the connection too.
+        let mut driver = JoinSet::new();
+        driver.spawn(connection);
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, &self.address)
+            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::CONNECTION, "close")
+            .body(Full::new(body))
+            .map_err(Failure::refused)?;
+        let response = sender
+            .send_request(request)
+            .await
+            .map_err(|why| Failure::unavailable(root_cause(&why)))?;
+        collect(response).await
+    }
+
+    async fn connect(&self) -> Result<TlsStream<TcpStream>> {
+        let stream = dial::connect(&self.address).await.map_err(Failure::unavailable)?;
+        // The certificate is not for a name: the service key proves more.
+        let name = ServerName::try_from("service").map_err(Failure::refused)?;
+        self.tls.connect(name, stream).await.map_err(|why| {
+            let cause = why.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+            if matches!(cause, Some(rustls::Error::InvalidCertificate(_))) {
+                return Failure::refused(
+                    "the certificate at that address was not issued by the service in \
+                     command.service_certificate_file. Use the certificate of the service that you want to join, or \
+                     correct command.join.target_rpc_address. You cannot join through an interface whose \
+                     endorsement.authority is Node",
+                );
+            }
+            Failure::unavailable(format!("TLS: {why}"))
+        })
+    }
+}
+
+async fn collect(response: Response<Incoming>) -> Result<(StatusCode, Option<String>, Bytes)> {
+    let location = response
+        .headers()
+        .get(header::LOCATION)
+        .and_then(|value| value.to_str().ok())
+        .map(str::to_owned);
+    let status = response.status();
+    let body = Limited::new(response.into_body(), MAX_BODY).collect().await;
+    let body = body.map_err(|why| Failure::unavailable(format!("the response is incomplete: {why}")))?;
+    Ok((status, location, body.to_bytes()))
+}
+
+fn read<T: DeserializeOwned>(status: StatusCode, body: &[u8]) -> Result<T> {
+    if status.is_success() {
+        // A JSON error could quote a key.
+        return serde_json::from_slice(body).map_err(|_| Failure::refused("the response is invalid"));
+    }
+    let error: Value = serde_json::from_slice(body).unwrap_or_default();
+    let text = |name: &str| {
+        error
+            .pointer(&format!("/error/{name}"))
+            .and_then(Value::as_str)
+            .unwrap_or_default()
+    };
+    let why = match text("message") {
+        "" => format!("status {status}"),
+        message => message
+            .chars()
+            .filter(|letter| !letter.is_control())
+            .take(1000)
+            .collect(),
+    };
+    let is_busy =
+        status.is_server_error() || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
+    Err(if is_busy {
+        Failure::Unavailable(why)
+    } else {
+        Failure::Refused {
+            code: text("code").to_owned(),
+            why,
+        }
+    })
+}
+
+/// Returns the `host:port` of a redirect to the same path.
+fn authority(location: &str, path: &str) -> Option<String> {
+    let uri: http::Uri = location.parse().ok()?;
+    let authority = uri
+        .authority()
+        .filter(|_| uri.scheme_str() == Some("https") && uri.path() == path)?;
+    Some(format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(443)))
+}
+
+// The addresses of nodes in the ledger.
+
+/// Returns the addresses for clients that a state has for all nodes but one, and those that have left.
+pub(super) fn published(state: &State, own: &str) -> Vec<String> {
+    let others = directory::records(state).filter(|(id, _)| id != own);
+    let present = others.filter(|(_, record)| Standing::of(record) != Some(Standing::Left));
+    present
+        .flat_map(|(_, record)| published_in(&record).collect::<Vec<_>>())
+        .collect()
+}
+
+/// Returns the addresses for clients of all nodes in a state, without those that have left.
+#[must_use]
+pub fn published_addresses(state: &State) -> Vec<String> {
+    published(state, "")
+}
+
+/// Returns the addresses for clients in the record of a node.
+pub(super) fn published_in(record: &Value) -> impl Iterator<Item = String> {
+    let interfaces = record.get("rpc_interfaces").and_then(Value::as_object);
+    let published = |interface: &Value| Some(interface.text("published_address")?.to_owned());
+    interfaces
+        .into_iter()
+        .flat_map(|interfaces| interfaces.values())
+        .filter_map(published)
+}
+
+// The question whether other nodes of a service live, of a machine that has no usable keys.
+
+/// Returns the addresses for clients of other nodes: those in `state` and the one to join at, and not those of this machine.
+pub(super) fn addresses_of_others(config: &Config, state: &State) -> BTreeSet<String> {
+    let mut addresses: BTreeSet<String> = published(state, "").into_iter().collect();
+    if let CommandKind::Join(join) = &config.command.kind {
+        addresses.insert(join.target_rpc_address.clone());
+    }
+    for interface in &config.network.rpc_interfaces {
+        addresses.remove(&interface.address.bind);
+        addresses.remove(&interface.address.published);
+    }
+    addresses
+}
+
+/// Returns an address at which another node with a certificate of `service` answers.
+///
+/// # Errors
+/// TLS cannot be set up.
+pub(crate) async fn find_living(
+    config: &Config,
+    service: &Certificate,
+    state: &State,
+) -> Result<Option<String>, NodeError> {
+    let mut questions = JoinSet::new();
+    for address in addresses_of_others(config, state) {
+        let client = Client::new(&address, false, service, None)?;
+        questions.spawn(async move { client.is_answered().await.then_some(address) });
+    }
+    let living = first_answer(questions, QUESTION_TIMEOUT, |address| address);
+    Ok(living.await.unwrap_or_default())
+}
+
+/// Returns the first answer that `judge` takes; `None` once all are there.
+///
+/// # Errors
+/// There is neither within `limit`.
+pub(super) async fn first_answer<T: 'static, R>(
+    mut questions: JoinSet<T>,
+    limit: Duration,
+    mut judge: impl FnMut(T) -> Option<R>,
+) -> Result<Option<R>, Elapsed> {
+    let answer = async {
+        while let Some(answer) = questions.join_next().await {
+            if let Some(found) = answer.ok().and_then(&mut judge) {
+                return Some(found);
+            }
+        }
+        None
+    };
+    timeout(limit, answer).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn redirects_lead_to_the_same_path_over_tls() {
+        let to = |location: &str| authority(location, "/node/join");
+        assert_eq!(to("https://node2:8080/node/join").as_deref(), Some("node2:8080"));
+        assert_eq!(to("https://node2/node/join").as_deref(), Some("node2:443"));
+        for wrong in [
+            "http://node2:8080/node/join",
+            "https://node2:8080/other",
+            "/node/join",
+            "",
+        ] {
+            assert_eq!(to(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn only_busy_services_are_asked_again() {
+        let body = br#"{"error":{"code":"InvalidQuote","message":"no \u001b[1m"}}"#;
+        let refused = Failure::Refused {
+            code: "InvalidQuote".into(),
+            why: "no [1m".into(),
+        };
+        assert_eq!(read::<Value>(StatusCode::UNAUTHORIZED, body), Err(refused));
+        for status in [StatusCode::SERVICE_UNAVAILABLE, StatusCode::TOO_MANY_REQUESTS] {
+            assert_eq!(
+                read::<Value>(status, b""),
+                Err(Failure::Unavailable(format!("status {status}")))
+            );
+        }
+        assert_eq!(read::<Value>(StatusCode::OK, br#"{"a":1}"#).unwrap()["a"], 1);
+    }
+}

@@ -1,0 +1,480 @@
+//! Recovers a service from its ledger, under a new identity. Its members then open it with their recovery shares.
+//!
+//! Before anything is changed, the public tables are read, which needs no secret, and verified with the signatures of the
+//! earlier service. The first write replaces the sealing key, so stored keys of the earlier service are unreadable from
+//! then on. A start that is killed later finds keys that do not belong to the service in the ledger, and recovers again.
+//!
+//! A recovery makes a second service wherever the first one lives, so it is refused where other nodes of the service answer, and where
+//! the configuration asks for one that is complete already.
+
+mod stored_keys;
+
+use std::{path::Path, sync::Arc};
+
+use crypto::{
+    AesKey, Certificate, Curve, PublicKey, SigningKey,
+    issue::{self, Validity},
+    shell_path,
+};
+use disk::RealDisk;
+use governance::{
+    genesis::GenesisNode,
+    recovery::{self, BeginInput, RECOVERIES},
+    service,
+};
+use kv::{State, Tx, TxId};
+use ledger::secrets::LedgerSecrets;
+use protocol::JsonFields;
+use replication::{Background, Options, PendingTransaction, RecoveredLedger, ReplicationError};
+use serde_json::Value;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+use tokio::task::JoinHandle;
+
+use super::{
+    ReadLedger, Started, create,
+    directories::{self, has_ledger},
+    files::{self, absolute},
+    join, node_record,
+    plan::{Machine, Plan, Prepared},
+    restart, write,
+};
+use crate::{
+    NodeError, Result,
+    cluster::directory,
+    config::{CommandKind, Config, Ledger, Recover},
+    keys::{
+        certificates,
+        keystore::{Identity, Keystore, KeystoreError},
+    },
+};
+pub(crate) use stored_keys::Intact;
+use stored_keys::StoredKeys;
+
+/// Recovers the service in the ledger directory, or restarts it if its keys are intact.
+pub(crate) async fn start(
+    mut plan: Plan<'_>,
+    command: &Recover,
+    machine: Machine,
+    build_digest: JoinHandle<String>,
+) -> Result<Started> {
+    let config = plan.config;
+    let disk = machine.disk.clone();
+    let ledger = &config.ledger.directory;
+    let state = &config.state_directory;
+    if config.new_service {
+        return Err(NodeError::NewOrRecovered);
+    }
+    if !has_ledger(&*disk, ledger)? {
+        return Err(NodeError::NoLedger { ledger: ledger.clone() });
+    }
+    let held = if disk.exists(state)? {
+        Some(disk.lock(&state.join("lock"))?)
+    } else {
+        None
+    };
+    let lock = || held.map_or_else(|| disk.lock(&state.join("lock")), Ok);
+    let keys = match StoredKeys::read(&plan, &machine)? {
+        StoredKeys::Intact(intact) => {
+            tracing::info!("restarting the service from its stored keys; `command.type` Recover has no effect");
+            let claims = node_record::claims(intact.ledger.state());
+            return restart::start(plan, *intact, claims, lock()?, build_digest).await;
+        }
+        keys => keys,
+    };
+    plan.attest(None).await?;
+    let earlier = previous_identity(command)?;
+    let mac_key = crypto::random_bytes()?;
+    let service_key = SigningKey::generate(Curve::P384)?;
+    let validity = validity(&plan, command);
+    // The subject is known only once the ledger is read.
+    let provisional = issue::service_certificate(&service_key, "CN=CCF Service", validity)?;
+    let ledger = replication::recover(plan.options(machine, mac_key, provisional), None)?;
+    let before = ledger.committed();
+    let has_files = Keystore::exists(&*disk, state)?;
+    check_is_new(config, earlier.as_ref(), &before.state, has_files)?;
+    check_no_other_answers(config, &before.state).await?;
+    keys.check_abandoned(&before.state, command, state)?;
+
+    let build_digest = build_digest.await.unwrap_or_default();
+    let certificate = issue::successor_certificate(&service_key, &service_certificate(&before.state)?, validity)?;
+    let service = (service_key, certificate);
+    let identity = create::certify_node(config, service, plan.node_key()?, &plan.names, plan.now)?;
+    let first = TxId::new(ledger.last_view() + 2, before.state.tx_id().seqno + 1);
+    let prepared = prepare(
+        &plan,
+        Identity { mac_key, ..identity },
+        &before.state,
+        first,
+        build_digest,
+    )?;
+    let secrets = LedgerSecrets::from_keys([(first.seqno, AesKey::generate()?)])?;
+    report_found(&ledger, &before.state, &prepared.identity)?;
+    files::write_outputs(config, &prepared.identity)?;
+    directories::create_private(&*disk, state)?;
+    let lock = lock()?;
+    let keystore = plan.new_keystore(&disk)?;
+    let started = write(
+        &plan,
+        prepared,
+        ReadLedger::Recovered(Box::new(ledger)),
+        secrets,
+        keystore,
+        lock,
+    )
+    .await?;
+    report_next_steps();
+    Ok(started)
+}
+
+/// Reads the certificate of the earlier service, if one is configured.
+pub(super) fn previous_identity(command: &Recover) -> Result<Option<Certificate>> {
+    const SETTING: &str = "command.recover.previous_service_identity_file";
+    let Some(file) = &command.previous_service_identity_file else {
+        return Ok(None);
+    };
+    let read = Certificate::from_pem(&files::text(SETTING, file)?);
+    read.map(Some).map_err(|why| files::failed(SETTING, file, why))
+}
+
+/// Reads the certificate of the service in a ledger.
+fn service_certificate(state: &State) -> Result<Certificate> {
+    Ok(Certificate::from_pem(
+        &service::record(&mut Tx::new(state.clone()))?.cert,
+    )?)
+}
+
+fn validity(plan: &Plan<'_>, command: &Recover) -> Validity {
+    Validity {
+        from: certificates::valid_from(plan.now),
+        days: command.initial_service_certificate_validity_days,
+    }
+}
+
+/// Prepares the first transaction of the recovered service. `state` holds the public tables before it.
+fn prepare(plan: &Plan<'_>, identity: Identity, state: &State, first: TxId, build_digest: String) -> Result<Prepared> {
+    let config = plan.config;
+    let node = plan.describe(&identity, restart::mode(state)?, build_digest, state.tx_id());
+    let info = node_record::node(config, &identity, &node, &plan.names)?;
+    node_record::check_data(config, &info)?;
+    let input = BeginInput {
+        node: GenesisNode {
+            id: node.node_id.clone(),
+            info,
+            endorsed_certificate: identity.node_certificate.to_pem(),
+            join_policy: plan.join_policy(),
+        },
+        service_certificate: identity.service_certificate.to_pem(),
+        service_data: create::service_data(config)?,
+        tx_id: first,
+    };
+    // A service that cannot be recovered is refused before anything is written.
+    recovery::begin(&mut Tx::new(state.clone()), &input)?;
+    let claims = node_record::claims(state);
+    let state = state.clone();
+    let transaction = move |view| {
+        let mut tx = Tx::new(state);
+        recovery::begin(
+            &mut tx,
+            &BeginInput {
+                tx_id: TxId::new(view, first.seqno),
+                ..input
+            },
+        )?;
+        Ok(PendingTransaction::new(tx, [0; 32]))
+    };
+    Ok(Prepared {
+        identity,
+        is_stored: false,
+        node,
+        claims,
+        transaction: Box::new(transaction),
+    })
+}
+
+// Log lines for the operator.
+
+/// Says up to which transaction the service is recovered, and what is dropped. `state` holds the public tables.
+fn report_found(ledger: &RecoveredLedger, state: &State, identity: &Identity) -> Result {
+    let signed = node_record::last_signature(state).and_then(|signature| signature.issued_at());
+    let signed = signed.and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok()?.format(&Rfc3339).ok());
+    tracing::info!(
+        last = %state.tx_id(),
+        signed = signed.unwrap_or_default(),
+        earlier_service = service_certificate(state)?.id(),
+        new_service = identity.service_certificate.id(),
+        "recovered the service up to its last signed transaction, with a new service certificate"
+    );
+    if let Some(discarded) = ledger.discarded() {
+        tracing::warn!(
+            bytes = discarded.bytes,
+            files = discarded.files.join(", "),
+            last = discarded.last.map(|last| last.to_string()).unwrap_or_default(),
+            "discarded the unsigned end of the ledger after that transaction"
+        );
+    }
+    Ok(())
+}
+
+/// Says what the members do next.
+fn report_next_steps() {
+    tracing::info!(
+        "the application remains closed until the members reopen the service. They must vote for \
+         transition_service_to_open with both certificates, and then submit their recovery shares. `cgs service \
+         recover` shows which members are needed, and `cgs member recover` guides each member through the steps"
+    );
+}
+
+// Permission. A recovery would make a second service beside one that lives, and is not needed there.
+
+/// Replaces the error of a start whose keys or log are lost, if the service has other nodes: then it needs neither a backup nor a
+/// recovery.
+pub(crate) async fn prefer_living_nodes(why: NodeError, config: &Config) -> NodeError {
+    if !is_loss(&why) {
+        return why;
+    }
+    let Some(state) = public_state(config) else {
+        return why;
+    };
+    match Living::find(config, &state).await {
+        Ok(Some(Living { address, join })) => NodeError::Replaceable {
+            address,
+            join,
+            why: Box::new(why),
+        },
+        _ if has_several_nodes(&state) => NodeError::NoOther { why: Box::new(why) },
+        _ => why,
+    }
+}
+
+/// Returns the public tables of the ledger, which need no keys; `None` if it cannot be read.
+pub(super) fn public_state(config: &Config) -> Option<State> {
+    let ledger = replication::recover(options(config), None).ok()?;
+    Some(ledger.committed().state.clone())
+}
+
+/// Checks that the configuration does not ask for a recovery that is complete already, as it does at each reboot after one.
+///
+/// `earlier` is the configured certificate of the service to recover, `state` the public tables of the ledger. `has_keys` says
+/// whether this machine has files with keys of an earlier start.
+///
+/// # Errors
+/// [`NodeError::Recovered`], or the ledger belongs to another service than `earlier`.
+fn check_is_new(config: &Config, earlier: Option<&Certificate>, state: &State, has_keys: bool) -> Result {
+    let present = service_certificate(state)?;
+    let recovered = recovered_keys(state);
+    let repeated = || NodeError::Recovered {
+        service: present.id(),
+        next: preparing_command(config),
+    };
+    match earlier {
+        Some(earlier) if earlier.spki_der() == present.spki_der() => Ok(()),
+        Some(earlier) if recovered.contains(&earlier.public_key()?) => Err(repeated()),
+        Some(earlier) => {
+            let expected = earlier.id();
+            let found = present.id();
+            Err(ReplicationError::OtherService { expected, found }.into())
+        }
+        // A service with one node may keep the setting: each start without keys recovers it again, and harms no other node.
+        None if has_keys && !recovered.is_empty() && has_several_nodes(state) => Err(repeated()),
+        None => Ok(()),
+    }
+}
+
+/// Returns the keys that the service had before its recoveries.
+fn recovered_keys(state: &State) -> Vec<PublicKey> {
+    let key = |record: &[u8]| {
+        let record: Value = serde_json::from_slice(record).ok()?;
+        let certificate = Certificate::from_pem(record.text("previousServiceIdentity")?).ok()?;
+        certificate.public_key().ok()
+    };
+    state
+        .iter(RECOVERIES)
+        .filter_map(|(_, record)| key(&record.value))
+        .collect()
+}
+
+/// Returns whether the ledger names more than one trusted node.
+pub(super) fn has_several_nodes(state: &State) -> bool {
+    directory::trusted(state).nth(1).is_some()
+}
+
+/// Returns the command that prepares a further recovery.
+fn preparing_command(config: &Config) -> String {
+    let folder = config.file.as_deref().map_or(Path::new("."), disk::parent);
+    format!("cgs service recover {}", shell_path(folder))
+}
+
+/// Checks that no other node in the ledger answers with a certificate of the service.
+///
+/// # Errors
+/// [`NodeError::ServiceLives`]
+async fn check_no_other_answers(config: &Config, state: &State) -> Result {
+    match Living::find(config, state).await? {
+        None => Ok(()),
+        Some(Living { address, join }) => Err(NodeError::ServiceLives { address, join }),
+    }
+}
+
+/// Another node of the service that answers.
+struct Living {
+    address: String,
+    /// The command that prepares a new node on this machine.
+    join: String,
+}
+
+impl Living {
+    /// Asks the other nodes in the public tables of the ledger.
+    async fn find(config: &Config, state: &State) -> Result<Option<Self>> {
+        let Some(address) = join::find_living(config, &service_certificate(state)?, state).await? else {
+            return Ok(None);
+        };
+        let written = &config.command.service_certificate_file;
+        let certificate = match &config.command.kind {
+            CommandKind::Recover(Recover {
+                previous_service_identity_file: Some(named),
+                ..
+            }) => named,
+            _ => written,
+        };
+        let join = format!(
+            "cgs node init NEW_DIRECTORY --address {} --join {address} --service-cert {}",
+            config
+                .network
+                .rpc_interfaces
+                .first()
+                .map_or("HOST:PORT", |own| own.address.published.as_str()),
+            shell_path(&absolute(certificate))
+        );
+        Ok(Some(Self { address, join }))
+    }
+}
+
+/// Returns the public tables after the last signed transaction of a stopped node, from its ledger and the log in its state directory: a
+/// recovery goes on from there. Changes nothing.
+///
+/// # Errors
+/// The files are damaged, or do not belong together.
+pub fn last_signed_state(ledger: &Path, state: &Path) -> Result<State> {
+    let recovered = replication::recover(options_of(ledger, state), None)?;
+    Ok(recovered.committed().state)
+}
+
+/// Returns the options with which files are read without their keys.
+pub(crate) fn options(config: &Config) -> Options {
+    Options {
+        chunk_size: config.ledger.chunk_size.bytes,
+        ..options_of(&config.ledger.directory, &config.state_directory)
+    }
+}
+
+fn options_of(ledger: &Path, state: &Path) -> Options {
+    Options {
+        disk: Arc::new(RealDisk),
+        ledger_directory: ledger.to_owned(),
+        state_directory: state.to_owned(),
+        mac_key: [0; 32],
+        chunk_size: Ledger::default().chunk_size.bytes,
+        segment_bytes: replication::log::DEFAULT_SEGMENT_BYTES,
+        background: Background::Inline,
+        snapshots: None,
+    }
+}
+
+/// Returns whether the keys of this node, or its files beside the ledger, are lost or do not fit.
+fn is_loss(why: &NodeError) -> bool {
+    use KeystoreError::{NoKey, OtherDay, OtherGuest, Sealed};
+    matches!(
+        why,
+        NodeError::NoState { .. }
+            | NodeError::NoIdentity { .. }
+            | NodeError::NoSecret
+            | NodeError::OtherKeys { .. }
+            | NodeError::ProtectedResume { .. }
+            | NodeError::LostLog(_)
+            | NodeError::OneOfSeveral
+            | NodeError::JoinOver { .. }
+            | NodeError::Keystore(NoKey { .. } | OtherDay { .. } | OtherGuest { .. } | Sealed { .. })
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{
+        Curve, SigningKey,
+        issue::{self, Validity},
+    };
+    use kv::{TxId, UNIT_KEY, WriteSet};
+    use ledger::tables;
+    use serde_json::json;
+
+    use super::*;
+
+    fn certificate() -> Certificate {
+        let key = SigningKey::generate(Curve::P384).unwrap();
+        issue::service_certificate(
+            &key,
+            "CN=CCF Service",
+            Validity {
+                from: 1_750_000_000,
+                days: 1,
+            },
+        )
+        .unwrap()
+    }
+
+    /// Returns the public tables of a service that was recovered once.
+    fn recovered(before: &Certificate, after: &Certificate, nodes: usize) -> State {
+        let mut writes = WriteSet::default();
+        let info = json!({ "cert": after.to_pem(), "recovery_count": 1, "status": "Open" });
+        writes.put(tables::SERVICE_INFO, UNIT_KEY.to_vec(), info.to_string());
+        writes.put(
+            RECOVERIES,
+            "1",
+            json!({ "previousServiceIdentity": before.to_pem() }).to_string(),
+        );
+        for node in 0..nodes {
+            writes.put(tables::NODES_INFO, node.to_string(), r#"{"status":"Trusted"}"#);
+        }
+        let mut state = State::default();
+        state.apply(TxId::new(4, 40), &writes);
+        state
+    }
+
+    fn checked(earlier: Option<&Certificate>, state: &State, has_keys: bool) -> Result<(), String> {
+        let config = crate::config::example("127.0.0.1:8080", &["iPAddress:127.0.0.1"]);
+        let config = Config {
+            file: Some("my service/node.json".into()),
+            ..Config::parse(&config.to_string()).unwrap()
+        };
+        check_is_new(&config, earlier, state, has_keys).map_err(|why| why.to_string())
+    }
+
+    #[test]
+    fn a_complete_recovery_is_repeated_only_on_request() {
+        let before = certificate();
+        let after = certificate();
+        let state = recovered(&before, &after, 1);
+        let why = checked(Some(&before), &state, true).unwrap_err();
+        assert!(
+            why.contains("`cgs service recover 'my service'`") && why.contains(&after.id()),
+            "{why}"
+        );
+        assert_eq!(checked(Some(&after), &state, true), Ok(()));
+        let other = checked(Some(&certificate()), &state, true).unwrap_err();
+        assert!(other.contains("belongs to the service with key"), "{other}");
+    }
+
+    #[test]
+    fn a_recovery_without_a_named_service_is_not_repeated_where_others_may_live() {
+        let before = certificate();
+        let after = certificate();
+        assert_eq!(checked(None, &recovered(&before, &after, 1), true), Ok(()));
+        let several = recovered(&before, &after, 3);
+        assert!(
+            checked(None, &several, true)
+                .unwrap_err()
+                .contains("is not repeated on restart")
+        );
+        assert_eq!(checked(None, &several, false), Ok(()), "a new machine");
+    }
+}

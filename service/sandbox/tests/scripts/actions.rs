@@ -1,0 +1,30 @@
+//! The list of actions for programs.
+
+use std::{collections::BTreeMap, path::Path};
+
+use protocol::ShippedAction;
+use sandbox::DEFAULT_CONSTITUTION;
+
+use super::common::{call, run};
+
+/// Returns the plain fields of each action. Functions have no JSON.
+const ASK: &str = "export function f() { return Object.fromEntries(ACTIONS); }";
+
+/// `crates/protocol/src/actions.json` has what `constitution/actions.js` says. Otherwise this writes the file again and fails, so the
+/// next run succeeds.
+#[test]
+fn the_list_of_actions_is_current() {
+    let answer = run(&call(&format!("{DEFAULT_CONSTITUTION}{ASK}"))).unwrap();
+    let actions: BTreeMap<String, ShippedAction> = serde_json::from_value(answer.value).unwrap();
+    let text = serde_json::to_string_pretty(&actions).unwrap() + "\n";
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/src/actions.json");
+    if std::fs::read_to_string(&file).is_ok_and(|present| present == text) {
+        assert_eq!(protocol::shipped_actions(), &actions);
+        return;
+    }
+    std::fs::write(&file, text).unwrap();
+    panic!(
+        "an action has changed, and {} was written again: run the test once more",
+        file.display()
+    );
+}
