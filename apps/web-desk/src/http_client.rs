@@ -71,10 +71,10 @@ impl HttpClient {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_no_client_auth();
-        let client = proxy::client_builder()
+        let client = net::proxy::client_builder()
             .tls_backend_preconfigured(tls)
             .timeout(TIMEOUT)
-            .proxy(proxy::for_any_server())
+            .proxy(net::proxy::for_any_server())
             .build();
         client.map(Self).map_err(|why| failed(&why))
     }
@@ -162,6 +162,6 @@ fn explain(error: reqwest::Error) -> String {
     if error.is_timeout() {
         format!("no response within {} seconds", TIMEOUT.as_secs())
     } else {
-        proxy::root_cause(&error.without_url())
+        net::proxy::root_cause(&error.without_url())
     }
 }

@@ -97,7 +97,7 @@ pub(crate) async fn run(args: &SidecarArgs, output: Printer) -> Result {
     logging::start_for_server(output.is_json())?;
     let settings = &args.settings;
     // Agents and forwarders of a clean room are beside it, where no proxy reaches them.
-    proxy::direct_on_this_machine();
+    net::proxy::direct_on_this_machine();
     let room = CleanRoom::new(settings.link()?, settings.credentials()?);
     let room = settings
         .prefix()?

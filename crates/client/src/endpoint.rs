@@ -17,7 +17,7 @@ use bytes::{Bytes, BytesMut};
 use crypto::Certificate;
 use http::{HeaderMap, Method};
 use kv::TxId;
-use proxy::Route;
+use net::proxy::Route;
 use reqwest::{RequestBuilder, Response};
 use tower::{Layer, Service};
 
@@ -442,7 +442,7 @@ fn http_client(
     route: &Route,
 ) -> Result<reqwest::Client> {
     route
-        .configure(proxy::client_builder())
+        .configure(net::proxy::client_builder())
         .connector_layer(contact.clone())
         .tls_backend_preconfigured(tls)
         .tls_info(true)

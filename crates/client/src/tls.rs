@@ -7,6 +7,7 @@ use std::{
 };
 
 use crypto::{Certificate, Curve};
+use net::tls_verifier::{PeerVerifier, PresentedServer};
 use reqwest::{RequestBuilder, Response};
 use rustls::{
     CertificateError, ClientConfig, OtherError, RootCertStore, SignatureAlgorithm, SignatureScheme,
@@ -16,7 +17,6 @@ use rustls::{
     sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey},
 };
 use signer::{ExternalKey, SignerError};
-use tls_verifier::{PeerVerifier, PresentedServer};
 use tokio::{
     runtime::{Builder, Handle, Runtime, RuntimeFlavor},
     task::{JoinSet, block_in_place},
@@ -151,7 +151,7 @@ pub(crate) fn explain(url: &str, error: &reqwest::Error) -> ClientError {
             why: format!("TLS: {why}"),
         },
         None => {
-            let cause = proxy::root_cause(error);
+            let cause = net::proxy::root_cause(error);
             // The TLS library adds the address of its manual.
             let why = cause.split(": https://").next().unwrap_or_default().to_owned();
             ClientError::Unreachable { url, why }

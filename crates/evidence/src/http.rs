@@ -2,7 +2,7 @@
 
 use std::{ops::RangeInclusive, path::Path, time::Duration};
 
-use proxy::Route;
+use net::proxy::Route;
 use reqwest::{
     Client, ClientBuilder, Method, RequestBuilder, Response,
     header::{ACCEPT, ACCEPT_ENCODING, HeaderMap, HeaderValue},
@@ -24,7 +24,7 @@ const RETRIES: u32 = 2;
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 /// An HTTP client for small documents that carry their own proof. It follows no redirects, and reaches other machines through
-/// the proxy that the environment names ([`proxy::Route`]).
+/// the proxy that the environment names ([`net::proxy::Route`]).
 #[derive(Debug, Clone)]
 pub struct Http {
     /// The client for direct connections.
@@ -243,7 +243,7 @@ impl Http {
         if error.is_timeout() {
             return EvidenceError::Slow { url, limit: self.limit };
         }
-        let why = proxy::root_cause(error);
+        let why = net::proxy::root_cause(error);
         let why = match route {
             Some(route) => route.explain(why),
             None => why,
@@ -256,10 +256,10 @@ impl Trust {
     fn builder(self) -> Result<ClientBuilder> {
         // A server that is told no encoding may choose any (RFC 9110 section 12.5.3).
         let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
-        let builder = proxy::client_builder().default_headers(headers);
+        let builder = net::proxy::client_builder().default_headers(headers);
         match self {
             Self::System => {
-                let tls = proxy::tls_for_public_servers().map_err(impossible)?;
+                let tls = net::proxy::tls_for_public_servers().map_err(impossible)?;
                 Ok(builder.tls_backend_preconfigured(tls))
             }
             Self::Anybody => {
@@ -276,7 +276,7 @@ impl Trust {
 /// contain a secret.
 async fn refusal(url: &str, response: &mut Response) -> EvidenceError {
     let status = response.status();
-    let retry_after = proxy::retry_after(response.headers());
+    let retry_after = net::proxy::retry_after(response.headers());
     let mut said = Vec::new();
     if status.is_client_error() || status.is_server_error() {
         let read = async {

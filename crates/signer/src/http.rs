@@ -41,19 +41,19 @@ static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
 /// The client for the internet, and the one for this machine, which uses no proxy.
 static CLIENTS: LazyLock<Result<[Client; 2], String>> = LazyLock::new(|| {
     let client = |uses_proxy| {
-        let tls = proxy::tls_for_public_servers().map_err(|why| why.to_string())?;
+        let tls = net::proxy::tls_for_public_servers().map_err(|why| why.to_string())?;
         // Vaults want the type to be named (Azure Key Vault, Authentication, requests and responses). A server that is told no
         // encoding may choose any (RFC 9110 section 12.5.3).
         let headers = HeaderMap::from_iter([
             (ACCEPT, HeaderValue::from_static("application/json")),
             (ACCEPT_ENCODING, HeaderValue::from_static("identity")),
         ]);
-        let builder = proxy::client_builder()
+        let builder = net::proxy::client_builder()
             .tls_backend_preconfigured(tls)
             .default_headers(headers)
             .timeout(TIMEOUT);
         let builder = if uses_proxy {
-            builder.proxy(proxy::for_any_server())
+            builder.proxy(net::proxy::for_any_server())
         } else {
             builder.no_proxy()
         };
@@ -168,7 +168,7 @@ pub(crate) async fn send(
         let status = response.status();
         let challenge = response.headers().get(WWW_AUTHENTICATE);
         let challenge = challenge.and_then(|value| value.to_str().ok()).map(str::to_owned);
-        let asked = proxy::retry_after(response.headers());
+        let asked = net::proxy::retry_after(response.headers());
         let answer = HttpAnswer {
             status,
             challenge,
@@ -203,6 +203,6 @@ fn explain(error: &reqwest::Error) -> String {
     if error.is_timeout() {
         format!("no response within {} seconds", TIMEOUT.as_secs())
     } else {
-        proxy::root_cause(error)
+        net::proxy::root_cause(error)
     }
 }

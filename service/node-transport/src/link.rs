@@ -197,7 +197,7 @@ async fn connect(dialer: &Dialer, node: &str, address: &str) -> io::Result<SendR
         .service()
         .ok_or_else(|| io::Error::other("this node is not part of a service yet"))?;
     let tls = dialer.credentials.client(node).map_err(io::Error::other)?;
-    let stream = dial::connect(address).await?;
+    let stream = net::dial::connect(address).await?;
     // Otherwise a small message could wait for the acknowledgement of the previous one (Nagle's algorithm).
     stream.set_nodelay(true)?;
     // Not sent, since the key is compared instead of a name.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use crypto::{Certificate, SigningKey};
+use net::tls_verifier::{PeerVerifier, PresentedServer};
 use rustls::{
     CertificateError, ClientConfig, Error, ServerConfig,
     client::Resumption,
@@ -13,7 +14,6 @@ use rustls::{
     version::TLS13,
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use tls_verifier::{PeerVerifier, PresentedServer};
 
 use crate::{Directory, SetupError};
 

@@ -120,15 +120,15 @@ fn address(url: &str, path: &str) -> String {
 }
 
 fn client(is_secure: bool) -> Result<Client, String> {
-    let tls = proxy::tls_for_public_servers().map_err(|why| why.to_string())?;
+    let tls = net::proxy::tls_for_public_servers().map_err(|why| why.to_string())?;
     let headers = HeaderMap::from_iter([(ACCEPT_ENCODING, HeaderValue::from_static("identity"))]);
-    proxy::client_builder()
+    net::proxy::client_builder()
         .tls_backend_preconfigured(tls)
         .default_headers(headers)
         // The files prove themselves, so stores may send their clients on.
         .redirect(Policy::limited(MAX_REDIRECTS))
         .https_only(is_secure)
-        .proxy(proxy::for_any_server())
+        .proxy(net::proxy::for_any_server())
         .connect_timeout(CONNECT_TIMEOUT)
         .read_timeout(READ_TIMEOUT)
         .build()
@@ -227,7 +227,7 @@ impl RemoteFile {
             request = request.header(IF_MATCH, tag);
         }
         // The error's own text has the address.
-        request.send().await.map_err(|why| proxy::root_cause(&why))
+        request.send().await.map_err(|why| net::proxy::root_cause(&why))
     }
 }
 
@@ -270,7 +270,7 @@ impl RemoteReader {
         };
         let piece = body.chunk().await;
         Ok(piece
-            .map_err(|why| unreachable(proxy::root_cause(&why)))?
+            .map_err(|why| unreachable(net::proxy::root_cause(&why)))?
             .unwrap_or_default())
     }
 

@@ -13,6 +13,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use crypto::{Certificate, SigningKey, Zeroizing};
+use net::tls_verifier::PeerVerifier;
 use rustls::{
     Error, ServerConfig,
     crypto::aws_lc_rs,
@@ -21,7 +22,6 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use supervisor::Mutex;
-use tls_verifier::PeerVerifier;
 
 /// Maximum number of stored sessions; the oldest are evicted.
 const MAX_SESSIONS: usize = 4096;

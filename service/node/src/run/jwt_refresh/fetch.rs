@@ -13,7 +13,7 @@ use http::{Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
-use proxy::root_cause;
+use net::proxy::root_cause;
 use rustls::{ClientConfig, RootCertStore, client::Resumption, crypto::aws_lc_rs};
 use rustls_pki_types::{CertificateDer, ServerName};
 use serde_json::Value;
@@ -128,7 +128,9 @@ impl Fetcher {
             .await
             .map_err(|why| root_cause(&why))?;
         let addresses = allowed_addresses(&target.host, chosen, found)?;
-        let stream = dial::connect_to_any(&addresses).await.map_err(|why| root_cause(&why))?;
+        let stream = net::dial::connect_to_any(&addresses)
+            .await
+            .map_err(|why| root_cause(&why))?;
         let connector = TlsConnector::from(self.tls.clone());
         connector
             .connect(target.name.clone(), stream)
@@ -154,7 +156,7 @@ async fn read(response: Response<Incoming>) -> Result<Bytes, Failure> {
         status => {
             return Err(Failure {
                 why: format!("status {status}"),
-                retry_after: proxy::retry_after(response.headers()),
+                retry_after: net::proxy::retry_after(response.headers()),
             });
         }
     }

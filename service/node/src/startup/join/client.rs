@@ -9,13 +9,13 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use kv::State;
+use net::proxy::root_cause;
+use net::tls_verifier::{PeerVerifier, PresentedServer};
 use protocol::JsonFields;
-use proxy::root_cause;
 use rustls::{CertificateError, ClientConfig, client::Resumption, crypto::aws_lc_rs, version::TLS13};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tls_verifier::{PeerVerifier, PresentedServer};
 use tokio::{
     net::TcpStream,
     task::JoinSet,
@@ -198,7 +198,7 @@ impl Client {
     }
 
     async fn connect(&self) -> Result<TlsStream<TcpStream>> {
-        let stream = dial::connect(&self.address).await.map_err(Failure::unavailable)?;
+        let stream = net::dial::connect(&self.address).await.map_err(Failure::unavailable)?;
         // The certificate is not for a name: the service key proves more.
         let name = ServerName::try_from("service").map_err(Failure::refused)?;
         self.tls.connect(name, stream).await.map_err(|why| {

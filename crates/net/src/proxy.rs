@@ -158,7 +158,7 @@ impl Route {
         };
         match &self.proxy {
             Some(proxy) => proxy.connect(host, *port).await.is_ok(),
-            None => dial::connect(authority(host, *port)).await.is_ok(),
+            None => crate::dial::connect(authority(host, *port)).await.is_ok(),
         }
     }
 }

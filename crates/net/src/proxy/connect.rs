@@ -21,7 +21,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
-use crate::{Proxy, authority, settings::Target};
+use crate::proxy::{Proxy, authority, settings::Target};
 
 /// Time limit from name resolution to the answer of the proxy, which connects to the server before it answers.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
@@ -62,7 +62,7 @@ impl Proxy {
 
     async fn open(&self, server: &str) -> Result<Box<dyn Stream>, String> {
         let unreachable = |why: io::Error| format!("the proxy {self} (from {}) is unreachable: {why}", self.variable);
-        let tcp = dial::connect((self.host.as_str(), self.port))
+        let tcp = crate::dial::connect((self.host.as_str(), self.port))
             .await
             .map_err(unreachable)?;
         let _ = tcp.set_nodelay(true);
@@ -230,7 +230,7 @@ async fn carry(mut client: UnixStream, way: Arc<(Proxy, Target)>, problem: Arc<M
 mod tests {
     use tokio::net::TcpListener;
 
-    use crate::connect::*;
+    use crate::proxy::connect::*;
 
     /// Connects to `a.example:443` through a proxy that answers so. Returns the request and the first bytes of the tunnel.
     async fn ask(answer: Vec<u8>, credentials: Option<&str>) -> (String, Result<String, String>) {

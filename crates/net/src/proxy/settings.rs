@@ -13,7 +13,7 @@ use crypto::Zeroizing;
 use ipnet::IpNet;
 use percent_encoding::percent_decode_str;
 
-use crate::{Proxy, ProxyError};
+use crate::proxy::{Proxy, ProxyError};
 
 /// Port of an `http://` proxy that is named without one, as in curl.
 const DEFAULT_PORT: u16 = 1080;
