@@ -22,26 +22,26 @@
 //! told](Reminders) of them.
 
 mod agent;
-mod browsers;
+mod browser_sessions;
 mod call;
 mod caller;
 mod configure;
 mod connections;
-mod daily;
+mod control_socket;
+mod daily_acknowledgement;
 mod discovery;
 mod docker;
 mod endpoints;
-mod entrance;
 mod guard;
 mod home;
 mod link;
 mod metrics;
-mod newcomer;
 mod notes;
-mod openings;
+mod onboarding;
 mod pages;
 mod pods;
 mod reply;
+mod result_decryption;
 mod resume;
 mod routes;
 mod server;
@@ -51,19 +51,19 @@ mod workspace;
 
 pub use agent::{Agent, Settings};
 pub use connections::{Connection, ConnectionLimits, Connections, answer_within};
+pub use control_socket::page_address;
 pub use docker::{DockerAddress, DockerApi};
-pub use entrance::page_address;
 pub use home::busy_profile;
 pub use link::Pinned;
-pub use newcomer::MemberKey;
+pub use onboarding::MemberKey;
 pub use pages::{item_page, news_page};
 pub use pods::note_for_pods;
 pub use reply::{AgentError, Failure, Result};
 pub use server::{serve, serve_with_pages};
 pub use upstream::{Session, SigningGuard};
 pub use watcher::{
-    awaited::{EndedSignature, HeldSignature, HeldSignatures},
     chat::WebhookFormat,
     mail::{GoogleAccount, MailSecurity, MailSettings, MicrosoftApplication},
+    pending::{EndedSignature, HeldSignature, HeldSignatures},
     reminders::Reminders,
 };

@@ -21,11 +21,11 @@ use tower::ServiceExt as _;
 
 use crate::{
     agent::{Agent, Inner},
-    browsers::{self, Browsers, Opened},
+    browser_sessions::{self, Browsers, Opened},
     call::{Call, CallContent},
     connections::{Connection, ConnectionLimits, Connections, answer_within},
+    control_socket::{self, Entrance},
     endpoints,
-    entrance::{self, Entrance},
     guard::Origin,
     reply::{Failure, Reply},
 };
@@ -138,7 +138,7 @@ async fn give_addresses(entrance: Option<&Entrance>, browsers: &Browsers) {
 async fn serve_connection(stream: TcpStream, client: SocketAddr, connection: Connection, server: Server) {
     let is_refused = server.agent.0.guard.refuses_other_users()
         && match stream.local_addr() {
-            Ok(address) => !entrance::is_own_user(client, address).await,
+            Ok(address) => !control_socket::is_own_user(client, address).await,
             Err(_) => true,
         };
     let peer = Peer {
@@ -224,7 +224,7 @@ async fn page(server: &Server, peer: IpAddr, mut request: Request<Body>) -> Resu
     let uri = request.uri();
     let headers = request.headers();
     let origin = guard.check_page(peer, request.method(), uri, headers)?;
-    if uri.path() == browsers::OPEN && *request.method() == Method::GET {
+    if uri.path() == browser_sessions::OPEN && *request.method() == Method::GET {
         match browsers
             .open(headers, uri.query().unwrap_or_default())
             .map_err(ClientError::from)?
@@ -238,7 +238,7 @@ async fn page(server: &Server, peer: IpAddr, mut request: Request<Body>) -> Resu
         && !browsers.knows(headers)
     {
         if origin == Origin::Link {
-            return Ok(browsers::ask_again(uri));
+            return Ok(browser_sessions::ask_again(uri));
         }
         request = locked();
     }

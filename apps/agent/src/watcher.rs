@@ -1,12 +1,12 @@
 //! Watches the service for its member: keeps the pins, counts what awaits a decision, and has people told of it.
 
-pub(crate) mod awaited;
 pub(crate) mod chat;
-mod ends;
+mod contract_expiry;
 pub(crate) mod mail;
 #[cfg(test)]
 mod mail_server;
 mod news;
+pub(crate) mod pending;
 pub(crate) mod receivers;
 mod records;
 pub(crate) mod reminders;
@@ -20,14 +20,14 @@ use tokio::sync::watch::{self, Receiver, Sender};
 
 use crate::{
     agent::{Agent, Inner},
-    daily,
+    daily_acknowledgement,
     link::ServiceLink,
     reply::Failure,
     resume,
     upstream::Upstream,
     workspace::Workspace,
 };
-use awaited::{Awaited, Report, Seen};
+use pending::{Awaited, Report, Seen};
 
 impl Agent {
     /// Watches the service, for programs that serve the pages themselves: [`serve`](crate::serve) does it too. Never returns.
@@ -159,7 +159,7 @@ async fn inbox(
     };
     let mut items = service.inbox().await?.items;
     if let Some(member) = member
-        && daily::sign(&agent.last_signature, member, &service, &items).await
+        && daily_acknowledgement::sign(&agent.last_signature, member, &service, &items).await
     {
         items = service.inbox().await?.items;
     }

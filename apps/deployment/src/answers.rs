@@ -10,9 +10,9 @@ pub(crate) use images::{evidence as evidence_of, in_entry};
 
 use crate::{
     INFRASTRUCTURE_VERSION, Release, limits,
-    order::{Generated, Order},
-    own::{Container, EVIDENCE, Images, References, SIDECAR, by_digest, evidence, policy_of, sidecar},
+    request::{Generated, Order},
     specification::{Specification, Unusable},
+    standalone::{Container, EVIDENCE, Images, References, SIDECAR, by_digest, evidence, policy_of, sidecar},
     template::{Group, Values, filled},
     text::to_base64,
 };

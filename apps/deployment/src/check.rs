@@ -14,8 +14,8 @@ use crate::{
     answers::{ReleaseImages, is_room},
     finding::{Finding, Findings, TEMPLATE_PLACE, quote, quote_all, show},
     limits::Needs,
-    own::Images,
     release::Release,
+    standalone::Images,
     template::{Group, is_expression},
     text::from_base64,
 };

@@ -10,7 +10,7 @@ use crate::{
     Finding, Release,
     answers::{ReleaseImages, is_room},
     check::{self, CheckInput, check, check_with},
-    own::Images,
+    standalone::Images,
     template::Group,
 };
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crypto::sha256;
 use serde_json::Value;
 
-use crate::{finding::quote, own::EVIDENCE, yaml};
+use crate::{finding::quote, standalone::EVIDENCE, yaml};
 
 /// Files by their path in a directory.
 pub type Files = BTreeMap<String, Vec<u8>>;

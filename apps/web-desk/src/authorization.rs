@@ -13,9 +13,9 @@ use supervisor::Mutex;
 use web_ui::Act;
 
 use crate::{
+    audit_log::{Entry, Event},
     effect::act_of,
-    record::{Entry, Event},
-    requests::{Field, Waiting, choice, field},
+    pending_approvals::{Field, Waiting, choice, field},
     roles::{Roles, is_signature},
     session::Session,
     site::{Absent, Desk},

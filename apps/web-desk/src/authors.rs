@@ -11,7 +11,7 @@ use std::{
 use supervisor::Mutex;
 use web_ui::{Colleagues, Named};
 
-use crate::record::{Entry, Event, Lines, Record, entry};
+use crate::audit_log::{Entry, Event, Lines, Record, entry};
 
 /// Most transactions whose authors are known, the latest ones.
 const MAX_TRANSACTIONS: usize = 50_000;

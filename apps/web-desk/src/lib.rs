@@ -1,10 +1,10 @@
 //! A desk: the pages of one member for the people of its company, who sign in with the company's OpenID Connect provider.
 //!
 //! The key stays with the [`agent`]. The desk decides before a page is served: who asks ([`session`]), what the groups of that
-//! person permit ([`roles`]), and whether a second person has to confirm a signature ([`requests`]). What people have done is
-//! in the [`record`], without which nothing is signed.
+//! person permit ([`roles`]), and whether a second person has to confirm a signature ([`pending_approvals`]). What people have done is
+//! in the [`audit_log`], without which nothing is signed.
 
-mod announced;
+mod audit_log;
 mod authorization;
 mod authors;
 mod config;
@@ -12,27 +12,27 @@ mod discovery;
 mod effect;
 mod guard;
 mod http_client;
+mod notifications;
 mod outcomes;
 mod pages;
+mod pending_approvals;
 mod provider;
-mod record;
-mod requests;
+mod request;
 mod roles;
+mod saved_forms;
 mod server;
 mod session;
 mod site;
 mod tls;
 mod token;
-mod visitor;
-mod written;
 
 use std::{
     fmt, io,
     path::{Path, PathBuf},
 };
 
+pub use audit_log::{RecordFault, RecordedSignature, Verified, signatures_in, verify_record};
 pub use config::{Config, EXAMPLE, Listen, ProviderSettings, RoleSettings, SessionSettings};
-pub use record::{RecordFault, RecordedSignature, Verified, signatures_in, verify_record};
 pub use server::{listen, serve};
 pub use site::{Desk, check};
 

@@ -9,7 +9,7 @@ use supervisor::Mutex;
 use crate::{
     Result,
     config::read_list,
-    requests::{Waiting, page_of},
+    pending_approvals::{Waiting, page_of},
     session::{Account, Session, Who},
 };
 

@@ -8,11 +8,11 @@ use http::StatusCode;
 use web_ui::{Act, Intent, Person, framed};
 
 use crate::{
+    audit_log::Entry,
     outcomes::Outcome,
+    pending_approvals::{Field, Waiting, page_of},
     provider::Leaving,
-    record::Entry,
-    requests::{Field, Waiting, page_of},
-    written::Written,
+    saved_forms::Written,
 };
 
 /// Entries on a page of the record.

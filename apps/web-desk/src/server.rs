@@ -16,10 +16,10 @@ use web_ui::{Act, ended};
 use crate::{
     Config, DeskError, Result, guard,
     pages::{Problem, mistake},
+    request::Visitor,
+    saved_forms::Written,
     session::{Session, forget_cookie},
     site::{Absent, CALLBACK, Desk, LOGOUT, SIGNED_OUT, silent, with_cookie},
-    visitor::Visitor,
-    written::Written,
 };
 
 const SIGN_IN: &str = "/desk/sign-in";

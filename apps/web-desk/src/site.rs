@@ -15,19 +15,19 @@ use web_ui::{Act, Tools};
 
 use crate::{
     Config, DeskError, Result,
-    announced::Announced,
+    audit_log::{Entry, Event, Record, create_directory, text_of},
     authors::Authors,
     config::RoleSettings,
     http_client::Fault,
+    notifications::Announced,
     outcomes::{End, Outcome, Outcomes},
     pages::Problem,
+    pending_approvals::{Requests, Waiting},
     provider::Provider,
-    record::{Entry, Event, Record, create_directory, text_of},
-    requests::{Requests, Waiting},
     roles::{Claims, Roles, claim, missing_groups},
+    saved_forms::WrittenForms,
     session::{Session, Sessions, Standing, Who},
     tls::Identity,
-    written::WrittenForms,
 };
 
 pub(crate) const CALLBACK: &str = "/desk/callback";

@@ -18,9 +18,9 @@ use web_ui::Act;
 
 use crate::{
     Config, Desk,
+    audit_log::verify_record,
     authorization::FormAuthorization,
-    record::verify_record,
-    requests::{About, Asking, Waiting},
+    pending_approvals::{About, Asking, Waiting},
     session::{Account, Session, Who},
 };
 

@@ -8,10 +8,10 @@ use client::{Inbox, InboxItem, Member, Names, Service};
 use http::{StatusCode, request::Parts};
 
 use crate::{
+    error_page::{Refusal, Result},
     page::{Foot, Frame, Section},
     proposals::Electorate,
-    refusal::{Refusal, Result},
-    site::Site,
+    state::Site,
     text::segment,
 };
 
@@ -99,7 +99,7 @@ impl PageContext {
         Frame {
             me: self.me().to_owned(),
             section: Some(section),
-            inbox: Some(self.inbox.items.len() + crate::person::awaiting()),
+            inbox: Some(self.inbox.items.len() + crate::user::awaiting()),
             foot: Some(Foot {
                 checked: self.session.pinned().map(|pinned| (pinned.at, pinned.transaction)),
                 has_shipped_rules: self.has_shipped_rules,
@@ -140,7 +140,7 @@ impl FromRequestParts<Site> for PageContext {
 /// Those of the service.
 pub(crate) async fn awaiting(service: &Service) -> client::Result<Inbox> {
     let mut inbox = service.inbox().await?;
-    let awaits = |item: &InboxItem| !item.awaits_others() && !crate::person::is_held(&agent::item_page(item));
+    let awaits = |item: &InboxItem| !item.awaits_others() && !crate::user::is_held(&agent::item_page(item));
     inbox.items.retain(awaits);
     Ok(inbox)
 }

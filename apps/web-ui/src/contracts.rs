@@ -23,12 +23,12 @@ use crate::{
     Act,
     context::{AT_ONCE, PageContext},
     drafts::TextPages as _,
+    error_page::Result,
     page::{Frame, Section, page},
     proposals::people,
-    refusal::Result,
     routes::Routes,
     search::{Search, Selected},
-    site::Site,
+    state::Site,
     text::{first_names, list, segment},
 };
 use annexes::Annexes;

@@ -34,10 +34,10 @@ use workflows::{CurrentText, Seal, TextKind};
 use crate::{
     Act,
     context::PageContext,
+    error_page::{Refusal, Result},
     form::{Files, Form, seen},
     page::{lead_to, page_with},
     proposals::deciders,
-    refusal::{Refusal, Result},
     routes::Routes,
     text::{self, segment},
 };

@@ -10,8 +10,8 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    refusal::{Refusal, Result},
-    site::Site,
+    error_page::{Refusal, Result},
+    state::Site,
 };
 
 /// Name of the field with the secret of the site.

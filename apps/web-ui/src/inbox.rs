@@ -1,7 +1,7 @@
 //! The inbox: the first request as a whole with its answers, then the other items, and the latest decisions.
 
 mod news;
-mod waiting;
+mod pending;
 
 use askama::{Template, filters::Safe};
 use axum::extract::Query;
@@ -13,28 +13,28 @@ use serde_json::Value;
 
 use crate::{
     context::{PageContext, PartContext, awaiting},
-    live::{self, Known},
+    error_page::Result,
     page::{Frame, Section, page},
-    person::{self, Stage},
+    polling::{self, Known},
     proposals::{
         self,
-        answer::{AnswerForm, Draft},
         change::{self, Part, address},
         details::ProposalDetails,
         outlook::lead,
         show::headline,
+        vote_form::{AnswerForm, Draft},
     },
     questions,
-    refusal::Result,
     routes::Routes,
     text::{escape, list, name, phrase, segment},
+    user::{self, Stage},
 };
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page("/ui", inbox)
         .page("/ui/inbox/lists", live)
-        .page("/ui/inbox/waiting", waiting::page)
+        .page("/ui/inbox/waiting", pending::page)
 }
 
 #[derive(Template)]
@@ -137,7 +137,7 @@ async fn live(context: PartContext, Query(But { but }): Query<But>, Query(known)
 
 impl Lists {
     /// Returns the part of the page, which also keeps the number of items up to date.
-    fn part(&self, shown: Option<&str>) -> Result<live::Part> {
+    fn part(&self, shown: Option<&str>) -> Result<polling::Part> {
         let address = format!("/ui/inbox/lists?but={}", segment(shown.unwrap_or_default()));
         let count = if self.count > 0 {
             format!(" <b>{}</b>", self.count)
@@ -149,7 +149,7 @@ impl Lists {
             title(self.count),
             escape(&self.me)
         );
-        Ok(live::Part::new(&address, self)?.with_beside(beside))
+        Ok(polling::Part::new(&address, self)?.with_beside(beside))
     }
 
     /// Requests the lists. `shown` is the request that the page shows as a whole, also if it does not wait any more.
@@ -244,7 +244,7 @@ fn title(count: usize) -> String {
 
 /// Returns the signatures for two people that are at a stage.
 fn errand_rows(stage: Stage) -> Vec<InboxRow> {
-    let rows = person::errands(stage).into_iter().map(|errand| InboxRow {
+    let rows = user::errands(stage).into_iter().map(|errand| InboxRow {
         text: escape(&errand.words),
         state: crate::text::moment(errand.since).0,
         address: errand.address,
@@ -433,7 +433,7 @@ struct FirstRequest {
 impl FirstRequest {
     /// Reads the first proposal in the inbox, unless it was decided in the meantime.
     async fn first(visit: &PageContext) -> Result<Option<Self>> {
-        if person::awaiting() > 0 {
+        if user::awaiting() > 0 {
             // A colleague waits, and comes first.
             return Ok(None);
         }

@@ -12,50 +12,49 @@
 //! # }
 //! ```
 //!
-//! Pages are rendered on the server and work without scripts; htmx only replaces parts of them ([`live`]). A form signs what
+//! Pages are rendered on the server and work without scripts; htmx only replaces parts of them ([`polling`]). A form signs what
 //! its page showed, or nothing ([`form::seen`]).
 //!
 //! An area (`inbox`, `proposals`, …) is a module with `routes()` and the templates of its name.
 
+mod assessment;
 mod auditor;
+mod clean_rooms;
 mod colleagues;
 mod context;
 mod contracts;
+mod document_view;
 mod documents;
 mod drafts;
+mod dry_run;
+mod error_page;
 mod findings;
 mod form;
 mod founder;
 mod inbox;
-mod judgement;
-mod live;
 mod members;
 mod names;
 mod page;
-mod person;
 mod policy;
+mod polling;
 mod proposals;
-mod propose;
 mod questions;
-mod reading;
-mod refusal;
+mod read_marks;
 mod restart;
 mod results;
 mod rollback;
-mod rooms;
 mod routes;
+mod saved_input;
 mod search;
 mod service;
-mod sheet;
 mod signatures;
-mod site;
 mod start;
-mod table;
+mod state;
 mod tables;
 mod terms;
 mod text;
-mod trial;
-mod typed;
+mod text_table;
+mod user;
 mod word;
 
 use std::sync::Arc;
@@ -65,18 +64,18 @@ use axum::{Router, middleware, response::Redirect, routing::get};
 
 pub use crate::auditor::{AuditReport, AuditVerdict, Auditor};
 pub use crate::colleagues::{Colleagues, Named};
+pub use crate::dry_run::{AnalysisTrial, TrialError};
 pub use crate::founder::{Founded, Founder};
-pub use crate::live::ended;
 pub use crate::page::framed;
-pub use crate::person::{Act, Errand, Forms, Intent, Person, Reading, Stage};
+pub use crate::polling::ended;
 pub use crate::questions::ask_page;
+pub use crate::saved_input::{is_long_text, long_texts, long_texts_of, text_fields};
 pub use crate::text::{Html, csv_field, exact, moment, unescape};
-pub use crate::trial::{AnalysisTrial, TrialError};
-pub use crate::typed::{is_long_text, long_texts, long_texts_of, text_fields};
+pub use crate::user::{Act, Errand, Forms, Intent, Person, Reading, Stage};
 use crate::{
-    person::{may, who_may},
     routes::Routes,
-    site::Site,
+    state::Site,
+    user::{may, who_may},
 };
 
 /// Returns the pages, for [`agent::serve_with_pages`]. They make no audit reports.
@@ -143,7 +142,8 @@ impl Desk {
     /// Returns whether the actions in the form of a proposal only stop something, which one party decides alone.
     #[must_use]
     pub fn only_stop(&self, actions: &str) -> bool {
-        propose::actions_in(actions, &self.site).is_ok_and(|actions| propose::needs_one_party(&actions))
+        proposals::create::actions_in(actions, &self.site)
+            .is_ok_and(|actions| proposals::create::needs_one_party(&actions))
     }
 }
 
@@ -167,12 +167,12 @@ fn routes() -> Routes {
         inbox::routes(),
         members::routes(),
         proposals::routes(),
-        propose::routes(),
+        proposals::create::routes(),
         questions::routes(),
         restart::routes(),
         results::routes(),
         rollback::routes(),
-        rooms::routes(),
+        clean_rooms::routes(),
         service::routes(),
         start::routes(),
         tables::routes(),
@@ -184,10 +184,10 @@ fn router(site: Site) -> (Router, Forms) {
     let (pages, forms) = routes().into_parts();
     let pages = pages
         .route("/", get(async || Redirect::to("/ui")))
-        .fallback(refusal::no_such_page)
-        .layer(middleware::from_fn(typed::keep))
+        .fallback(error_page::no_such_page)
+        .layer(middleware::from_fn(saved_input::keep))
         .layer(middleware::map_response(page::protect))
-        .layer(middleware::from_fn(person::for_person))
+        .layer(middleware::from_fn(user::for_person))
         .with_state(site);
     (pages, forms)
 }

@@ -14,12 +14,12 @@ use serde::Deserialize;
 use crate::{
     Act,
     context::PageContext,
+    document_view::{self, TimeLimit},
+    error_page::{Refusal, Result},
     page::{self, Frame, Section, page},
-    propose::{self, Fields},
-    reading::shown,
-    refusal::{Refusal, Result},
+    proposals::create::{self, Fields},
+    read_marks::shown,
     routes::Routes,
-    sheet::{self, TimeLimit},
 };
 use users::{Search, Users};
 
@@ -115,7 +115,7 @@ async fn list(visit: PageContext, Query(search): Query<Search>) -> Result {
         rows,
         more_members,
         users,
-        may_propose: propose::require_membership(&visit).is_ok(),
+        may_propose: create::require_membership(&visit).is_ok(),
         fields: Fields::default(),
         issuers: issuers?.issuers.into_keys().collect(),
     }))
@@ -168,8 +168,8 @@ async fn one(visit: PageContext, Path(id): Path<String>) -> Result {
             .is_some_and(|one| client::now() >= one.expiry_warning_from()),
         certificate,
         data: data(member, &visit),
-        may_propose: propose::require_membership(&visit).is_ok(),
-        fields: propose::data_fields(member),
+        may_propose: create::require_membership(&visit).is_ok(),
+        fields: create::data_fields(member),
         address: visit.service().connection().url(),
         has_spare_key: spare_key::is_named(&visit, member).await?,
     }))
@@ -180,8 +180,8 @@ fn data(member: &Member, visit: &PageContext) -> Safe<String> {
     let data = &member.member_data;
     let thing = format!("member/{}", member.id);
     match shown::lately(visit.site.agent(), visit.service(), &thing, data) {
-        Some(before) => sheet::difference(Some(&before), Some(data), TimeLimit::new()).changed,
-        None => sheet::document(data),
+        Some(before) => document_view::difference(Some(&before), Some(data), TimeLimit::new()).changed,
+        None => document_view::document(data),
     }
 }
 

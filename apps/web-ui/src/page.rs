@@ -7,8 +7,8 @@ use axum::response::{Html, IntoResponse, Redirect, Response};
 use http::{HeaderValue, StatusCode, header};
 
 use crate::{
-    person::{Person, present_to, with_notes},
     routes::Routes,
+    user::{Person, present_to, with_notes},
 };
 
 /// Nothing is loaded from elsewhere, nothing runs that is written in a page, and no other site can frame one.

@@ -1,11 +1,12 @@
 //! Decisions: the page of a proposal with its effect and votes, and the list of all.
 
-pub(crate) mod answer;
 pub(crate) mod change;
+pub(crate) mod create;
 pub(crate) mod deciders;
 pub(crate) mod details;
 pub(crate) mod outlook;
 pub(crate) mod show;
+pub(crate) mod vote_form;
 
 use std::collections::HashMap;
 
@@ -21,9 +22,9 @@ use serde::Deserialize;
 use crate::{
     Act,
     context::{PageContext, PartContext},
-    live::{self, Known},
+    error_page::Result,
     page::{Frame, Section, page as respond},
-    refusal::Result,
+    polling::{self, Known},
     routes::Routes,
     signatures::{self, Signature},
     text::{self, list, name, phrase},
@@ -180,13 +181,13 @@ async fn live(context: PartContext, Path(id): Path<String>, Query(known): Query<
     // What the votes mean stands above the change.
     let lead = outlook::lead(&details, reader);
     let beside = format!("<p id=\"outlook\" hx-swap-oob=\"innerHTML\">{lead}</p>");
-    let part = live::Part::new(&of(&id), &votes(&details, reader.names, reader.me))?;
+    let part = polling::Part::new(&of(&id), &votes(&details, reader.names, reader.me))?;
     Ok(part.with_beside(beside).answer(&known))
 }
 
 /// Renders the votes.
 pub(crate) fn part(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Result<Safe<String>> {
-    live::part(&of(&details.proposal.id), &votes(details, names, me))
+    polling::part(&of(&details.proposal.id), &votes(details, names, me))
 }
 
 fn of(id: &str) -> String {

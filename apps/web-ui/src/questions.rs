@@ -6,17 +6,17 @@
 mod accuracy;
 mod agreement;
 mod analysis;
+mod analysis_view;
 mod answer;
 mod ask;
-mod awaited;
 mod budgets;
-mod composing;
-pub(crate) mod described;
-mod gaps;
+pub(crate) mod catalog;
+mod compose;
+mod dry_run;
+mod inbox_items;
 mod new;
+mod parameters;
 mod progress;
-mod shown;
-mod tried;
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
@@ -27,20 +27,20 @@ use crate::{
     Act,
     context::{AT_ONCE, ContractContext, PageContext, PartContext},
     drafts::TextPages as _,
-    live::{self, Known},
+    error_page::Result,
     page::{Frame, Section, page, render},
-    refusal::Result,
+    polling::{self, Known},
     routes::Routes,
     text::{parse, segment},
 };
+pub(crate) use analysis_view::{DocumentPart, document, size_problem};
 pub(crate) use answer::{csv, html};
 pub use ask::ask_page;
-pub(crate) use awaited::sentences;
 use budgets::Budgets;
-use described::{Approved, Open};
+use catalog::{Approved, Open};
+pub(crate) use inbox_items::sentences;
 pub(crate) use progress::{Answered, answered};
 use progress::{ShownQuestion, is_late, latest_first};
-pub(crate) use shown::{DocumentPart, document, size_problem};
 
 pub(crate) fn routes() -> Routes {
     let new = "/ui/contracts/{id}/new-analysis";
@@ -50,7 +50,7 @@ pub(crate) fn routes() -> Routes {
         .page(new, new::show)
         .form(&format!("{new}/propose"), Act::Proposals, new::propose)
         .form(&format!("{new}/draft"), Act::Draft, new::save)
-        .form("/ui/contracts/{id}/trial", Act::Look, shown::try_analysis)
+        .form("/ui/contracts/{id}/trial", Act::Look, analysis_view::try_analysis)
         .page(analysis, ask::show)
         .page(&format!("{analysis}/agreement"), agreement::follow)
         .form(&format!("{analysis}/ask"), Act::Ask, ask::ask)
@@ -144,15 +144,15 @@ struct QuestionRows {
 /// Those of the service.
 pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<String>> {
     let service = visit.service();
-    if !described::has_tables(service, contract).await? {
+    if !catalog::has_tables(service, contract).await? {
         return Ok(Safe(String::new()));
     }
     let view = ContractContext::new(visit, contract);
     let (loaded, approved, open, budgets, ready) = tokio::join!(
         Loaded::of(view),
-        described::analyses(service, contract),
-        described::open_analyses(service, contract),
-        shown::budgets(visit, contract),
+        catalog::analyses(service, contract),
+        catalog::open_analyses(service, contract),
+        analysis_view::budgets(visit, contract),
         ready_since(service, contract)
     );
     let budgets = budgets?;
@@ -165,7 +165,7 @@ pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<
         analyses.extend(try_join_all(rows.collect::<Vec<_>>()).await?);
     }
     let section = QuestionsSection {
-        rows: live::part(&view.address("latest-questions"), &loaded.rows(view, MAX_ROWS))?,
+        rows: polling::part(&view.address("latest-questions"), &loaded.rows(view, MAX_ROWS))?,
         is_late: loaded.questions.iter().any(is_late),
         analyses,
         open: open?.iter().map(OpenRow::new).collect(),
@@ -220,7 +220,7 @@ async fn ready_since(service: &Service, contract: &str) -> Option<i64> {
 async fn follow(context: PartContext, Path(contract): Path<String>, Query(known): Query<Known>) -> Result {
     let view = ContractContext::new(&context, &contract);
     let loaded = Loaded::of(view).await?;
-    live::answer(&view.address("latest-questions"), &known, &loaded.rows(view, MAX_ROWS))
+    polling::answer(&view.address("latest-questions"), &known, &loaded.rows(view, MAX_ROWS))
 }
 
 #[derive(Template)]
@@ -262,7 +262,7 @@ impl Loaded {
         let contract = view.contract;
         let (questions, approved, results, terms) = tokio::join!(
             service.questions(contract),
-            described::analyses(service, contract),
+            catalog::analyses(service, contract),
             service.results(contract),
             service.contract_terms(contract)
         );

@@ -7,10 +7,10 @@ use serde::Deserialize;
 use crate::{
     Act,
     context::PageContext,
+    error_page::Result,
     form::{Form, check_seen, seen},
     page::{Frame, Section, lead_to, page},
     proposals::people,
-    refusal::Result,
     routes::Routes,
     text::list,
 };

@@ -15,10 +15,10 @@ use serde::Deserialize;
 use crate::{
     Act,
     context::{ContractContext, PageContext, PartContext},
-    live::{self, Known},
+    error_page::Result,
     page::{Frame, Section, page, render},
-    questions::described::has_tables,
-    refusal::Result,
+    polling::{self, Known},
+    questions::catalog::has_tables,
     routes::Routes,
     text::first_names,
 };
@@ -104,7 +104,7 @@ pub(crate) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
         }
         None => None,
     };
-    let rows = live::part(
+    let rows = polling::part(
         &live_address(view, first.as_deref()),
         &rows(view, &others(all, first.as_deref()), &first),
     )?;
@@ -154,7 +154,7 @@ async fn follow(
     let but = Some(but).filter(|but| !but.is_empty());
     let mut all = load(view).await?.unwrap_or_default();
     all.retain(is_file);
-    live::answer(
+    polling::answer(
         &live_address(view, but.as_deref()),
         &known,
         &rows(view, &others(all, but.as_deref()), &but),

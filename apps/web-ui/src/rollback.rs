@@ -12,9 +12,9 @@ use serde::Deserialize;
 use crate::{
     Act,
     context::PageContext,
+    error_page::Result,
     form::{Form, check_seen, seen},
     page::{Frame, Section, lead_to, page},
-    refusal::Result,
     routes::Routes,
     text::segment,
 };

@@ -11,8 +11,8 @@ use axum::{
 };
 
 use crate::{
-    person::{Act, Forms},
-    site::Site,
+    state::Site,
+    user::{Act, Forms},
 };
 
 /// A handler whose type is erased. Otherwise the compiler examines its future again for each function of the router.

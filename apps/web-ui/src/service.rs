@@ -19,15 +19,15 @@ use serde::Deserialize;
 
 use crate::{
     Act,
+    assessment::{self, Alone, Check, Judgement, sentence},
     context::PageContext,
+    document_view,
+    error_page::{Refusal, Result},
     form::{Form, check_seen, seen},
-    judgement::{self, Alone, Check, Judgement, sentence},
     page::{self, Frame, Section, lead_to, page},
-    propose::{self, Fields},
-    reading::shown,
-    refusal::{Refusal, Result},
+    proposals::create::{self, Fields},
+    read_marks::shown,
     routes::Routes,
-    sheet,
     text::short,
 };
 use machines::{Admitted, Issuers, Machine, MachineState};
@@ -95,19 +95,19 @@ async fn service(visit: PageContext, Extension(verifiers): Extension<Verifiers>)
         ends: Certificate::from_pem(&settings.info.certificate)
             .ok()
             .map(|certificate| certificate.not_after()),
-        judgement: judgement::of_service(&assessment),
+        judgement: assessment::of_service(&assessment),
         warnings,
         changes: changes(&present, &visit),
-        checks: judgement::checks(&assessment),
-        alone: judgement::alone(&assessment.powers),
-        deciders: judgement::deciders(&visit.members),
+        checks: assessment::checks(&assessment),
+        alone: assessment::alone(&assessment.powers),
+        deciders: assessment::deciders(&visit.members),
         holders: visit
             .members
             .iter()
             .filter(|member| member.holds_share() || member.holds_recovery_secret())
             .count(),
         rules: Rules::new(&assessment.constitution),
-        may_propose: propose::require_membership(&visit).is_ok(),
+        may_propose: create::require_membership(&visit).is_ok(),
         fields: Fields::default(),
         confirmation: Confirmation::new(&visit, &assessment),
         machines,
@@ -142,7 +142,7 @@ fn changes(now: &BTreeSet<String>, visit: &PageContext) -> Option<Safe<String>> 
     let before = shown::lately(visit.site.agent(), visit.service(), "service", now)?;
     let gone: Vec<String> = before.difference(now).cloned().collect();
     let new: Vec<String> = now.difference(&before).cloned().collect();
-    (gone.len() + new.len() > 0).then(|| sheet::changed_list(&gone, &new))
+    (gone.len() + new.len() > 0).then(|| document_view::changed_list(&gone, &new))
 }
 
 /// Assesses the service as a member does who knows it already.

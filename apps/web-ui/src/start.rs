@@ -12,11 +12,11 @@ use serde::Deserialize;
 
 use crate::{
     Act,
+    error_page::{Refusal, Result},
     form::{Files, Form},
     page::{Frame, download, lead_to, page, page_with},
-    refusal::{Refusal, Result},
     routes::Routes,
-    site::Site,
+    state::Site,
 };
 
 /// Held while a service is started.

@@ -6,8 +6,8 @@ mod fields;
 mod problem;
 mod sign;
 mod store;
-mod waiting;
-mod words;
+mod summary;
+mod uploads;
 
 use std::{
     fs::File,
@@ -33,17 +33,17 @@ use crate::{
     Act,
     context::PageContext,
     drafts::TextPages as _,
+    error_page::{Refusal, Result, words as words_of},
     form::{Form, Nothing},
     page::{Frame, Section, download, lead_to, page, render},
-    questions::described::{self, Described},
-    refusal::{Refusal, Result, words as words_of},
+    questions::catalog::{self, Described},
     routes::Routes,
     text::{attachment, segment},
 };
 use problem::Problem;
 use sign::{TableName, VersionKey};
 use store::Store;
-use waiting::{MAX_UPLOAD_BYTES, WaitingFiles, of_disk};
+use uploads::{MAX_UPLOAD_BYTES, WaitingFiles, of_disk};
 
 /// Size of the parts in which a file is sent, in bytes, and how many of them wait for the browser.
 const PART: usize = 256 << 10;
@@ -125,7 +125,7 @@ impl TableRow {
             name: one.name.clone(),
             owner: visit.names.of(&one.owner).to_owned(),
             is_mine: visit.session.member_id() == Some(&one.owner),
-            words: words::in_words(&one.table),
+            words: summary::in_words(&one.table),
             time: one.time,
             is_allowed: one.is_allowed,
         }
@@ -157,7 +157,7 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
     };
     let tables = match missing {
         Some(_) => Vec::new(),
-        None => described::tables(visit.service(), contract).await?,
+        None => catalog::tables(visit.service(), contract).await?,
     };
     let section = TablesSection {
         frame: visit.frame(Section::Contracts),
@@ -166,7 +166,7 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
         missing,
         has_own: tables.iter().any(|one| visit.session.member_id() == Some(&one.owner)),
         tables: tables.iter().map(|one| TableRow::new(contract, one, visit)).collect(),
-        is_member: crate::propose::require_membership(visit).is_ok(),
+        is_member: crate::proposals::create::require_membership(visit).is_ok(),
     };
     Ok(Safe(render(&section)?))
 }
@@ -212,7 +212,7 @@ struct Found(Described, Precondition);
 impl Found {
     async fn read(visit: &PageContext, contract: &str, name: &str) -> Result<Self> {
         let read_at = visit.service().precondition(contract).await?;
-        let all = described::tables(visit.service(), contract).await?;
+        let all = catalog::tables(visit.service(), contract).await?;
         let found = all.into_iter().find(|one| one.name == name).ok_or_else(|| {
             let why = "No table with this name has been published under this contract.";
             Refusal::new(StatusCode::NOT_FOUND, "Table not found.", why)
@@ -251,9 +251,9 @@ impl Found {
             contract,
             back: workflows::TextKind::Contract.address(contract),
             row: TableRow::new(contract, &self.0, visit),
-            people: words::people(&self.0.table),
-            columns: words::columns(&self.0.table),
-            made_up: words::made_up(&self.0.table),
+            people: summary::people(&self.0.table),
+            columns: summary::columns(&self.0.table),
+            made_up: summary::made_up(&self.0.table),
             document: workflows::TextKind::UserDocument.address(&self.0.document),
             file: self.file(visit, contract),
             is_delivered: visit.site.agent().data_store().is_some(),

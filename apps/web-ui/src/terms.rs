@@ -6,8 +6,8 @@ use serde_json::Value;
 use workflows::Phrase;
 
 use crate::{
-    judgement::IN_THE_CLEAR,
-    site::Site,
+    assessment::IN_THE_CLEAR,
+    state::Site,
     text::{escape, name, phrase, segment},
 };
 

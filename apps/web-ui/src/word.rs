@@ -16,7 +16,7 @@ mod write;
 use crypto::ExposedKey;
 use roxmltree::{Document, Node, ParsingOptions};
 
-use crate::judgement::sentence;
+use crate::assessment::sentence;
 pub(crate) use write::write;
 
 /// Deepest nesting of elements that is read.

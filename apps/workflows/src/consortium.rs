@@ -9,16 +9,16 @@
 //! The text is the wish of its reader, and the service is the only state: nothing is removed because it is missing in the text, and
 //! nothing comes back that somebody has rejected or ended.
 
+mod current_state;
 mod plan;
-mod present;
 mod same;
 
 use client::Action;
 use serde_json::Value;
 
 use crate::policy_change::PolicyChange;
+pub use current_state::{Decision, Present, PresentContract};
 pub use plan::{Difference, DraftBelow, EntryKind, Mismatch, Missing, Obstacle, Plan, PlannedEntry, Step};
-pub use present::{Decision, Present, PresentContract};
 
 /// The entries of a text, with ids in place of names, and contents in place of files.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -1,10 +1,15 @@
 use clap::{Parser, Subcommand};
 
 use crate::{
-    agent, attestation, audit, ca, ca_bundle, command_line::Noun, completions, consent, consortium, constitution,
-    context::Global, contract, dataset, demo, deployment, dev, document, error, event, inbox, invitation, jwt_issuer,
-    ledger, log, login, member, node, oidc, option, policy, profile, proposal, question, receipt, reference, release,
-    result, secret, service, sidecar, signing, software, statement, status, ui, user, user_document,
+    command_line::Noun,
+    commands::{
+        agent, attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
+        deployment, dev, document, event, inbox, invitation, jwt_issuer, key_release, ledger, log, login, member, node,
+        oidc, option, policy, profile, proposal, question, receipt, reference, result, secret, service, sidecar,
+        signing, software, statement, status, ui, user, user_document,
+    },
+    context::Global,
+    error,
 };
 
 const FOOTER: &str = include_str!("args/footer.txt");
@@ -55,10 +60,10 @@ pub(crate) enum Command {
     Software(Noun<software::SoftwareCommand>),
     /// Encrypt data and grant clean rooms access to it
     #[command(subcommand)]
-    Data(Noun<dataset::DataCommand>),
+    Data(Noun<data::DataCommand>),
     /// Describe and publish tables for private queries
     #[command(subcommand)]
-    Table(Noun<dataset::TableCommand>),
+    Table(Noun<data::TableCommand>),
     /// Store secrets for clean rooms
     #[command(subcommand)]
     Secret(Noun<secret::SecretCommand>),
@@ -71,7 +76,7 @@ pub(crate) enum Command {
     Event(Noun<event::EventCommand>),
     /// List and follow key releases to clean rooms
     #[command(subcommand, alias = "release")]
-    KeyRelease(Noun<release::ReleaseCommand>),
+    KeyRelease(Noun<key_release::ReleaseCommand>),
     Ask(question::AskArgs),
     /// List the questions submitted to clean rooms
     #[command(subcommand)]

@@ -11,7 +11,7 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
-use crate::{args::Cli, environment};
+use crate::{args::Cli, support::environment};
 
 /// The end of the help of each command but `cgs` itself.
 const GLOBAL_OPTIONS: &str = "\

@@ -5,14 +5,16 @@ use client::{ContractState, LiveService, PinPolicy, ProfileSource, Profiles, Ser
 use serde::Serialize;
 
 use crate::{
-    environment::{unless_empty, variable},
+    commands::member::rollback,
     error::{CliError, Result, question, usage},
-    follow_up::FollowUp,
-    key_files,
-    known_names::KnownNames,
-    member::rollback,
     output::{Format, Printer, one_line},
-    people::People,
+    support::{
+        environment::{unless_empty, variable},
+        key_files,
+        known_names::KnownNames,
+        members::People,
+        suggested_commands::FollowUp,
+    },
 };
 
 /// Time limit for updating the pin after Ctrl-C.

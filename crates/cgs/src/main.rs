@@ -4,87 +4,22 @@
 //! The way of a command, and the order in which to read:
 //!
 //! 1. [`args`] has a variant of [`Command`] for each group. [`command_line`] parses the arguments.
-//! 2. `run`, below, calls the module of the group, such as [`contract`]. Its doc comments are the help of its commands.
+//! 2. `run`, below, calls the module of the group, such as [`commands::contract`]. Its doc comments are the help of its commands.
 //! 3. [`context`] opens the profile and its service, as a [`context::Session`].
-//! 4. [`output`] prints the result as text or JSON. [`error`] has the exit codes, and [`follow_up`] the commands that come next.
+//! 4. [`output`] prints the result as text or JSON. [`error`] has the exit codes, and [`support::suggested_commands`] the commands that come next.
 //!
-//! Commands share [`voting`] for all proposals and ballots, [`draft`] for texts that several members write, [`review`], which has
-//! texts read before they are signed, and [`people`] for names of members. [`demo`] and [`dev`] play whole services, by [`trial`].
+//! Commands share [`support::voting`] for all proposals and ballots, [`support::draft`] for texts that several members write, [`support::review`], which has
+//! texts read before they are signed, and [`support::members`] for names of members. [`commands::demo`] and [`commands::dev`] play whole services, by [`support::local_service`].
 
-mod agent;
-mod answers;
 mod args;
-mod attestation;
-mod audit;
-mod ca;
-mod ca_bundle;
 mod command_line;
-mod completions;
-mod consent;
-mod consortium;
-mod constitution;
+mod commands;
 mod context;
-mod contract;
-mod data;
-mod dataset;
-mod dates;
-mod demo;
-mod deployment;
-mod dev;
-mod document;
-mod draft;
-mod environment;
 mod error;
-mod event;
-mod follow_up;
-mod history;
-mod inbox;
-mod invitation;
-mod jwt_issuer;
-mod key_files;
-mod key_set;
-mod known_names;
-mod ledger;
-mod local_api;
-mod log;
 mod logging;
-mod login;
-mod member;
-mod new_file;
-mod next_steps;
-mod node;
-mod oidc;
-mod option;
 mod output;
-mod people;
-mod personal_data;
-mod policy;
-mod profile;
-mod proposal;
-mod question;
-mod receipt;
-mod recovery;
-mod reference;
-mod rehearsals;
-mod release;
-mod restart;
-mod result;
-mod review;
-mod secret;
-mod service;
-mod service_key;
-mod sidecar;
 mod signals;
-mod signing;
-mod software;
-mod statement;
-mod status;
-mod terms;
-mod trial;
-mod ui;
-mod user;
-mod user_document;
-mod voting;
+mod support;
 
 use std::{
     any::Any,
@@ -133,8 +68,11 @@ fn main() -> ExitCode {
         return sandbox::script_host_main();
     }
     let mut arguments = std::env::args_os().skip(1);
-    if arguments.next().is_some_and(|first| first == dev::WITH_PARENT) {
-        return dev::run_with_parent(arguments);
+    if arguments
+        .next()
+        .is_some_and(|first| first == commands::dev::WITH_PARENT)
+    {
+        return commands::dev::run_with_parent(arguments);
     }
     let cli = command_line::parse();
     let follow_up = cli.global.follow_up();
@@ -184,31 +122,31 @@ fn keep_memory_private() -> rustix::io::Result<()> {
 }
 
 fn run(cli: Cli) -> Result {
-    client::advise_with(next_steps::after);
+    client::advise_with(support::error_hints::after);
     if let Command::Sidecar(args) = &cli.command {
         // Clean rooms have no profiles.
-        return online()?.block_on(sidecar::run(args, Printer::new(cli.global.output)));
+        return online()?.block_on(commands::sidecar::run(args, Printer::new(cli.global.output)));
     }
     if let Command::Complete(args) = &cli.command {
         // Never asks for a passphrase.
-        return online()?.block_on(completions::complete(
+        return online()?.block_on(commands::completions::complete(
             args,
             Cli::command(),
             &Context::new(cli.global, command_line::values),
         ));
     }
-    client::ask_passphrases_with(key_files::ask_passphrase);
+    client::ask_passphrases_with(support::key_files::ask_passphrase);
     let context = Context::new(cli.global, command_line::values);
     match cli.command {
-        Command::Node(args) if !args.is_online() => node::run(&args, &context),
-        Command::Ledger(verb) => ledger::run(&verb, &context),
-        Command::Attestation(verb) => attestation::run(&verb, &context),
-        Command::Audit(verb) => audit::run(&verb, &context),
-        Command::Policy(verb) if !verb.is_online() => policy::run(&verb, &context),
-        Command::Completions(args) => completions::run(&args, Cli::command(), &context),
-        Command::Man(args) => reference::write_manual(&args, Cli::command(), &context),
-        Command::Reference(args) => reference::run(&args, Cli::command(), &context),
-        Command::Profile(verb) => profile::run(&verb, &context),
+        Command::Node(args) if !args.is_online() => commands::node::run(&args, &context),
+        Command::Ledger(verb) => commands::ledger::run(&verb, &context),
+        Command::Attestation(verb) => commands::attestation::run(&verb, &context),
+        Command::Audit(verb) => commands::audit::run(&verb, &context),
+        Command::Policy(verb) if !verb.is_online() => commands::policy::run(&verb, &context),
+        Command::Completions(args) => commands::completions::run(&args, Cli::command(), &context),
+        Command::Man(args) => commands::reference::write_manual(&args, Cli::command(), &context),
+        Command::Reference(args) => commands::reference::run(&args, Cli::command(), &context),
+        Command::Profile(verb) => commands::profile::run(&verb, &context),
         command => online()?.block_on(run_online(command, &context)),
     }
 }
@@ -219,47 +157,47 @@ fn online() -> std::io::Result<tokio::runtime::Runtime> {
 
 async fn run_online(command: Command, context: &Context) -> Result {
     match command {
-        Command::Login(args) => login::run(&args, context).await,
-        Command::Status(args) => status::run(&args, context).await,
-        Command::Inbox(args) => inbox::run(&args, context).await,
-        Command::Ui(args) => ui::run(&args, context).await,
-        Command::Member(verb) => member::run(&verb, context).await,
-        Command::Contract(verb) => contract::run(&verb, context).await,
-        Command::Plan(args) => consortium::plan::run(&args, context).await,
-        Command::Apply(args) => consortium::apply::run(&args, context).await,
-        Command::Export(args) => consortium::export::run(&args, context).await,
-        Command::Proposal(verb) => proposal::run(&verb, context).await,
-        Command::Service(verb) => service::run(&verb, context).await,
-        Command::Receipt(verb) => receipt::run(&verb, context).await,
-        Command::Software(verb) => software::run(&verb, context).await,
-        Command::Statement(verb) => statement::run(&verb, context).await,
-        Command::Node(args) => node::run_online(&args, context).await,
-        Command::Deployment(verb) => deployment::run(&verb, context).await,
-        Command::Policy(verb) => policy::run_online(&verb, context).await,
-        Command::Secret(verb) => secret::run(&verb, context).await,
-        Command::Data(verb) => dataset::run(verb.0, context).await,
-        Command::Table(verb) => dataset::run_table(verb.0, context).await,
-        Command::Consent(verb) => consent::run(&verb, context).await,
-        Command::Log(args) => log::run(&args, context).await,
-        Command::Event(verb) => event::run(&verb, context).await,
-        Command::KeyRelease(verb) => release::run(&verb, context).await,
-        Command::Ask(args) => question::ask(&args, context).await,
-        Command::Question(verb) => question::run(&verb, context).await,
-        Command::Result(verb) => result::run(&verb, context).await,
-        Command::Oidc(verb) => oidc::run(&verb, context).await,
-        Command::Ca(verb) => ca::run(&verb, context).await,
-        Command::Signing(verb) => signing::run(&verb, context).await,
-        Command::Option(verb) => option::run(&verb, context).await,
-        Command::Document(verb) => document::run(&verb, context).await,
-        Command::UserDocument(verb) => user_document::run(&verb, context).await,
-        Command::User(verb) => user::run(&verb, context).await,
-        Command::Invitation(verb) => invitation::run(&verb, context).await,
-        Command::JwtIssuer(verb) => jwt_issuer::run(&verb, context).await,
-        Command::CaBundle(verb) => ca_bundle::run(&verb, context).await,
-        Command::Constitution(verb) => constitution::run(&verb, context).await,
-        Command::Demo(args) => demo::run(&args, context).await,
-        Command::Dev(args) => dev::run(&args, context).await,
-        Command::Agent(verb) => agent::run(&verb, context).await,
+        Command::Login(args) => commands::login::run(&args, context).await,
+        Command::Status(args) => commands::status::run(&args, context).await,
+        Command::Inbox(args) => commands::inbox::run(&args, context).await,
+        Command::Ui(args) => commands::ui::run(&args, context).await,
+        Command::Member(verb) => commands::member::run(&verb, context).await,
+        Command::Contract(verb) => commands::contract::run(&verb, context).await,
+        Command::Plan(args) => commands::consortium::plan::run(&args, context).await,
+        Command::Apply(args) => commands::consortium::apply::run(&args, context).await,
+        Command::Export(args) => commands::consortium::export::run(&args, context).await,
+        Command::Proposal(verb) => commands::proposal::run(&verb, context).await,
+        Command::Service(verb) => commands::service::run(&verb, context).await,
+        Command::Receipt(verb) => commands::receipt::run(&verb, context).await,
+        Command::Software(verb) => commands::software::run(&verb, context).await,
+        Command::Statement(verb) => commands::statement::run(&verb, context).await,
+        Command::Node(args) => commands::node::run_online(&args, context).await,
+        Command::Deployment(verb) => commands::deployment::run(&verb, context).await,
+        Command::Policy(verb) => commands::policy::run_online(&verb, context).await,
+        Command::Secret(verb) => commands::secret::run(&verb, context).await,
+        Command::Data(verb) => commands::data::run(verb.0, context).await,
+        Command::Table(verb) => commands::data::run_table(verb.0, context).await,
+        Command::Consent(verb) => commands::consent::run(&verb, context).await,
+        Command::Log(args) => commands::log::run(&args, context).await,
+        Command::Event(verb) => commands::event::run(&verb, context).await,
+        Command::KeyRelease(verb) => commands::key_release::run(&verb, context).await,
+        Command::Ask(args) => commands::question::ask(&args, context).await,
+        Command::Question(verb) => commands::question::run(&verb, context).await,
+        Command::Result(verb) => commands::result::run(&verb, context).await,
+        Command::Oidc(verb) => commands::oidc::run(&verb, context).await,
+        Command::Ca(verb) => commands::ca::run(&verb, context).await,
+        Command::Signing(verb) => commands::signing::run(&verb, context).await,
+        Command::Option(verb) => commands::option::run(&verb, context).await,
+        Command::Document(verb) => commands::document::run(&verb, context).await,
+        Command::UserDocument(verb) => commands::user_document::run(&verb, context).await,
+        Command::User(verb) => commands::user::run(&verb, context).await,
+        Command::Invitation(verb) => commands::invitation::run(&verb, context).await,
+        Command::JwtIssuer(verb) => commands::jwt_issuer::run(&verb, context).await,
+        Command::CaBundle(verb) => commands::ca_bundle::run(&verb, context).await,
+        Command::Constitution(verb) => commands::constitution::run(&verb, context).await,
+        Command::Demo(args) => commands::demo::run(&args, context).await,
+        Command::Dev(args) => commands::dev::run(&args, context).await,
+        Command::Agent(verb) => commands::agent::run(&verb, context).await,
         Command::Complete(_)
         | Command::Sidecar(_)
         | Command::Ledger(_)

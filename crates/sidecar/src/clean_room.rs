@@ -7,7 +7,8 @@ use http::Method;
 use percent_encoding::percent_decode_str;
 
 use crate::{
-    Credentials, Link, Result, SidecarError, link::Retry, path, requests::KeptQuestions, unanswered::UnansweredRequests,
+    Credentials, Link, Result, SidecarError, link::Retry, path, pending_retries::UnansweredRequests,
+    requests::KeptQuestions,
 };
 
 /// Delay between the first two attempts to prepare. It doubles up to the maximum.

@@ -2,7 +2,7 @@
 
 mod file;
 mod granted;
-mod kept;
+mod open_files;
 mod remote;
 
 use std::{
@@ -22,7 +22,7 @@ use crate::{CleanRoom, Result, SidecarError};
 pub use file::DataPlace;
 use file::ReadSeek;
 pub(crate) use file::{DataPlaces, EncryptedFile, FoundFiles};
-pub(crate) use kept::KeptFiles;
+pub(crate) use open_files::KeptFiles;
 use remote::Unreachable;
 
 /// Size of the pieces in which data are read, in bytes.

@@ -35,11 +35,11 @@ mod error;
 mod evidence;
 mod link;
 mod path;
+mod pending_retries;
 mod requests;
 mod secret;
 mod server;
 mod token_file;
-mod unanswered;
 
 pub use clean_room::{CleanRoom, Committed};
 pub use credentials::{Credentials, LocalIdp};

@@ -17,7 +17,7 @@ use crate::{
     credentials::BodyFields,
     link::Retry,
     path::{query, segment},
-    unanswered::{PendingRequest, REPEATABLE},
+    pending_retries::{PendingRequest, REPEATABLE},
 };
 pub use budgets::{AnalysisRun, AnalysisText, Charged};
 pub(crate) use questions::KeptQuestions;

@@ -20,9 +20,9 @@ use crate::{
     },
     authorisation::authorise,
     history::{HistoryError, Keys, LedgerHistory, Search, encode, number, page_size, parsed},
+    idempotency::{self, Effect},
     option_status::{NOT_ACCEPTED, require_consent},
     records::{ACCEPTED_CONTRACTS, CHARGES, JsonFields, add_some, invalid, lossy},
-    repeats::{self, Effect},
     terms::{
         self, Lineage, Moment, RemainingBudget,
         spending::{self, Amounts},
@@ -283,7 +283,7 @@ impl Charge {
             run.approved.analysis.check_run(time, run.question.is_some())?;
         }
         if let Some(request) = request
-            && let Some(earlier) = repeats::find_earlier(tx, Effect::Charge, contract, request, &now)?
+            && let Some(earlier) = idempotency::find_earlier(tx, Effect::Charge, contract, request, &now)?
         {
             let mut budgets = spending::status(tx, &lineage)?;
             budgets.retain(|budget| self.amounts.contains_key(&budget.name));
@@ -295,7 +295,7 @@ impl Charge {
         }
         let budgets = spending::spend(tx, &lineage, &self.amounts)?;
         if let Some(request) = request {
-            repeats::remember(tx, Effect::Charge, contract, request, &now);
+            idempotency::remember(tx, Effect::Charge, contract, request, &now);
         }
         Ok(Charged {
             budgets,

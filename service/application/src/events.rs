@@ -21,9 +21,8 @@ use crate::{
     },
     authorisation::{PrincipalKind, authorise},
     history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode, read_page},
-    records,
-    repeats::{self, Effect},
-    terms,
+    idempotency::{self, Effect},
+    records, terms,
 };
 
 /// Latest accepted time in milliseconds since 1970: thirteen digits, in the year 2286.
@@ -190,10 +189,10 @@ fn record(
     if let Some(id) = request.id()? {
         let now = context.instant(terms::of_clock(context.now()));
         let digest = request_digest([id.as_bytes(), table.as_bytes(), &key], &data, sealing.as_ref());
-        if let Some(earlier) = repeats::find_earlier(tx, Effect::Event, contract, &digest, &now)? {
+        if let Some(earlier) = idempotency::find_earlier(tx, Effect::Event, contract, &digest, &now)? {
             return Ok(Some(earlier));
         }
-        repeats::remember(tx, Effect::Event, contract, &digest, &now);
+        idempotency::remember(tx, Effect::Event, contract, &digest, &now);
     }
     let (field, data) = match sealing {
         Some(key) => (SEALED, seal(context, contract, &key, &data)?),

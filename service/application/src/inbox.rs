@@ -12,11 +12,11 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     authorisation::{PrincipalKind, authorise, is_counted},
-    leaving, proposals,
+    proposals,
     records::{self, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, MEMBERS_INFO, RESUME_WITNESSES},
     rehearsals, results, software,
     terms::{self, CONTRACT_TERMS, LowLimit},
-    user_proposals,
+    unconfirmed_members, user_proposals,
 };
 
 /// Most actions of a proposal in an item.
@@ -196,8 +196,8 @@ fn restart(tx: &mut Tx, me: &str) -> Result<Option<Value>> {
 /// Returns the members whom all others have decided to remove, and who can still end that.
 fn removals(tx: &mut Tx, me: &str) -> Result<Vec<Value>> {
     let mut items = Vec::new();
-    for (proposal, wait) in leaving::pending_removals(tx)? {
-        for member in leaving::removed_members(&wait) {
+    for (proposal, wait) in unconfirmed_members::pending_removals(tx)? {
+        for member in unconfirmed_members::removed_members(&wait) {
             let kind = if member == me { "ownRemoval" } else { "removal" };
             items.push(json!({ "kind": kind, "id": proposal, "memberId": member, "until": wait.get("until") }));
         }

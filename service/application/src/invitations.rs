@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use crate::{
     authorisation::authorise,
     drafts::ids,
-    people::{self, Field, PersonalRecord, has_digest, reveal},
+    personal_data::{self, Field, PersonalRecord, has_digest, reveal},
     records::{
         self, ACCEPTANCES, FINALIZED, INVITATIONS, JsonFields, RawObject, USER_IDENTITIES, add_some, invitation_claims,
     },
@@ -136,7 +136,7 @@ impl Invitation {
         for (name, values) in tx.entries(&table) {
             let name = records::lossy(&name);
             let values = records::parse(&table, &values)?;
-            let values = people::reveal(
+            let values = personal_data::reveal(
                 tx,
                 &Field {
                     kind: PersonalRecord::Invitation,

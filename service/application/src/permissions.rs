@@ -15,10 +15,11 @@ use serde_json::json;
 use crate::{
     authorisation::{Principal, PrincipalKind, authorise},
     drafts::{self, USER_DOCUMENT},
-    leaving, option_status,
+    option_status,
     records::{self, ACCEPTED_CONTRACTS, JsonFields, RawObject},
     runtime_options, secrets,
     terms::{self, CONTRACT_TERMS},
+    unconfirmed_members,
 };
 
 /// The caller's consents and secrets.
@@ -61,7 +62,7 @@ pub fn list_permissions(tx: &mut Tx, caller: &Caller, _: &Input) -> Result<Outpu
         permissions.extend(stored_secrets(tx, owner));
     }
     Output::of(&Permissions {
-        awaits_confirmation: is_member && leaving::accepted_rollback(tx).contains(&me.id),
+        awaits_confirmation: is_member && unconfirmed_members::accepted_rollback(tx).contains(&me.id),
         value: permissions.into_iter().collect(),
     })
 }

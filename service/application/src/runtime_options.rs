@@ -14,10 +14,10 @@ use crate::{
         Principal, PrincipalKind, authorise, authorise_write, is_registered, require_active_member, stored_approvers,
     },
     drafts::USER_DOCUMENT,
-    leaving,
     option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
     records::{self, ACCEPTED_CONTRACTS, JsonFields},
     terms::{self, InForce},
+    unconfirmed_members,
     withdrawals::{Grant, Precondition},
 };
 
@@ -270,7 +270,7 @@ fn document_obstacle(
 ) -> Result<Option<ApiError>> {
     let approvers = approvers_now(accepted, successors)?;
     let is_approver = |member: &str| approvers.iter().any(|one| one.is_member(member));
-    leaving::obstacle(tx, &format!("UserDocument {document}"), is_approver)
+    unconfirmed_members::obstacle(tx, &format!("UserDocument {document}"), is_approver)
 }
 
 /// Returns whether all approvers of an accepted document consent to an option.

@@ -20,9 +20,9 @@ use crate::{
         matching::DelegateName, release,
     },
     authorisation::{authorise, authorise_write},
-    drafts, leaving,
+    drafts,
     records::{self, DELETED_SECRETS, JsonFields},
-    terms,
+    terms, unconfirmed_members,
     withdrawals::{Grant, Precondition},
 };
 
@@ -228,7 +228,7 @@ pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<(String, Val
 /// 500 if a record is invalid.
 pub(crate) fn owner_obstacle(tx: &mut Tx, id: &str) -> Result<Option<ApiError>> {
     let is_owner = |member: &str| id.strip_prefix(member).is_some_and(|name| name.starts_with('_'));
-    leaving::obstacle(tx, &format!("Secret '{id}'"), is_owner)
+    unconfirmed_members::obstacle(tx, &format!("Secret '{id}'"), is_owner)
 }
 
 /// `GET /app/contracts/{contractId}/secrets`: the ids of the secrets of a contract, and of those that it replaced.

@@ -12,8 +12,8 @@ mod budget;
 mod dates;
 mod drafts;
 mod model;
-mod obstacles;
 mod owners;
+mod release_blockers;
 pub(crate) mod spending;
 
 #[cfg(test)]
@@ -36,9 +36,9 @@ pub(crate) use dates::{last_date_of, last_signed, of_clock, time, time_under};
 pub(crate) use drafts::{check_author, not_party, of_draft};
 pub use drafts::{check_features, check_proposal};
 pub use model::{Budget, ENFORCED, Limit, LimitedKind, Moment, Terms};
-pub(crate) use obstacles::awaiting as awaiting_confirmation;
-pub use obstacles::{CONFIRMATIONS, RECOVERIES};
 pub(crate) use owners::Owners;
+pub(crate) use release_blockers::awaiting as awaiting_confirmation;
+pub use release_blockers::{CONFIRMATIONS, RECOVERIES};
 pub use spending::RemainingBudget;
 pub(crate) use spending::low as low_budgets;
 

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::{
     GovernanceError,
-    exposure::without_private_keys,
+    key_leak_scan::without_private_keys,
     member_keys,
     proposals::{self, Wait},
     stored::{self, answer},

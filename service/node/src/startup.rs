@@ -13,8 +13,8 @@ pub(crate) mod join;
 pub(crate) mod node_record;
 pub(crate) mod plan;
 pub(crate) mod recover;
+mod rejoin;
 pub(crate) mod restart;
-mod returning;
 
 use std::sync::Arc;
 
@@ -71,8 +71,8 @@ pub(crate) async fn start(
     let plan = Plan::read(&machine, config, check_constitution, links, now)?;
     // A node that joins has to know the service first.
     let joins = matches!(config.command.kind, CommandKind::Join(_));
-    if !joins && let Some(member) = returning::find(&plan, &machine, None) {
-        return returning::start(plan, member, machine, build_digest).await;
+    if !joins && let Some(member) = rejoin::find(&plan, &machine, None) {
+        return rejoin::start(plan, member, machine, build_digest).await;
     }
     match &config.command.kind {
         CommandKind::Recover(command) => recover::start(plan, command, machine, build_digest).await,

@@ -58,17 +58,17 @@ const ALLOWED: [(&str, &str, &str); 26] = [
         "the operating system's text, in errors of any crate",
     ),
     (
-        "crates/cgs/src/node/list.rs",
+        "crates/cgs/src/commands/node/list.rs",
         "why",
         "the node tells who is awaited in a sentence",
     ),
     (
-        "crates/cgs/src/terms.rs",
+        "crates/cgs/src/support/terms.rs",
         "only approved analyses",
         "words that people type for a budget",
     ),
     (
-        "crates/cgs/src/terms.rs",
+        "crates/cgs/src/support/terms.rs",
         "warning at ",
         "words that people type for a budget",
     ),
@@ -138,16 +138,16 @@ const ALLOWED: [(&str, &str, &str); 26] = [
         "serde_json has no code for numbers out of range",
     ),
     (
-        "apps/web-ui/src/judgement.rs",
+        "apps/web-ui/src/assessment.rs",
         "service certificate",
         "the name of a check",
     ),
     (
-        "apps/web-ui/src/propose/fields.rs",
+        "apps/web-ui/src/proposals/create/fields.rs",
         "why",
         "errors of key files end with commands for a terminal",
     ),
-    ("apps/web-ui/src/refusal.rs", "message", "the constitution throws texts"),
+    ("apps/web-ui/src/error_page.rs", "message", "the constitution throws texts"),
     (
         "apps/web-ui/src/service/warnings.rs",
         "private keys",
@@ -313,7 +313,7 @@ mod tests {
 
     #[test]
     fn only_product_code_is_read() {
-        assert!(is_product("apps/web-ui/src/refusal.rs"));
+        assert!(is_product("apps/web-ui/src/error_page.rs"));
         for name in [
             "apps/web-ui/src/page/tests.rs",
             "crates/cgs/tests/a.rs",

@@ -10,8 +10,8 @@ use workflows::results::ResultVerdict;
 
 use crate::{
     call::Call,
-    openings::OpenFile,
     reply::{Failure, Replied, Reply},
+    result_decryption::OpenFile,
     routes::{Route, routes},
 };
 

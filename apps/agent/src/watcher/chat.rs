@@ -109,7 +109,7 @@ fn open(title: &str, url: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::watcher::{awaited::Awaited, text::Notice};
+    use crate::watcher::{pending::Awaited, text::Notice};
 
     #[test]
     fn the_host_of_a_webhook_says_what_it_takes() {

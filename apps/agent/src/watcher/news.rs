@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use supervisor::Mutex;
 
-use super::awaited::{Report, Seen};
+use super::pending::{Report, Seen};
 use crate::home::Home;
 
 /// File with what each receiver has heard.

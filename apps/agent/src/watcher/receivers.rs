@@ -13,10 +13,10 @@ use supervisor::Mutex;
 use workflows::Phrase;
 
 use super::{
-    awaited::{Awaited, Report, Seen, key},
-    ends::ContractEnds,
+    contract_expiry::ContractEnds,
     mail::{Mail, MailError, secret_in},
     news::Hearings,
+    pending::{Awaited, Report, Seen, key},
     records::{ItemRecords, WEBHOOK},
     reminders::Reminders,
     text::{Message, Notice, Told},
@@ -397,7 +397,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::watcher::{awaited::HeldSignature, mail_server::MailServer};
+    use crate::watcher::{mail_server::MailServer, pending::HeldSignature};
 
     const URL: &str = "https://service.example";
 

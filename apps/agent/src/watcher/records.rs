@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use supervisor::Mutex;
 
-use super::awaited::Seen;
+use super::pending::Seen;
 use crate::home::Home;
 
 /// File with the records.

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use time::OffsetDateTime;
 use workflows::{Part, Phrase};
 
-use super::awaited::{Awaited, Report};
+use super::pending::{Awaited, Report};
 use crate::pages::{item_page, news_page};
 
 /// Most items that a chat lists, and most news.
@@ -406,7 +406,7 @@ mod tests {
     use client::{Action, Names};
 
     use super::*;
-    use crate::watcher::awaited::HeldSignature;
+    use crate::watcher::pending::HeldSignature;
 
     const DAY: i64 = 86_400;
 

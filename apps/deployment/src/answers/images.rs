@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::PROGRAM;
 use crate::{
     Release,
-    own::{EVIDENCE, Image},
+    standalone::{EVIDENCE, Image},
     template::digest,
 };
 

@@ -10,7 +10,7 @@ use crate::{
     INFRASTRUCTURE_VERSION,
     answers::{self, PROGRAM, ReleaseImages, containers, evidence_of, in_entry, template},
     finding::{Findings, TEMPLATE_PLACE, quote},
-    own::{Container, EVIDENCE, Image, Images, References, policy_of},
+    standalone::{Container, EVIDENCE, Image, Images, References, policy_of},
     template::{Group, digest},
 };
 

@@ -8,9 +8,9 @@ use crate::{
     check,
     composition::{self, LAUNCHER_PORT, Part, Setting, open_ports},
     finding::{Findings, TEMPLATE_PLACE, quote, quote_all, show},
-    own::is_own,
     sidecars::{RELEASE, SIDECARS, Sidecar, mount_path},
     specification::{Specification, Unusable, name_of},
+    standalone::is_own,
     template::{Container, Group, digest, fill, image_name, is_expression, unescape},
 };
 

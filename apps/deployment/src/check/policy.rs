@@ -249,7 +249,7 @@ fn judge_infrastructure(policy: &ContainerPolicy, findings: &mut Findings) {
 /// Compares the container policy of a template with another one for the same template: as `az confcom acipolicygen` prints it, as
 /// text or in base64, or in the template that this command has changed.
 ///
-/// More than the other policy allows is wrong. Less is what [`own::generate`](crate::own::generate) intends: it leaves out the
+/// More than the other policy allows is wrong. Less is what [`own::generate`](crate::standalone::generate) intends: it leaves out the
 /// variables that only Azure sets.
 ///
 /// # Errors

@@ -8,9 +8,9 @@ use crate::{
     container_policy::{ContainerPolicy, is_same},
     finding::{Findings, TEMPLATE_PLACE, quote},
     generate::compose,
-    order::{Generated, Order},
-    own::{self, Container, Images, References, SIDECAR, containers},
+    request::{Generated, Order},
     specification::Specification,
+    standalone::{self, Container, Images, References, SIDECAR, containers},
     template::{Group, digest, image_name, unescape},
     text::from_base64,
 };
@@ -219,7 +219,7 @@ pub(super) fn judge_images(
         infrastructure: infrastructure(policy).unwrap_or(images.infrastructure),
         ..*images
     };
-    let generated = match own::generate(&order, &images) {
+    let generated = match standalone::generate(&order, &images) {
         Ok(generated) => generated.container_policy,
         Err(why) => {
             findings.wrong(

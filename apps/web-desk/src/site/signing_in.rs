@@ -14,11 +14,11 @@ use tokio::{sync::Semaphore, time::timeout};
 
 use super::{Desk, SIGNED_OUT, listed_groups, silent, with_cookie};
 use crate::{
+    audit_log::{Entry, Event},
     http_client::Fault,
     pages::{LeavePage, Problem, mistake, show},
+    pending_approvals::{Fields, field},
     provider::{Callback, Leaving, SignedIn},
-    record::{Entry, Event},
-    requests::{Fields, field},
     roles::{Roles, doubts},
     session::{Session, forget_cookie},
 };

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use web_ui::Act;
 
 use super::{Browser, Stage, company::CLIENT};
-use crate::written::Written;
+use crate::saved_forms::Written;
 
 #[tokio::test]
 async fn false_tokens_open_nothing() {

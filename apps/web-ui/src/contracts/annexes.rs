@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use supervisor::Mutex;
 use workflows::{TextKind, title};
 
-use crate::{context::AT_ONCE, questions::described::is_for_questions};
+use crate::{context::AT_ONCE, questions::catalog::is_for_questions};
 
 /// A document that was agreed.
 #[derive(Debug, Clone)]

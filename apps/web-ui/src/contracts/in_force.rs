@@ -8,10 +8,10 @@ use workflows::CurrentText;
 
 use crate::{
     context::PageContext,
+    document_view,
+    error_page::Result,
     proposals::change::{self, Part},
-    reading::shown,
-    refusal::Result,
-    sheet,
+    read_marks::shown,
 };
 
 /// What holds under a contract.
@@ -87,7 +87,7 @@ impl InForce {
         ];
         for (title, before, now) in lists {
             if before != now {
-                parts.push(Part::new(title, "", sheet::changed_list(before, now)));
+                parts.push(Part::new(title, "", document_view::changed_list(before, now)));
             }
         }
         Ok(parts)

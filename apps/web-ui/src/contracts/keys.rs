@@ -11,9 +11,9 @@ use workflows::TextKind;
 use crate::{
     context::PageContext,
     drafts::TextPages as _,
+    error_page::Result,
     form::Files,
     page::{Frame, Section, lead_to, page_with},
-    refusal::Result,
     text::segment,
 };
 
@@ -100,7 +100,7 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: File
                  will no longer be able to decrypt data that was encrypted with the old key.";
             again(problem.into(), true, may_be_private_key)
         }
-        Err(why) => again(crate::refusal::words(&why), false, may_be_private_key),
+        Err(why) => again(crate::error_page::words(&why), false, may_be_private_key),
     }
 }
 

@@ -23,21 +23,21 @@ use super::{
     software, spending,
 };
 use crate::{
+    assessment::warning,
+    clean_rooms::{self, Parts},
     colleagues::Authors,
     context::PageContext,
+    document_view::Whole,
     drafts::{self, Discussions, Ended, Marked, TextPage as _, TextPages as _},
+    error_page::Result,
     findings,
-    judgement::warning,
     page::{Frame, Section, page, render},
     policy,
     proposals::change::Part,
-    questions::described,
-    refusal::Result,
-    rooms::{self, Parts},
+    questions::catalog,
     search::{Search, Selected},
-    sheet::Whole,
     signatures::Signature,
-    site::Site,
+    state::Site,
     tables, terms,
     text::{list, name},
 };
@@ -164,7 +164,7 @@ pub(super) async fn show(
         service.policy_status(&id),
         service.deployment_spec(&id),
         service.secrets(&id),
-        rooms::parts(&visit, &id)
+        clean_rooms::parts(&visit, &id)
     );
     let now = match now {
         Err(why) => return drafts::show_removed(TextKind::Contract, &visit, &id, why).await,
@@ -237,7 +237,7 @@ pub(super) async fn show(
         deployment,
         secrets: SecretRow::first(&secrets, &visit.names),
         all_secrets: secrets.len(),
-        is_member: crate::propose::require_membership(&visit).is_ok(),
+        is_member: crate::proposals::create::require_membership(&visit).is_ok(),
         stored,
         note_for_pods: note_for_pods(&visit, &id, stored).await,
         discussions,
@@ -260,7 +260,7 @@ impl ContractPage<'_> {
 async fn terms_html(now: &CurrentText, status: Option<&TermsStatus>, visit: &PageContext) -> Result<Safe<String>> {
     let tables = if status.is_some_and(|status| !status.budgets.is_empty()) {
         // A reader who cannot list the tables still gets the general note about units.
-        described::tables(visit.service(), &now.id).await.unwrap_or_default()
+        catalog::tables(visit.service(), &now.id).await.unwrap_or_default()
     } else {
         Vec::new()
     };

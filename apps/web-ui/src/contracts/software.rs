@@ -3,7 +3,7 @@
 use askama::{Template, filters::Safe};
 use client::{ClientError, Service, SoftwareStatus};
 
-use crate::{page::render, refusal::Result};
+use crate::{error_page::Result, page::render};
 
 /// Most releases on the page of a contract. `cgs software list` has all.
 const MAX_RELEASES: usize = 5;

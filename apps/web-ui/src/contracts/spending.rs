@@ -4,8 +4,8 @@ use askama::{Template, filters::Safe};
 use client::{Charge, ClientError, Service, TermsStatus};
 
 use crate::{
+    error_page::Result,
     page::render,
-    refusal::Result,
     text::{escape, moment, parse, phrase},
 };
 

@@ -16,11 +16,11 @@ use super::TextPages as _;
 use crate::{
     colleagues::Authors,
     context::{AT_ONCE, PageContext},
+    document_view::clause_id,
+    error_page::{Refusal, Result},
     form::Form,
     page::lead_to,
-    reading::shown,
-    refusal::{Refusal, Result},
-    sheet::clause_id,
+    read_marks::shown,
     text::list,
 };
 

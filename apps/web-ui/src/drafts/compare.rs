@@ -10,9 +10,9 @@ use super::{TextPage as _, removed};
 use crate::{
     colleagues::Authors,
     context::PageContext,
+    document_view::{self, TimeLimit},
+    error_page::{Refusal, Result},
     page::{Frame, Section, page},
-    refusal::{Refusal, Result},
-    sheet::{self, TimeLimit},
     text::plain,
 };
 
@@ -124,9 +124,9 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
     // Of a sealed text, the service keeps only the latest version.
     let is_sealed = now.seal != Seal::None;
     let sides = if is_sealed {
-        sheet::document(&now.data)
+        document_view::document(&now.data)
     } else {
-        sheet::sides((&left.label(), &one), (&right.label(), &other), TimeLimit::new())
+        document_view::sides((&left.label(), &one), (&right.label(), &other), TimeLimit::new())
     };
     Ok(page(&DraftsComparePage {
         frame: visit.frame(Section::Contracts),

@@ -16,9 +16,9 @@ use super::{
 use crate::{
     colleagues::Authors,
     context::PageContext,
+    document_view::{self, TimeLimit},
+    error_page::{Refusal, Result},
     page::{Frame, Section, page_with},
-    refusal::{Refusal, Result},
-    sheet::{self, TimeLimit},
     text::MAX_NAMED,
 };
 
@@ -180,7 +180,7 @@ async fn shown(visit: &PageContext, found: &Disagreement, fields: &MergeFields, 
             ..EditedText::default()
         },
         theirs: (&theirs.version, kept(&theirs.data)),
-        sides: sheet::sides((&their_name, &theirs.data), ("Yours (unsaved)", &mine.data), limit),
+        sides: document_view::sides((&their_name, &theirs.data), ("Yours (unsaved)", &mine.data), limit),
     };
     page_with(StatusCode::CONFLICT, &asking)
 }
@@ -202,7 +202,7 @@ impl Place {
             _ => format!("Conflict {number}"),
         };
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let changed = |after: &Option<String>| sheet::words(&text(before), &text(after), limit);
+        let changed = |after: &Option<String>| document_view::words(&text(before), &text(after), limit);
         let both = || [text(theirs), text(mine)].join(if gap.is_empty() { "\n" } else { gap });
         let proposed = if before.is_none() {
             ("Keep both", both())

@@ -14,9 +14,9 @@ use super::{
 use crate::{
     Act,
     context::PageContext,
-    person,
-    refusal::Result,
-    sheet::{Beside, clause_id},
+    document_view::{Beside, clause_id},
+    error_page::Result,
+    user,
 };
 
 /// Number of characters after which the name of a clause in a list ends, with the present word.
@@ -119,8 +119,8 @@ impl Discussions {
         }
         let mut all = listed(&now.id, visit.service()).await?;
         let is_open = now.state != ContractState::Accepted;
-        let is_member = crate::propose::require_membership(visit).is_ok();
-        let may_write = is_member && is_open && person::may(Act::Draft);
+        let is_member = crate::proposals::create::require_membership(visit).is_ok();
+        let may_write = is_member && is_open && user::may(Act::Draft);
         if all.is_empty() && !may_write {
             return Ok(Self::default());
         }

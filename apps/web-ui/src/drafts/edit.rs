@@ -16,10 +16,10 @@ use super::{
 };
 use crate::{
     context::PageContext,
+    error_page::{Refusal, Result},
     form::check_seen,
     page::{Frame, Section, lead_to},
     proposals::change,
-    refusal::{Refusal, Result},
     text::segment,
 };
 
@@ -108,7 +108,7 @@ async fn finish(kind: TextKind, visit: &PageContext, id: &str, edit: &EditedText
                 "The draft was removed while you were editing it. Copy your text from below and create a new draft.";
             shown(visit, kind, id, edit, Some(why))
         }
-        Err(why) => shown(visit, kind, id, edit, Some(&crate::refusal::words(&why))),
+        Err(why) => shown(visit, kind, id, edit, Some(&crate::error_page::words(&why))),
     })
 }
 

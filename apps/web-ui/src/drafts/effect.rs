@@ -3,7 +3,7 @@
 use askama::filters::Safe;
 use serde_json::Value;
 
-use crate::sheet::{self, Difference, TimeLimit};
+use crate::document_view::{self, Difference, TimeLimit};
 
 /// Smallest text in which many changes are a warning, in clauses.
 const MIN_CLAUSES: usize = 5;
@@ -25,7 +25,7 @@ pub(super) struct Effect {
 impl Effect {
     /// Compares the present text with the one that would be saved.
     pub(super) fn new(before: &Value, after: &Value) -> Self {
-        let difference = sheet::difference(Some(before), Some(after), TimeLimit::new());
+        let difference = document_view::difference(Some(before), Some(after), TimeLimit::new());
         let Difference {
             changes,
             total,

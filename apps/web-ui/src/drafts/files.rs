@@ -19,10 +19,9 @@ use super::{
 };
 use crate::{
     context::PageContext,
+    error_page::{Refusal, Result},
     form::Files,
-    page,
-    refusal::{Refusal, Result},
-    word,
+    page, word,
 };
 
 /// Longest file that is taken, in bytes.
@@ -52,7 +51,7 @@ pub(super) async fn download(kind: TextKind, visit: PageContext, id: String, for
             (written.map_err(failed)?, word::DOCX)
         }
         "txt" => (text.into_bytes(), "text/plain; charset=utf-8"),
-        _ => return Err(crate::refusal::no_such_page().await),
+        _ => return Err(crate::error_page::no_such_page().await),
     };
     let disposition = format!("attachment; filename=\"{}-{}.{form}\"", plain_name(&id), now.version);
     Ok(page::download(media, disposition, content))

@@ -7,13 +7,13 @@ use workflows::{CurrentText, Seal};
 
 use crate::{
     context::PageContext,
+    document_view::{Beside, Since, Whole},
+    error_page::Result,
     proposals::change,
-    reading::{
+    read_marks::{
         self, Decided, LastRead,
         sealed::{SealedClauses, Unread},
     },
-    refusal::Result,
-    sheet::{Beside, Since, Whole},
     signatures::Signature,
 };
 
@@ -53,7 +53,7 @@ impl Marked {
             return Ok(Self::default());
         }
         let service = visit.service();
-        let past = reading::past(now.draft(), service).await?;
+        let past = read_marks::past(now.draft(), service).await?;
         let ended = past
             .ended()
             .filter(|_| now.state == ContractState::Draft)

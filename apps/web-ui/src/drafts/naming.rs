@@ -3,7 +3,7 @@
 use client::{ClientError, Service};
 use workflows::TextKind;
 
-use crate::sheet::language;
+use crate::document_view::language;
 
 /// Longest name that is made from a title, in characters.
 const MAX_CHARS: usize = 48;

@@ -20,8 +20,8 @@ use super::{
 };
 use crate::{
     context::PageContext,
+    error_page::Result,
     page::{Frame, Section, lead_to},
-    refusal::Result,
 };
 
 /// Fields of a new draft.
@@ -249,7 +249,7 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
             );
             Ok(shown(&visit, &new, &fields, Some(&why)))
         }
-        Err(why) => Ok(shown(&visit, &new, &fields, Some(&crate::refusal::words(&why)))),
+        Err(why) => Ok(shown(&visit, &new, &fields, Some(&crate::error_page::words(&why)))),
     }
 }
 

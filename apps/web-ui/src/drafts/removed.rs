@@ -8,10 +8,10 @@ use crate::{
     Act,
     colleagues::Authors,
     context::PageContext,
+    document_view,
+    error_page::Result,
     page::{Frame, Section, page},
-    person,
-    refusal::Result,
-    sheet,
+    user,
 };
 
 /// Most pages of the log that are read for the removal.
@@ -84,8 +84,8 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
         author: named(&written),
         text: sealed_commitment(&last.data)
             .is_none()
-            .then(|| sheet::document(&last.data)),
-        may_write: crate::propose::require_membership(visit).is_ok() && person::may(Act::Draft),
+            .then(|| document_view::document(&last.data)),
+        may_write: crate::proposals::create::require_membership(visit).is_ok() && user::may(Act::Draft),
         last: &last,
     }))
 }

@@ -18,9 +18,9 @@ use super::{
 };
 use crate::{
     context::PageContext,
+    error_page::{Refusal, Result},
     page::{Frame, Section, lead_to},
     proposals::change,
-    refusal::{Refusal, Result},
 };
 
 #[derive(Template)]
@@ -149,7 +149,7 @@ pub(super) async fn save(
             &id,
             &fields,
             has_parties,
-            (None, Some(&crate::refusal::words(&why))),
+            (None, Some(&crate::error_page::words(&why))),
         )),
     }
 }

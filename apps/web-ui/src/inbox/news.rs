@@ -6,8 +6,8 @@ use futures_util::future::join_all;
 use serde_json::Value;
 
 use crate::{
-    reading::shown,
-    site::Site,
+    read_marks::shown,
+    state::Site,
     text::{escape, last_day_in_words, name, phrase},
 };
 

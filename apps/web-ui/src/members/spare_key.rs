@@ -8,10 +8,10 @@ use serde::Deserialize;
 
 use crate::{
     context::PageContext,
+    error_page::{Refusal, Result},
     form::{Form, Nothing},
     page::lead_to,
-    refusal::{Refusal, Result},
-    site::UnnamedKey,
+    state::UnnamedKey,
     text::file_name,
 };
 

@@ -1,7 +1,7 @@
 //! The change that a proposal makes, as parts of a page: texts, terms and policies in words, then the other records.
 
-mod earlier;
 mod policies;
+mod previous;
 mod records;
 mod text;
 
@@ -14,11 +14,11 @@ use workflows::check::{Finding, Severity, check_actions};
 use super::details::ProposalDetails;
 use crate::{
     context::PageContext,
+    document_view::TimeLimit,
+    error_page::Result,
     findings,
-    propose::meaning,
-    reading::sealed::SealedClauses,
-    refusal::Result,
-    sheet::TimeLimit,
+    proposals::create::meaning,
+    read_marks::sealed::SealedClauses,
     terms::{Fact, facts, risks},
     text::{escape, phrase, segment},
 };
@@ -58,7 +58,7 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
     let names = &visit.names;
     let limit = TimeLimit::new();
     let (earlier, texts, policies, deployments, meaning, risks, warnings) = tokio::join!(
-        earlier::parts(details, visit, limit),
+        previous::parts(details, visit, limit),
         text::load(details, &visit.site, service),
         policies::load(details, service),
         deployments(details, service),

@@ -3,7 +3,7 @@
 use client::{Action, ClientError, Effect, LogEntry, Member, PersonalValue, PersonalValueState, Proposal, Write};
 
 use super::deciders::{self, Electorate};
-use crate::site::Site;
+use crate::state::Site;
 
 /// A proposal with its actions, votes and effect.
 #[derive(Debug)]

@@ -7,18 +7,18 @@ use http::StatusCode;
 use serde_json::Value;
 
 use super::{
-    answer::{AnswerForm, Draft, GivenAnswer, Vote, problem},
     change::{self, Part, address},
     details::ProposalDetails,
     outlook::lead,
+    vote_form::{AnswerForm, Draft, GivenAnswer, Vote, problem},
 };
 use crate::{
     context::PageContext,
+    document_view,
+    error_page::{Refusal, Result},
     form::{self, Form, Nothing},
     page::{Frame, Section, lead_to, page_with},
     proposals,
-    refusal::{Refusal, Result},
-    sheet,
     text::{name, phrase},
 };
 
@@ -64,7 +64,7 @@ async fn render(visit: &PageContext, details: &ProposalDetails, draft: &Draft) -
     let parts = change::parts(details, visit).await?;
     change::note_shown(details, &parts, visit);
     let actions: Vec<Value> = details.actions.iter().map(|action| serde_json::json!(action)).collect();
-    let signed = sheet::document(&Value::Array(actions));
+    let signed = document_view::document(&Value::Array(actions));
     let page = ProposalsShowPage {
         frame: visit.frame(Section::Inbox),
         address: address(&details.proposal.id),
@@ -124,7 +124,7 @@ pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given)
         if now.is_ok_and(|now| has_signed(&now)) {
             return Ok(lead_to(&address(&id)));
         }
-        return render(&visit, &details, &again(crate::refusal::words(&why))).await;
+        return render(&visit, &details, &again(crate::error_page::words(&why))).await;
     }
     visit.site.forget_rules();
     Ok(lead_to(&address(&id)))

@@ -8,8 +8,8 @@ use serde_json::Value;
 use tabular::Table;
 use workflows::answers::{SumBounds, clamping_warning, margin_of_error};
 
-use super::{analysis::Analysis, described::Described, tried};
-use crate::{TrialError, page::render, refusal::Result, site::Site};
+use super::{analysis::Analysis, catalog::Described, dry_run};
+use crate::{TrialError, error_page::Result, page::render, state::Site};
 
 /// The figures that all answers to an analysis share. A figure that depends on the asker's values is `None`.
 #[derive(Debug, Default, Deserialize)]
@@ -36,7 +36,7 @@ struct AccuracyFacts {
 
 /// Renders the accuracy of an analysis as entries of a description list.
 pub(super) async fn html(site: &Site, tables: &[Described], analysis: &Analysis) -> Result<Safe<String>> {
-    let response = tried::accuracy(site, tables, analysis).await;
+    let response = dry_run::accuracy(site, tables, analysis).await;
     Ok(Safe(render(&AccuracyFacts::new(tables, analysis, response.as_ref()))?))
 }
 

@@ -9,8 +9,8 @@ use super::ask_address;
 use crate::{
     context::PartContext,
     drafts::TextPages as _,
-    live::{self, Known},
-    refusal::Result,
+    error_page::Result,
+    polling::{self, Known},
     text::first_names,
 };
 
@@ -63,7 +63,7 @@ fn live_address(contract: &str, document: &str) -> String {
 /// # Errors
 /// Those of the service.
 pub(super) async fn html(context: &PartContext, contract: &str, document: &str) -> Result<Safe<String>> {
-    live::part(
+    polling::part(
         &live_address(contract, document),
         &Agreement::read(context, document).await?,
     )
@@ -75,7 +75,7 @@ pub(super) async fn follow(
     Path((contract, document)): Path<(String, String)>,
     Query(known): Query<Known>,
 ) -> Result {
-    live::answer(
+    polling::answer(
         &live_address(&contract, &document),
         &known,
         &Agreement::read(&context, &document).await?,

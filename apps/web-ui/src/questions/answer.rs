@@ -4,7 +4,7 @@ use askama::{Template, filters::Safe};
 use workflows::answers::{Answer, Counts};
 
 use super::analysis::number;
-use crate::{page::render, refusal::Result, text::csv_field};
+use crate::{error_page::Result, page::render, text::csv_field};
 
 /// Width of the chart in its own units.
 const WIDTH: i64 = 1000;

@@ -13,20 +13,20 @@ use workflows::TextKind;
 
 use super::{
     analysis::{Analysis, plain},
-    ask_address,
-    described::{self, Approved, Described},
-    gaps::Choices,
+    analysis_view, ask_address,
+    catalog::{self, Approved, Described},
+    parameters::Choices,
     progress::latest_first,
-    question_address, shown,
+    question_address,
 };
 use crate::{
     context::PageContext,
     drafts::TextPages as _,
+    error_page::Result,
     form::{Form, check_seen, seen},
     page::{Frame, Section, lead_to, page, page_with},
     proposals::people,
-    refusal::Result,
-    site::Site,
+    state::Site,
     text::{first_names, list, name},
 };
 
@@ -86,7 +86,7 @@ pub(super) async fn show(
     Path((contract, document)): Path<(String, String)>,
     Query(given): Query<BTreeMap<String, String>>,
 ) -> Result {
-    let approved = shown::approved(&visit, &contract, &document).await?;
+    let approved = analysis_view::approved(&visit, &contract, &document).await?;
     let given: Map<String, Value> = given.into_iter().map(|(name, value)| (name, value.into())).collect();
     let asked = AskPage::new(&visit, &contract, &approved, &given).await?;
     Ok(page(&asked))
@@ -124,13 +124,13 @@ impl<'a> AskPage<'a> {
         let (all, consent, tables) = tokio::join!(
             service.contract_consent(contract),
             service.document_consent(contract, document),
-            described::tables(service, contract)
+            catalog::tables(service, contract)
         );
         let consent = consent?;
         let me = visit.session.member_id();
         let has_stopped = |id: &str| consent.disabled_by.iter().any(|one| one == id);
-        let budgets = shown::budgets(visit, contract).await?;
-        let reviewers = shown::reviewers(visit, contract).await?;
+        let budgets = analysis_view::budgets(visit, contract).await?;
+        let reviewers = analysis_view::reviewers(visit, contract).await?;
         let reviewers: Vec<String> = reviewers.iter().map(|id| visit.names.of(id).to_owned()).collect();
         let left = budgets.answers_left(analysis);
         let is_asker = |ids: &&Vec<String>| me.is_some_and(|me| ids.iter().any(|id| id == me));
@@ -219,7 +219,7 @@ pub(super) async fn ask(
     Path((contract, document)): Path<(String, String)>,
     Form(fields): Form<Vec<(String, String)>>,
 ) -> Result {
-    let approved = shown::approved(&visit, &contract, &document).await?;
+    let approved = analysis_view::approved(&visit, &contract, &document).await?;
     let analysis = &approved.analysis;
     let fields = Choices(fields);
     check_seen("The analysis", fields.one("seen"), analysis)?;
@@ -257,10 +257,10 @@ pub(super) async fn ask(
                 Ok(_) => return Ok(lead_to(&question_address(&contract, &id))),
                 // Whether it has taken effect is not known, or somebody has to do something first.
                 Err(why) if why.status() >= 500 || why.code().is_none() => return Err(why.into()),
-                Err(why) => crate::refusal::words(&why),
+                Err(why) => crate::error_page::words(&why),
             }
         }
-        Err(why) => crate::judgement::sentence(&why),
+        Err(why) => crate::assessment::sentence(&why),
     };
     let refused = AskPage {
         problem: Some(problem),

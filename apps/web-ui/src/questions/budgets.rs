@@ -6,8 +6,8 @@ use askama::{Template, filters::Safe};
 use client::{BudgetStatus, Names, Question, QuestionState};
 use strict_input::amount::Amount;
 
-use super::{analysis::Analysis, described::Approved};
-use crate::{page::render, refusal::Result};
+use super::{analysis::Analysis, catalog::Approved};
+use crate::{error_page::Result, page::render};
 
 /// Width of a ruler in its own units.
 const WIDTH: u64 = 1000;

@@ -11,19 +11,22 @@ use workflows::TextKind;
 
 use super::{
     analysis::{Analysis, ValueRange},
+    analysis_view,
     budgets::decimal,
-    composing::{USUAL_AMOUNT, USUAL_SMALLEST, chosen_tables, compose},
-    described::{self, Described},
-    gaps::{ASKER, Choice, Choices, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS, Source, input, round_width, select},
-    new_address, shown,
-    tried::{Tried, try_out},
+    catalog::{self, Described},
+    compose::{USUAL_AMOUNT, USUAL_SMALLEST, chosen_tables, compose},
+    dry_run::{Tried, try_out},
+    new_address,
+    parameters::{
+        ASKER, Choice, Choices, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS, Source, input, round_width, select,
+    },
 };
 use crate::{
     context::PageContext,
     drafts::{TextPages as _, free_name},
+    error_page::{Refusal, Result},
     form::Form,
     page::{Frame, Section, lead_to, page},
-    refusal::{Refusal, Result},
     text::first_names,
 };
 
@@ -132,7 +135,7 @@ pub(super) async fn show(
 ) -> Result {
     let service = visit.service();
     let choices = Choices::of_query(chosen);
-    let tables = described::tables(service, &contract).await?;
+    let tables = catalog::tables(service, &contract).await?;
     let back = TextKind::Contract.address(&contract);
     if tables.is_empty() {
         let why = "An analysis needs at least one table. Parties can add tables on the contract page.";
@@ -177,7 +180,7 @@ impl Made {
         let service = visit.service();
         let title = title(analysis);
         let (shown, name, approvers) = tokio::join!(
-            shown::html(visit, contract, analysis),
+            analysis_view::html(visit, contract, analysis),
             free_name(TextKind::UserDocument, &title, &title, service),
             service.usual_approvers(contract, &data)
         );
@@ -193,7 +196,7 @@ impl Made {
             name: name?,
             decides: approvers.iter().any(|one| is_me(&one.id)),
             others: first_names(&others, "/ui/members"),
-            is_for_several: crate::person::present().is_some(),
+            is_for_several: crate::user::present().is_some(),
         })
     }
 }
@@ -414,7 +417,7 @@ pub(super) struct NewAnalysis {
 
 /// Proposes an analysis to its approvers, and accepts it for the member if that is one of them.
 pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Form(new): Form<NewAnalysis>) -> Result {
-    if crate::person::present().is_some() {
+    if crate::user::present().is_some() {
         let why = "Save the analysis as a draft first, so that a colleague can review it before it is signed.";
         return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was signed.", why));
     }
@@ -481,7 +484,7 @@ async fn write(service: &client::Service, contract: &str, name: &str, data: &Val
 /// Returns the data of a new document; `None` if it was proposed already, by a form that was sent twice.
 async fn checked(visit: &PageContext, contract: &str, new: &NewAnalysis) -> Result<Option<Value>> {
     let service = visit.service();
-    let analysis = shown::parse(&new.analysis)?;
+    let analysis = analysis_view::parse(&new.analysis)?;
     let data = json!({ "analysis": analysis });
     let name = new.name.trim();
     match service.user_document(name).await {
@@ -495,7 +498,7 @@ async fn checked(visit: &PageContext, contract: &str, new: &NewAnalysis) -> Resu
         Ok(_) | Err(ClientError::Refused { status: 404, .. }) => {}
         Err(why) => return Err(why.into()),
     }
-    let tables = described::tables(service, contract).await?;
+    let tables = catalog::tables(service, contract).await?;
     // Once it is accepted, its text never changes.
     match try_out(&visit.site, &tables, &analysis, &analysis.usual_values()).await {
         Tried::Refused(mistake) => {

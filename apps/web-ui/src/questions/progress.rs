@@ -12,15 +12,15 @@ use workflows::{TextKind, answers::why_not_begun};
 use super::{
     analysis::{Analysis, plain},
     ask_address,
-    described::Approved,
+    catalog::Approved,
     question_address,
 };
 use crate::{
     context::{ContractContext, PageContext, PartContext},
     drafts::TextPages as _,
-    live::{self, Known},
+    error_page::{Refusal, Result},
     page::{Frame, Section, lead_to, page},
-    refusal::{Refusal, Result},
+    polling::{self, Known},
     text::{list, name, parse, segment},
 };
 
@@ -160,8 +160,8 @@ async fn is_consent_withdrawn(service: &Service, contract: &str, question: &Ques
     let (to_contract, to_analysis, approved, tables) = tokio::try_join!(
         service.contract_consent(contract),
         service.document_consent(contract, &question.analysis),
-        super::described::analyses(service, contract),
-        super::described::tables(service, contract)
+        super::catalog::analyses(service, contract),
+        super::catalog::tables(service, contract)
     )?;
     let analysis = approved.iter().find(|one| one.document == question.analysis);
     let names = analysis.map(|one| one.analysis.source().tables_of_question(&question.parameters));
@@ -184,7 +184,7 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
     if question.state == QuestionState::Answered {
         return Ok(lead_to(&result_address(&contract, &id)));
     }
-    let approved = super::described::analyses(visit.service(), &contract).await?;
+    let approved = super::catalog::analyses(visit.service(), &contract).await?;
     let analysis = approved.iter().find(|one| one.document == question.analysis);
     let words = analysis.map(|one| one.analysis.words(&question.parameters));
     Ok(page(&QuestionPage {
@@ -195,7 +195,7 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
         sentence: sentence(&question, analysis.map(|one| &one.analysis)),
         asker: visit.names.of(&question.by),
         time: parse(&question.time),
-        progress: live::part(
+        progress: polling::part(
             &live_address(&contract, &id),
             &Progress::read(&visit, &contract, &question).await?,
         )?,
@@ -214,7 +214,7 @@ pub(super) async fn follow(
         let address = address.unwrap_or_else(|_| HeaderValue::from_static("/ui"));
         return Ok((StatusCode::OK, [(HeaderName::from_static("hx-redirect"), address)]).into_response());
     }
-    live::answer(
+    polling::answer(
         &live_address(&contract, &id),
         &known,
         &Progress::read(&context, &contract, &question).await?,
@@ -259,10 +259,7 @@ pub(crate) struct Answered {
 /// Those of the service.
 pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) -> Result<Option<Answered>> {
     let service = context.service();
-    let (questions, approved) = tokio::join!(
-        service.questions(contract),
-        super::described::analyses(service, contract)
-    );
+    let (questions, approved) = tokio::join!(service.questions(contract), super::catalog::analyses(service, contract));
     let Some(question) = questions?.into_iter().find(|question| question.id == id) else {
         return Ok(None);
     };

@@ -14,12 +14,13 @@ use super::{
 };
 use crate::{
     context::PartContext,
+    error_page::{Refusal, Result},
     form::{Form, Nothing},
     page::{download, lead_to},
-    person, questions,
-    refusal::{Refusal, Result},
-    site::Site,
+    questions,
+    state::Site,
     text::attachment,
+    user,
 };
 
 /// Most answers in memory. Each has at most 64 KiB.
@@ -62,7 +63,7 @@ impl OpenedAnswers {
     /// Returns the answer if the reader has opened it, and may still open it. The service omits the description of a result while
     /// consent to its analysis or to one of its tables is withdrawn.
     pub(super) fn get(&self, result: &CleanRoomResult) -> Option<Arc<Answer>> {
-        if result.state == ResultState::Rejected || result.description.is_none() || !person::may(crate::Act::Prepare) {
+        if result.state == ResultState::Rejected || result.description.is_none() || !user::may(crate::Act::Prepare) {
             return None;
         }
         let person = reader();
@@ -75,7 +76,7 @@ impl OpenedAnswers {
 }
 
 fn reader() -> String {
-    person::present().map(|person| person.id.clone()).unwrap_or_default()
+    user::present().map(|person| person.id.clone()).unwrap_or_default()
 }
 
 /// Opens an answer, and shows it on its page.

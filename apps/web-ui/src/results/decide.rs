@@ -13,11 +13,11 @@ use workflows::results::ResultVerdict;
 use super::{ShownResult, open::MAX_FILE_BYTES};
 use crate::{
     context::{ContractContext, PageContext, PartContext},
+    error_page::Result,
     form::Form,
-    live::{self, Known},
     page::{Frame, Section, lead_to, page, page_with, render},
+    polling::{self, Known},
     questions::{self, Answered, answered},
-    refusal::Result,
     text::segment,
 };
 
@@ -69,7 +69,7 @@ struct OneResultPage<'a> {
 impl<'a> Answers<'a> {
     pub(super) fn new(view: ContractContext<'a>, shown: &'a ShownResult) -> Result<Self> {
         let address = address(view.contract, &shown.result.id);
-        let decided = live::part(
+        let decided = polling::part(
             &live_address(&address, &shown.choices()),
             &DecidedResult { shown, changed: None },
         )?;
@@ -183,7 +183,7 @@ pub(super) async fn follow(
         // The reader has typed nothing that could be lost.
         return Ok((StatusCode::OK, [("hx-refresh", "true")]).into_response());
     }
-    live::answer(
+    polling::answer(
         &live_address(&address, &choices),
         &known,
         &DecidedResult { shown: &shown, changed },

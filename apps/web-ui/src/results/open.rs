@@ -18,10 +18,10 @@ use workflows::results::note_read;
 
 use super::size;
 use crate::{
+    error_page::{Refusal, Result},
     form::check_token,
     page::download,
-    refusal::{Refusal, Result},
-    site::Site,
+    state::Site,
     text::attachment,
 };
 

@@ -11,7 +11,7 @@ use super::{
     Delegation, Settings,
     machines::{Issuers, Machine, MachineState},
 };
-use crate::{context::PageContext, judgement::sentence};
+use crate::{assessment::sentence, context::PageContext};
 
 /// Matters that need a member, the most urgent first. Each says what follows if nobody cares, and leads to the page or part where it can
 /// be changed.

@@ -16,12 +16,12 @@ use supervisor::Mutex;
 
 use super::{frame, is_active, key, session};
 use crate::{
+    assessment::{self, Alone, Check, Judgement},
+    document_view::{self, TimeLimit},
+    error_page::{Refusal, Result},
     form::{Files, Form, Nothing, check_seen, seen},
-    judgement::{self, Alone, Check, Judgement},
     page::{Frame, lead_to, page},
-    refusal::{Refusal, Result},
-    sheet::{self, TimeLimit},
-    site::Site,
+    state::Site,
 };
 
 /// The service, as it was judged.
@@ -100,7 +100,7 @@ pub(super) async fn judged(State(site): State<Site>, Extension(cases): Extension
     let shipped = Value::from(sandbox::DEFAULT_CONSTITUTION);
     let rules = (assessment.constitution != sandbox::DEFAULT_CONSTITUTION).then(|| {
         let proposed = Value::from(assessment.constitution.as_str());
-        sheet::difference(Some(&shipped), Some(&proposed), TimeLimit::new()).changed
+        document_view::difference(Some(&shipped), Some(&proposed), TimeLimit::new()).changed
     });
     Ok(page(&JudgedPage {
         frame,
@@ -109,13 +109,13 @@ pub(super) async fn judged(State(site): State<Site>, Extension(cases): Extension
         file,
         at: case.at,
         judgement: if is_invited {
-            judgement::of_invitation(assessment)
+            assessment::of_invitation(assessment)
         } else {
-            judgement::of_service(assessment)
+            assessment::of_service(assessment)
         },
-        checks: judgement::checks(assessment),
-        alone: judgement::alone(&assessment.powers),
-        deciders: judgement::deciders(&assessment.members),
+        checks: assessment::checks(assessment),
+        alone: assessment::alone(&assessment.powers),
+        deciders: assessment::deciders(&assessment.members),
         rules,
         condition: condition(assessment),
         is_member: is_active(&assessment.members, &key),
@@ -129,7 +129,7 @@ pub(super) async fn judged(State(site): State<Site>, Extension(cases): Extension
 fn condition(assessment: &Assessment) -> Option<&'static str> {
     match assessment.verdict() {
         Verdict::Verified => Some(""),
-        Verdict::NotVerifiable if assessment.judged.platform == judgement::VIRTUAL => {
+        Verdict::NotVerifiable if assessment.judged.platform == assessment::VIRTUAL => {
             Some("We will use this service for testing only and will not provide real data.")
         }
         Verdict::NotVerifiable => {

@@ -6,7 +6,7 @@ use client::{Precondition, with_precondition};
 use serde::Deserialize;
 
 use super::{Found, table_address};
-use crate::{context::PageContext, form::Form, page::lead_to, refusal::Result};
+use crate::{context::PageContext, error_page::Result, form::Form, page::lead_to};
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ConsentFields {

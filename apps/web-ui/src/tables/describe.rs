@@ -18,20 +18,18 @@ use super::{
     fields::{Kind, TableFields},
     new_address,
     problem::Problem,
-    sign,
-    sign::{TableName, VersionKey},
+    sign::{self, TableName, VersionKey},
     store::{Store, Version},
-    table_address,
-    waiting::{LEAVE_OUT, WaitingFile, WaitingFiles, of_disk},
-    words,
+    summary, table_address,
+    uploads::{LEAVE_OUT, WaitingFile, WaitingFiles, of_disk},
 };
 use crate::{
     context::PageContext,
     drafts::TextPages as _,
+    error_page::{Refusal, Result, words as words_of},
     form::{Form, seen},
     page::{Frame, Section, lead_to, page},
-    refusal::{Refusal, Result, words as words_of},
-    site::Site,
+    state::Site,
     text::{count, escape, list, name},
 };
 
@@ -71,9 +69,9 @@ impl Sheet {
     fn new(table: &Table, doubts: Vec<String>) -> Self {
         let document = table.to_document();
         Self {
-            people: words::people(table),
-            columns: words::columns(table),
-            made_up: words::made_up(table),
+            people: summary::people(table),
+            columns: summary::columns(table),
+            made_up: summary::made_up(table),
             seen: seen(&document),
             doubts,
             document: serde_json::to_string_pretty(&document).unwrap_or_default(),
@@ -193,7 +191,7 @@ impl<'a> Described<'a> {
         file: &str,
         form: &[(String, String)],
     ) -> Result<Self> {
-        crate::propose::require_membership(visit)?;
+        crate::proposals::create::require_membership(visit)?;
         let file = files.get(contract, file)?;
         let guess = guessed(&file, TableFields::chosen_person(form)).await?;
         let budgets = own_budgets(visit, contract).await?;

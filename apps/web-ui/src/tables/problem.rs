@@ -4,9 +4,9 @@ use std::io;
 
 use tabular::{FileError, Misfit, Misfits, Reason, Warning};
 
-use super::waiting::of_disk;
+use super::uploads::of_disk;
 use crate::{
-    refusal::Refusal,
+    error_page::Refusal,
     text::{count, list},
 };
 

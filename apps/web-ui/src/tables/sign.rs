@@ -68,7 +68,7 @@ pub(super) async fn sign(
 pub(super) async fn replace(of: &TableName, key: &VersionKey, service: &Service) -> client::Result<()> {
     key.store(&of.contract, &of.name, service).await?;
     // On a desk, consent needs another role and possibly two people, so it has a form of its own.
-    if crate::person::present().is_some() {
+    if crate::user::present().is_some() {
         return Ok(());
     }
     allow(&of.contract, &of.name, service).await

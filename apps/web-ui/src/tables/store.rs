@@ -20,7 +20,7 @@ use crypto::{
 };
 use tabular::{FileError, Table, Warning, convert, convert_leaving_out};
 
-use super::waiting::WaitingFile;
+use super::uploads::WaitingFile;
 
 /// End of the names of encrypted files.
 const END: &str = ".age";
@@ -177,7 +177,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::tables::waiting::tests::waiting;
+    use crate::tables::uploads::tests::waiting;
 
     fn table() -> Table {
         let document = json!({"table": {

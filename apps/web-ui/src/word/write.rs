@@ -11,7 +11,7 @@ use super::{
     document,
     roles::{KINDS, Kind, Mark, NEXT_LINE, Role},
 };
-use crate::table;
+use crate::text_table;
 
 const HEAD: &str = r#"<?xml version="1.0" encoding="UTF-8" standalone="yes"?>"#;
 
@@ -152,7 +152,7 @@ fn role(lines: &[&str], is_next_line: bool, headlines: &HashMap<&str, Kind>) -> 
 
 /// Returns the cells of a block that is a table.
 fn rows(block: &str) -> Option<Vec<Vec<&str>>> {
-    let rows: Vec<Vec<&str>> = block.split('\n').map(table::cells).collect::<Option<_>>()?;
+    let rows: Vec<Vec<&str>> = block.split('\n').map(text_table::cells).collect::<Option<_>>()?;
     let columns = rows.first()?.len();
     rows.iter().all(|row| row.len() == columns).then_some(rows)
 }

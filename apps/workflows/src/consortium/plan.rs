@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 
 use super::{
     Consortium, Decision, Present, WantedIssuer, WantedMember,
-    present::{KnownProposal, OPTIONS},
+    current_state::{KnownProposal, OPTIONS},
     same,
 };
 use crate::{CurrentText, check::Finding};

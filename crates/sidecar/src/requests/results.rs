@@ -18,7 +18,7 @@ use crate::{
     CleanRoom, Committed, Result, Secret, SidecarError,
     link::Retry,
     path::{query, segment},
-    unanswered::REPEATABLE,
+    pending_retries::REPEATABLE,
 };
 
 /// Length of a key, in bytes.

@@ -18,9 +18,9 @@ use super::{
 };
 use crate::{
     evidence,
+    idempotency::LAST_REPORTS,
     option_status::require_consent,
     records::{CHARGES, RELEASES, add_some, invalid},
-    repeats::LAST_REPORTS,
     results::RecordedStep,
     software::ProvenSoftware,
     terms::{self, CountedRelease, LimitedKind, Lineage, Moment},

@@ -6,10 +6,11 @@ use protocol::tables::ISSUER_FAILURES;
 use serde_json::{Value, json};
 
 use crate::{
-    leaving, proposals,
+    proposals,
     records::{self, CONSTITUTION},
     software,
     terms::{self, Terms},
+    unconfirmed_members,
 };
 
 /// Seconds by which the date of a request may be ahead of the node's clock.
@@ -39,10 +40,15 @@ pub(super) fn of_member(tx: &mut Tx, me: &str, clock: u64) -> Result<Vec<Value>>
 /// Returns an item if the member's data is held back until it confirms: it has accepted a rollback, or a recovered service was opened
 /// without it.
 fn absence(tx: &mut Tx, me: &str) -> Option<Value> {
-    if leaving::accepted_rollback(tx).iter().any(|member| member == me) {
+    if unconfirmed_members::accepted_rollback(tx)
+        .iter()
+        .any(|member| member == me)
+    {
         return Some(json!({ "kind": "rollback", "id": me }));
     }
-    let is_absent = leaving::absent_since_recovery(tx).iter().any(|member| member == me);
+    let is_absent = unconfirmed_members::absent_since_recovery(tx)
+        .iter()
+        .any(|member| member == me);
     is_absent.then(|| json!({ "kind": "recovery", "id": me }))
 }
 
@@ -117,7 +123,7 @@ mod tests {
     fn d57_an_accepted_rollback_holds_back_the_data_of_current_members_only() {
         let mut tx = world();
         let refusal = |tx: &mut Tx, owner: &str| {
-            let obstacle = leaving::obstacle(tx, "Secret 'key'", |member| member == owner).unwrap();
+            let obstacle = unconfirmed_members::obstacle(tx, "Secret 'key'", |member| member == owner).unwrap();
             obstacle.map(|why| why.code)
         };
         for member in ["active", "removed"] {

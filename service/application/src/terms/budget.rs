@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     attested::matching::NEXT_POLICIES,
+    idempotency::{self, Effect},
     records::{self, JsonFields, RELEASES},
-    repeats::{self, Effect},
     uptime::{Instant, Uptime},
 };
 
@@ -91,7 +91,7 @@ pub(crate) fn charge(
     };
     let request = request.filter(|_| is_limited);
     if let Some(request) = request
-        && repeats::find_earlier(tx, Effect::Release, contract, request, &now)?.is_some()
+        && idempotency::find_earlier(tx, Effect::Release, contract, request, &now)?.is_some()
     {
         return Ok(CountedRelease {
             is_repeat: true,
@@ -112,7 +112,7 @@ pub(crate) fn charge(
         tx.put(BUDGETS, key, to_js_text(&spent.record(limit)));
     }
     if let Some(request) = request {
-        repeats::remember(tx, Effect::Release, contract, request, &now);
+        idempotency::remember(tx, Effect::Release, contract, request, &now);
     }
     Ok(charge)
 }

@@ -5,7 +5,7 @@ use std::{
     time::Instant,
 };
 
-use application::{AttestedContext, history::HistoryEndpoint, people::PersonalData};
+use application::{AttestedContext, history::HistoryEndpoint, personal_data::PersonalData};
 use bytes::Bytes;
 use governance::{api_version, envelope, is_for_members_only, resume};
 use handler::{ApiError, Caller, Input, Output, Query, Result};

@@ -13,10 +13,10 @@
 //! 4. Once that is committed, [`Governance::resolve_open_again`] resolves the other open proposals if the voters or the
 //!    rules have changed.
 
-mod again;
 mod decider;
 mod decisions;
 mod private_tables;
+mod reevaluate;
 
 use std::{
     collections::HashMap,
@@ -26,7 +26,7 @@ use std::{
     },
 };
 
-use application::people::{self, PersonalData};
+use application::personal_data::{self, PersonalData};
 use crypto::AesKey;
 use governance::envelope::{CONTENT_TYPE, MAX_CREATED_AT, MessageType, Policy, Signed, VerifiedEnvelope};
 use handler::{ApiError, Input, Result};
@@ -43,11 +43,11 @@ use super::{
     executor::{Executor, Retries, TransactionOutput},
 };
 use crate::{clock, keys::keystore::Identity};
-use again::PreviewCache;
 pub(crate) use decider::Decider;
 use decider::{FollowUp, Valid};
 use decisions::{RequestDecision, ResolveDecision, blocking};
 pub(crate) use private_tables::{PrivateTablesReader, ReadProgress};
+use reevaluate::PreviewCache;
 
 /// Attempts beside other transactions: scripts run long enough for every one of them to conflict on a busy service.
 const OPTIMISTIC_ATTEMPTS: usize = 2;
@@ -149,17 +149,17 @@ impl Governance {
     /// start, as it may have been stopped in between.
     pub(crate) async fn forget_people(&self) {
         let state = self.executor.state();
-        let Some(change) = people::last_change(&state) else {
+        let Some(change) = personal_data::last_change(&state) else {
             return;
         };
         if change <= self.people_up_to.load(SeqCst) {
             return;
         }
-        let unused = blocking(move || people::has_unused(state))
+        let unused = blocking(move || personal_data::has_unused(state))
             .await
             .and_then(std::convert::identity);
         let deleted = match unused {
-            Ok(true) => self.executor.write(people::forget_unused).await.map(drop),
+            Ok(true) => self.executor.write(personal_data::forget_unused).await.map(drop),
             unused => unused.map(drop),
         };
         match deleted {

@@ -2,7 +2,7 @@
 //!
 //! Only issuers that the members voted with `auto_refresh` are asked, over TLS that trusts the voted certificate bundle
 //! and nothing else: immediately when the issuer's record or bundle changes, every `jwt.key_refresh_interval`, and when a
-//! token names a key that is not known ([`crate::execute::wanted_keys`]). The published keys replace the issuer's keys, in a
+//! token names a key that is not known ([`crate::execute::jwks_refresh_requests`]). The published keys replace the issuer's keys, in a
 //! transaction that reads the voted records again (D32). A failure keeps the old keys, is counted and logged, and is
 //! retried soon.
 //!

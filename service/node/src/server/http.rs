@@ -5,11 +5,11 @@
 //! sessions. Everything else goes to the [`HttpHandler`].
 
 mod activity;
-mod answer;
 mod body;
 mod connection;
 mod opening;
 mod respond;
+mod response;
 
 use std::{
     future::Future,
@@ -35,9 +35,9 @@ use tokio_rustls::TlsAcceptor;
 use super::tls::ClientCertificate;
 use crate::config::{HttpLimits, RedirectTarget, RpcInterface};
 use activity::Sessions;
-pub use answer::Answer;
 pub(crate) use respond::TRANSACTION_ID;
 pub use respond::{ErrorForm, empty, refuse_in, relay, respond, respond_in_pieces, respond_within, stream};
+pub use response::Answer;
 
 /// How long open sessions may take to end when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);

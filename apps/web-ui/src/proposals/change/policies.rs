@@ -10,10 +10,10 @@ use serde_json::{Map, Value};
 
 use super::{Part, key, marked, paired};
 use crate::{
-    judgement::warning,
+    assessment::warning,
+    error_page::Result,
     policy::{self, Alternative},
     proposals::details::ProposalDetails,
-    refusal::Result,
     text::escape,
 };
 

@@ -12,9 +12,9 @@ use super::{
     text::{Text, has_text},
 };
 use crate::{
+    document_view::{self, TimeLimit},
+    error_page::Result,
     proposals::details::ProposalDetails,
-    refusal::Result,
-    sheet::{self, TimeLimit},
     text::{escape, name, phrase, short},
 };
 
@@ -142,7 +142,7 @@ fn of_record(write: &Write, records: &Records<'_>, limit: TimeLimit) -> Item {
         _ => "Changed",
     };
     let title = Safe(format!("{change}: {}{subject}", escape(record.kind)));
-    let difference = sheet::difference(write.before.as_ref(), write.after.as_ref(), limit);
+    let difference = document_view::difference(write.before.as_ref(), write.after.as_ref(), limit);
     let whole = difference.rest.filter(|whole| whole.0.len() <= MAX_WHOLE_BYTES);
     Item {
         whole,
@@ -156,7 +156,7 @@ fn of_action(action: &Action, names: &Names) -> Item {
     let sheet = action
         .args
         .as_ref()
-        .map_or_else(|| Safe(String::new()), sheet::document);
+        .map_or_else(|| Safe(String::new()), document_view::document);
     Item::new(phrase(&request), sheet, Vec::new())
 }
 

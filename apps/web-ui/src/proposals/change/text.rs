@@ -8,16 +8,16 @@ use workflows::TextKind;
 
 use super::{Part, key};
 use crate::{
+    document_view::{self, TimeLimit},
     drafts::TextPages as _,
+    error_page::Result,
     proposals::{change, details::ProposalDetails},
-    reading::{
+    read_marks::{
         self, LastRead,
         sealed::{SealedClauses, Unread},
     },
-    refusal::Result,
     service::rules::Difference,
-    sheet::{self, TimeLimit},
-    site::Site,
+    state::Site,
     text::{escape, list, segment},
 };
 
@@ -51,7 +51,7 @@ pub(super) async fn load(details: &ProposalDetails, site: &Site, service: &Servi
             continue;
         };
         if let Some(draft) = draft(action).filter(|_| details.proposal.is_open()) {
-            let past = reading::past(draft.id, service).await?;
+            let past = read_marks::past(draft.id, service).await?;
             text.read = site
                 .readings()
                 .of(draft.id, service)
@@ -275,7 +275,7 @@ impl Text {
                 parts.push(part);
             }
             None if has_read => {}
-            None => parts.push(Part::new(self.title, "", sheet::document(after))),
+            None => parts.push(Part::new(self.title, "", document_view::document(after))),
         }
         if let Some(part) = parts.first_mut() {
             part.body.0 += &self.links().unwrap_or_default();
@@ -312,7 +312,7 @@ impl Text {
 
     /// Compares the text with another one. `since` ends the sentence about the number of changes.
     fn part(&self, before: &Value, after: &Value, since: &str, limit: TimeLimit) -> Part {
-        let difference = sheet::difference(Some(before), Some(after), limit);
+        let difference = document_view::difference(Some(before), Some(after), limit);
         let changes = difference.changes;
         let total = difference.total;
         let units = if after.is_string() { "clauses" } else { "lines" };
@@ -320,10 +320,10 @@ impl Text {
             (0, "") => "No changes.".to_owned(),
             (0, since) => format!("Unchanged{since}"),
             (_, "") => difference.count(after),
-            (_, since) => sheet::changed(changes, total, units) + since,
+            (_, since) => document_view::changed(changes, total, units) + since,
         };
         if changes == 0 {
-            return Part::new(self.title, note, sheet::document(after));
+            return Part::new(self.title, note, document_view::document(after));
         }
         let rest = difference.rest.filter(|rest| rest.0.len() <= MAX_REST_BYTES);
         let heading = match total.saturating_sub(changes) {
@@ -354,7 +354,7 @@ impl Text {
     pub(super) fn brief(&self, risks: &Safe<String>) -> Option<String> {
         let (address, _) = self.version.as_ref().filter(|_| self.terms.is_some())?;
         let text = self.after.as_ref().and_then(Value::as_str).unwrap_or_default();
-        let headings = sheet::headings(text, address)
+        let headings = document_view::headings(text, address)
             .map(|Safe(headings)| format!("<nav class=\"about\" aria-label=\"Contents\">{headings}</nav>"));
         Some(headings.unwrap_or_default() + &format!("<p class=\"risks\">{risks}</p>"))
     }

@@ -3,7 +3,7 @@
 use roxmltree::Node;
 
 use super::{MAX_PART_BYTES, Reader, is, value};
-use crate::table;
+use crate::text_table;
 
 /// Most columns of a table, as in Word.
 const MAX_COLUMNS: usize = 63;
@@ -29,7 +29,7 @@ impl Cell {
     /// Returns whether there is a table within the cell.
     fn has_table(&self) -> bool {
         let mut lines = self.paragraphs.iter().flat_map(|paragraph| paragraph.lines());
-        lines.any(|line| table::cells(line).is_some())
+        lines.any(|line| text_table::cells(line).is_some())
     }
 }
 
@@ -59,7 +59,7 @@ impl Reader<'_> {
             if cells.iter().all(String::is_empty) {
                 continue;
             }
-            let line = table::row(&cells);
+            let line = text_table::row(&cells);
             self.length += line.len() as u64;
             if self.length <= MAX_PART_BYTES {
                 lines.push(line);

@@ -2,10 +2,10 @@
 
 use std::sync::LazyLock;
 
-use application::people;
+use application::personal_data;
 use governance::{
     api_version::ApiVersion,
-    exposure, jwt,
+    jwt, key_leak_scan,
     member_keys::{self, MemberKeys},
     members, nodes,
     proposals::{self, Proposal, Proposals},
@@ -62,8 +62,9 @@ fn node<T: Described>(path: &'static str, handler: NodeAnswers<T>) -> ApiRoute {
 
 type Handled = Result<Output, ApiError>;
 
-pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
-    vec![
+pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
+    LazyLock::new(|| {
+        vec![
         signed("/members/proposals:create", Kind::Create)
             .responds::<Proposal>()
             .summary("Creates a proposal. The signed message type is `proposal`."),
@@ -140,7 +141,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
             .summary(
                 "Previews an open proposal's writes and effects, and lists the members whose approval is pending.",
             ),
-        read("/members/proposals/{proposalId}/personal-data", people::get_of_proposal)
+        read("/members/proposals/{proposalId}/personal-data", personal_data::get_of_proposal)
             .auth(&[AuthnPolicy::MemberCert])
             .summary("Returns the personal data and salts behind a proposal's digests, unless they have been deleted."),
         read("/members/proposals/{proposalId}/ballots/{memberId}", ballot)
@@ -201,7 +202,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         .public()
         .summary("Returns a node."),
         read("/service/private-keys", |tx, _, _| {
-            Ok(exposure::private_keys(tx.base()))
+            Ok(key_leak_scan::private_keys(tx.base()))
         })
         .auth(&[AuthnPolicy::MemberCert])
         .summary(
@@ -244,7 +245,7 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> = LazyLock::new(|| {
         )
         .summary("Returns a proposal with its ballots, in the format of CCF's classic API."),
     ]
-});
+    });
 
 fn ballot(tx: &mut Tx, _: &Caller, input: &Input) -> Handled {
     proposals::ballot(tx, input.param("proposalId"), input.param("memberId"))

@@ -1,6 +1,6 @@
 use std::{sync::Arc, time::Duration};
 
-use application::{contracts, people, terms};
+use application::{contracts, personal_data, terms};
 use crypto::{
     AesKey, Certificate,
     issue::{self, Validity},
@@ -283,7 +283,7 @@ fn admit(
     let validated = proposals::validate(tx, signed, scripts)?;
     let proposal = &request.proposal;
     contracts::check_proposal(tx, proposal, clock::now_millis())?;
-    people::check_proposal(tx, &signed.payload, proposal, &request.personal_data)?;
+    personal_data::check_proposal(tx, &signed.payload, proposal, &request.personal_data)?;
     if member_keys::sets_renewed_member(tx, proposal) {
         let features = features(tx, signed, scripts)?.unwrap_or_default();
         if features.get(member_keys::RENEWED_MEMBERS) != Some(&true.into()) {

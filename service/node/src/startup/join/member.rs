@@ -193,7 +193,7 @@ pub(crate) fn renew_record(
 
 // The directories of an earlier node.
 //
-// A node that belongs to its group comes back as itself ([`returning`](crate::startup::returning)). One whose log does not
+// A node that belongs to its group comes back as itself ([`returning`](crate::startup::rejoin)). One whose log does not
 // name it, since it had not joined completely, or whose log cannot be read, joins as a new node. The old files are set aside
 // as soon as the service has trusted the new one, since a service that decides has everything that was committed. Until then
 // they may be needed for a recovery.

@@ -18,7 +18,7 @@ use crate::{
     startup::{
         ReadLedger, ReadyNode, Started, directories, files, node_record,
         plan::{self, Machine, Plan},
-        recover, restart, returning,
+        recover, rejoin, restart,
     },
 };
 
@@ -36,8 +36,8 @@ pub(crate) async fn start(
         return Err(NodeError::NewOrJoined);
     }
     let applicant = Applicant::read(&disk, config, command, machine.guest.clone(), plan.now)?;
-    if let Some(member) = returning::find(&plan, &machine, Some(&applicant.service.public_key()?)) {
-        return returning::start(plan, member, machine, build_digest).await;
+    if let Some(member) = rejoin::find(&plan, &machine, Some(&applicant.service.public_key()?)) {
+        return rejoin::start(plan, member, machine, build_digest).await;
     }
     let mut replaced = None;
     let mut living = None;

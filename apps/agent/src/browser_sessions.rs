@@ -1,0 +1,261 @@
+//! The browsers that may use the pages of an agent. Each opens a one-time address, and is known by a cookie from then on.
+//!
+//! Browsers send a cookie to all ports of a host, also to those of other users of the machine. A cookie alone therefore opens
+//! pages only, and only for the user of the agent ([`crate::control_socket`]).
+
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
+
+use axum::{
+    body::Body,
+    http::{HeaderMap, HeaderValue, Response, StatusCode, Uri, header},
+    response::{Html, IntoResponse as _},
+};
+use crypto::{Digest, Zeroizing, random_bytes, sha256};
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use supervisor::Mutex;
+
+/// Path of one-time addresses, and of the second attempt after a link.
+pub(crate) const OPEN: &str = "/ui/open";
+/// Most addresses that wait for a browser. A further one replaces the oldest.
+const MAX_ADDRESSES: usize = 16;
+/// Time for which an address waits.
+const MAX_ADDRESS_AGE: Duration = Duration::from_secs(24 * 3600);
+/// Most known browsers.
+const MAX_BROWSERS: usize = 64;
+
+/// One-time addresses and known browsers.
+#[derive(Debug)]
+pub(crate) struct Browsers {
+    /// Port of the agent. Cookies have its number in their name, since agents of one machine share the cookies of a browser.
+    port: u16,
+    state: Mutex<BrowserState>,
+}
+
+#[derive(Debug, Default)]
+struct BrowserState {
+    addresses: VecDeque<(Digest, Instant)>,
+    browsers: VecDeque<Digest>,
+}
+
+/// Answer to a request for [`OPEN`].
+#[derive(Debug)]
+pub(crate) enum Opened {
+    /// The browser is known now, or was before.
+    Known(Response<Body>),
+    /// The address was used, has expired, or never was one.
+    Unknown,
+}
+
+impl Browsers {
+    pub(crate) fn new(port: u16) -> Self {
+        Self {
+            port,
+            state: Mutex::default(),
+        }
+    }
+
+    /// Creates an address that opens the pages in one browser.
+    ///
+    /// # Errors
+    /// The system has no random numbers.
+    pub(crate) fn new_address(&self) -> crypto::Result<Zeroizing<String>> {
+        let key = secret()?;
+        let mut state = self.state.lock();
+        if state.addresses.len() >= MAX_ADDRESSES {
+            state.addresses.pop_front();
+        }
+        state.addresses.push_back((sha256(key.as_bytes()), Instant::now()));
+        // Not `localhost`: that name can lead to ::1, where another user may listen.
+        Ok(Zeroizing::new(format!(
+            "http://127.0.0.1:{}{OPEN}?key={}",
+            self.port, *key
+        )))
+    }
+
+    /// Returns whether a request has the cookie of a known browser.
+    pub(crate) fn knows(&self, headers: &HeaderMap) -> bool {
+        let name = format!("{}=", self.cookie());
+        let cookies = headers
+            .get_all(header::COOKIE)
+            .iter()
+            .filter_map(|value| value.to_str().ok());
+        let mut values = cookies
+            .flat_map(|cookies| cookies.split(';'))
+            .filter_map(|one| one.trim().strip_prefix(&name));
+        values.any(|value| self.state.lock().browsers.contains(&sha256(value.as_bytes())))
+    }
+
+    fn cookie(&self) -> String {
+        format!("cgs-{}", self.port)
+    }
+
+    /// Answers a request for a one-time address (`key`), or the second attempt after a link from elsewhere (`to`).
+    ///
+    /// # Errors
+    /// The system has no random numbers.
+    pub(crate) fn open(&self, headers: &HeaderMap, query: &str) -> crypto::Result<Opened> {
+        let field = |name: &str| {
+            query
+                .split('&')
+                .find_map(|field| field.strip_prefix(name)?.strip_prefix('='))
+        };
+        let target = field("to").and_then(|to| percent_decode_str(to).decode_utf8().ok());
+        let target = target
+            .as_deref()
+            .filter(|to| is_page(to))
+            .and_then(|to| HeaderValue::from_str(to).ok());
+        let target = target.unwrap_or(HeaderValue::from_static("/ui"));
+        if self.knows(headers) {
+            return Ok(Opened::Known(see_other(target)));
+        }
+        if !field("key").is_some_and(|key| self.take(key)) {
+            return Ok(Opened::Unknown);
+        }
+        let secret = secret()?;
+        let mut state = self.state.lock();
+        if state.browsers.len() >= MAX_BROWSERS {
+            state.browsers.pop_front();
+        }
+        state.browsers.push_back(sha256(secret.as_bytes()));
+        let cookie = format!("{}={}; Path=/; HttpOnly; SameSite=Strict", self.cookie(), *secret);
+        let mut response = see_other(target);
+        if let Ok(mut cookie) = HeaderValue::from_str(&cookie) {
+            cookie.set_sensitive(true);
+            response.headers_mut().insert(header::SET_COOKIE, cookie);
+        }
+        Ok(Opened::Known(response))
+    }
+
+    /// Uses up an address.
+    fn take(&self, key: &str) -> bool {
+        let mut state = self.state.lock();
+        let digest = sha256(key.as_bytes());
+        let found = state.addresses.iter().position(|(address, _)| *address == digest);
+        let taken = found.and_then(|at| state.addresses.remove(at));
+        taken.is_some_and(|(_, since)| since.elapsed() < MAX_ADDRESS_AGE)
+    }
+}
+
+fn secret() -> crypto::Result<Zeroizing<String>> {
+    Ok(Zeroizing::new(hex::encode(random_bytes::<32>()?)))
+}
+
+/// Returns whether a text is the path of a page, and not an address elsewhere.
+fn is_page(path: &str) -> bool {
+    path.strip_prefix("/ui")
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
+}
+
+fn see_other(target: HeaderValue) -> Response<Body> {
+    (StatusCode::SEE_OTHER, [(header::LOCATION, target)]).into_response()
+}
+
+/// Returns a page that asks for the same page again. A link on another site brings no `SameSite=Strict` cookie; the second
+/// request comes from this site, and brings it.
+pub(crate) fn ask_again(uri: &Uri) -> Response<Body> {
+    let target = uri.path_and_query().map_or("/ui", |target| target.as_str());
+    let address = format!("{OPEN}?to={}", utf8_percent_encode(target, NON_ALPHANUMERIC));
+    let page = format!(
+        "<!doctype html><html lang=\"en-GB\"><meta charset=\"utf-8\"><title>One moment</title>\
+         <meta http-equiv=\"refresh\" content=\"0; url={address}\"><p><a href=\"{address}\">Continue</a></p></html>"
+    );
+    let policy = HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'; base-uri 'none'");
+    ([(header::CONTENT_SECURITY_POLICY, policy)], Html(page)).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_cookie(cookie: &str) -> HeaderMap {
+        HeaderMap::from_iter([(header::COOKIE, cookie.parse().unwrap())])
+    }
+
+    fn opened(browsers: &Browsers, headers: &HeaderMap, query: &str) -> Option<Response<Body>> {
+        match browsers.open(headers, query).unwrap() {
+            Opened::Known(response) => Some(response),
+            Opened::Unknown => None,
+        }
+    }
+
+    fn header_of(response: &Response<Body>, name: header::HeaderName) -> String {
+        response.headers()[name].to_str().unwrap().to_owned()
+    }
+
+    #[test]
+    fn an_address_opens_the_pages_in_one_browser() {
+        let browsers = Browsers::new(7);
+        let address = browsers.new_address().unwrap();
+        let query = address.strip_prefix("http://127.0.0.1:7/ui/open?").unwrap();
+        let response = opened(&browsers, &HeaderMap::new(), query).unwrap();
+        assert_eq!(header_of(&response, header::LOCATION), "/ui");
+        let cookie = header_of(&response, header::SET_COOKIE);
+        assert!(cookie.ends_with("; Path=/; HttpOnly; SameSite=Strict"), "{cookie}");
+        let cookie = cookie.split(';').next().unwrap();
+        assert!(browsers.knows(&with_cookie(&format!("other=1; {cookie}"))));
+        assert!(
+            opened(&browsers, &HeaderMap::new(), query).is_none(),
+            "a second browser"
+        );
+        assert!(
+            opened(&browsers, &with_cookie(cookie), query).is_some(),
+            "the same browser again"
+        );
+        for other in [
+            cookie.replace("cgs-7", "cgs-8"),
+            format!("{cookie}0"),
+            "cgs-7=".into(),
+            String::new(),
+        ] {
+            assert!(!browsers.knows(&with_cookie(&other)), "{other}");
+        }
+    }
+
+    #[test]
+    fn a_second_attempt_leads_to_pages_only() {
+        let browsers = Browsers::new(7);
+        let address = browsers.new_address().unwrap();
+        let response = opened(&browsers, &HeaderMap::new(), address.split('?').nth(1).unwrap()).unwrap();
+        let cookie = header_of(&response, header::SET_COOKIE);
+        let known = with_cookie(cookie.split(';').next().unwrap());
+        let target = |to: &str| {
+            let to = utf8_percent_encode(to, NON_ALPHANUMERIC).to_string();
+            header_of(
+                &opened(&browsers, &known, &format!("to={to}")).unwrap(),
+                header::LOCATION,
+            )
+        };
+        assert_eq!(target("/ui/contracts?find=a%20b"), "/ui/contracts?find=a%20b");
+        for elsewhere in [
+            "//evil.example/ui",
+            "https://evil.example",
+            "/uix",
+            "/show",
+            "/ui\r\nx: y",
+            "",
+        ] {
+            assert_eq!(target(elsewhere), "/ui", "{elsewhere}");
+        }
+        assert!(opened(&browsers, &HeaderMap::new(), "to=%2Fui").is_none());
+    }
+
+    #[tokio::test]
+    async fn the_page_after_a_link_has_no_markup_of_the_link() {
+        let response = ask_again(&"/ui/contracts/a%22%3E?b='&url=//evil.example".parse().unwrap());
+        let page = axum::body::to_bytes(response.into_body(), 1 << 10).await.unwrap();
+        let page = std::str::from_utf8(&page).unwrap();
+        let address = "/ui/open?to=%2Fui%2Fcontracts%2Fa%2522%253E%3Fb%3D%27%26url%3D%2F%2Fevil%2Eexample\"";
+        assert_eq!(page.matches(address).count(), 2, "{page}");
+    }
+
+    #[test]
+    fn waiting_addresses_are_bounded() {
+        let browsers = Browsers::new(7);
+        let addresses: Vec<_> = (0..=MAX_ADDRESSES).map(|_| browsers.new_address().unwrap()).collect();
+        let opens = |address: &str| opened(&browsers, &HeaderMap::new(), address.split('?').nth(1).unwrap()).is_some();
+        assert!(!opens(&addresses[0]) && opens(&addresses[1]));
+    }
+}

@@ -1,0 +1,70 @@
+//! Mistakes in a contract that would keep it from being deployed.
+
+use serde_json::Value;
+
+use crate::{
+    composition::{self, Setting},
+    limits::Needs,
+    specification::{Specification, Unusable},
+    standalone,
+};
+
+/// Returns what keeps a contract from being deployed; `None` if nothing does, and for a text that describes no clean room. Once a
+/// contract is accepted, its text never changes.
+#[must_use]
+pub fn mistake(data: &Value) -> Option<String> {
+    let specification = match Specification::read(data) {
+        Ok(specification) => specification,
+        Err(Unusable::Other) => return None,
+        Err(Unusable::Mistake(why)) => return Some(why),
+    };
+    let setting = Setting {
+        contract: "",
+        endpoint: "",
+        certificate: "",
+        governance_bundle: "",
+    };
+    match composition::parts(&specification, &setting) {
+        Ok(parts) => standalone::mistake(&specification).or_else(|| {
+            let others = (!standalone::is_possible(&specification)).then_some(parts.len());
+            Needs::of_contract(&specification, others).exceeded().into_iter().next()
+        }),
+        Err(why) => Some(why),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::samples;
+
+    #[test]
+    fn a_mistake_is_named_before_the_vote() {
+        let Some(text) = samples::read("generated/small/contract.yaml") else {
+            return;
+        };
+        assert_eq!(mistake(&text.clone().into()), None);
+        let text = text + "\nnetwork: { http: { outbound: { enabled: true } } }\n";
+        assert_eq!(mistake(&text.clone().into()), None);
+        let changed = |old: &str, new: &str| {
+            assert!(text.contains(old), "{old}");
+            mistake(&text.replacen(old, new, 1).into()).unwrap_or_default()
+        };
+        assert!(changed("command: []", "command: [/app, --port, 8080]").contains("applications[0].command[2]"));
+        assert!(changed("name: hello\n    startType", "name: Hello World\n    startType").contains("Hello World"));
+        assert!(changed("hello@sha256:9f86", "hello:latest#").contains("must be pinned by digest"));
+        assert!(
+            changed("cpu: 0.5", "cpu: 32").contains("at most 31"),
+            "a limit of Azure"
+        );
+        for prose in [
+            json!("The parties agree."),
+            json!({"purpose": "x"}),
+            json!({"sealed": "ab"}),
+        ] {
+            assert_eq!(mistake(&prose), None, "{prose}");
+        }
+    }
+}

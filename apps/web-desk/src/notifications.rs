@@ -1,0 +1,102 @@
+//! Signatures that wait for a second person, for the agent of the desk: it reminds people of them, and tells them of those that nobody has
+//! confirmed.
+
+use std::sync::Arc;
+
+use agent::{EndedSignature, HeldSignature, HeldSignatures};
+
+use crate::{
+    outcomes::{End, Outcomes},
+    pending_approvals::{REQUESTS, Requests},
+};
+
+/// The requests, for the agent that tells people of them.
+#[derive(Debug)]
+pub(crate) struct Announced {
+    pub(crate) requests: Arc<Requests>,
+    pub(crate) outcomes: Arc<Outcomes>,
+    /// `https://HOST` of the desk.
+    pub(crate) origin: String,
+}
+
+impl HeldSignatures for Announced {
+    fn all(&self) -> Vec<HeldSignature> {
+        let now = client::now();
+        let waiting = self.requests.all().into_iter().filter(|one| !one.is_old(now));
+        let held = waiting.map(|one| HeldSignature {
+            until: one.end(),
+            summary: one.wants(),
+            page: format!("{}{REQUESTS}/{}", self.origin, one.id),
+            id: one.id,
+            by_name: one.by.name,
+            since: one.at,
+        });
+        held.collect()
+    }
+
+    fn ended(&self) -> Vec<EndedSignature> {
+        let unsigned = self.outcomes.unsigned();
+        let ended = unsigned.into_iter().map(|outcome| EndedSignature {
+            page: format!("{}{REQUESTS}/{}", self.origin, outcome.id),
+            asked_by_name: outcome.asked_by.name,
+            declined_by_name: match outcome.end {
+                End::Declined { by, .. } => Some(by),
+                _ => None,
+            },
+            summary: outcome.wants,
+            at: outcome.at,
+            id: outcome.id,
+        });
+        ended.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use web_ui::Act;
+
+    use super::*;
+    use crate::{
+        pending_approvals::{About, Asking},
+        session::{Account, Who},
+    };
+
+    #[test]
+    fn people_are_told_what_waits_and_where() {
+        let folder = tempfile::tempdir().unwrap();
+        let requests = Arc::new(Requests::open(folder.path().join("requests.json"), String::new()).unwrap());
+        let fields = vec![("vote".to_owned(), "yes".to_owned())];
+        let who = Who {
+            id: "ada".into(),
+            name: "Ada".into(),
+        };
+        let about = About {
+            headline: "Birch asks".into(),
+            wants: "approve R&D".into(),
+        };
+        let one = requests
+            .add(
+                Act::Votes,
+                "/ui/proposals/1/vote",
+                about,
+                fields,
+                &Asking {
+                    by: &who,
+                    account: &Account::default(),
+                    is_signatory: true,
+                },
+            )
+            .unwrap();
+        let announced = Announced {
+            requests,
+            outcomes: Arc::new(Outcomes::open(folder.path().join("outcomes.json")).unwrap()),
+            origin: "https://desk.ada.example".into(),
+        };
+        let held = announced.all();
+        assert_eq!(held[0].summary, "approve R&D");
+        assert_eq!(
+            held[0].page,
+            format!("https://desk.ada.example/desk/requests/{}", one.id)
+        );
+    }
+}

@@ -1,0 +1,110 @@
+//! Forms that came after the end of a session, or too long after the sign-in of who signs them. They are in memory until their people
+//! have signed in again.
+
+use std::{
+    collections::VecDeque,
+    sync::MutexGuard,
+    time::{Duration, Instant},
+};
+
+use crypto::random_bytes;
+use supervisor::Mutex;
+
+use crate::pending_approvals::Fields;
+
+/// Path of the page with a kept form. Its id follows.
+pub(crate) const WRITTEN: &str = "/desk/written";
+/// Most forms that are kept. A further one replaces the oldest.
+const MAX_FORMS: usize = 200;
+/// Most bytes of all texts.
+const MAX_BYTES: usize = 32 << 20;
+/// Time for signing in again.
+const MAX_AGE: Duration = Duration::from_secs(3600);
+
+/// A form that was not accepted.
+#[derive(Debug, Clone)]
+pub(crate) struct Written {
+    /// Address to which it was sent.
+    pub(crate) form: String,
+    /// Without the token.
+    pub(crate) fields: Fields,
+    /// Id of the person who wanted to sign it; `None` if it came after the end of a session.
+    pub(crate) signer: Option<String>,
+}
+
+impl Written {
+    fn bytes(&self) -> usize {
+        self.fields.iter().map(|(name, value)| name.len() + value.len()).sum()
+    }
+}
+
+#[derive(Debug)]
+struct Kept {
+    id: String,
+    since: Instant,
+    written: Written,
+}
+
+/// The kept forms, the oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct WrittenForms(Mutex<VecDeque<Kept>>);
+
+impl WrittenForms {
+    fn kept(&self) -> MutexGuard<'_, VecDeque<Kept>> {
+        let mut kept = self.0.lock();
+        kept.retain(|one| one.since.elapsed() < MAX_AGE);
+        kept
+    }
+
+    /// Keeps a form. Returns the address of its page, which nobody can guess; `None` for one that is too long.
+    pub(crate) fn keep(&self, written: Written) -> Option<String> {
+        let bytes = written.bytes();
+        let id = hex::encode(random_bytes::<16>().ok()?);
+        if bytes > MAX_BYTES {
+            return None;
+        }
+        let mut kept = self.kept();
+        while kept.len() >= MAX_FORMS || kept.iter().map(|one| one.written.bytes()).sum::<usize>() + bytes > MAX_BYTES {
+            kept.pop_front();
+        }
+        let address = format!("{WRITTEN}/{id}");
+        kept.push_back(Kept {
+            id,
+            since: Instant::now(),
+            written,
+        });
+        Some(address)
+    }
+
+    pub(crate) fn get(&self, id: &str) -> Option<Written> {
+        let kept = self.kept();
+        kept.iter().find(|one| one.id == id).map(|one| one.written.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kept_forms_are_bounded() {
+        let forms = WrittenForms::default();
+        let keep = |bytes: usize| {
+            forms.keep(Written {
+                form: "/ui/drafts/new".into(),
+                fields: vec![("text".into(), "a".repeat(bytes))],
+                signer: None,
+            })
+        };
+        let get = |address: &str| forms.get(address.strip_prefix("/desk/written/").unwrap());
+        let first = keep(MAX_BYTES - 10).unwrap();
+        assert_eq!(get(&first).unwrap().form, "/ui/drafts/new");
+        let second = keep(10).unwrap();
+        assert!(get(&first).is_none() && get(&second).is_some());
+        assert!(keep(MAX_BYTES).is_none() && get(&second).is_some());
+        for _ in 0..MAX_FORMS {
+            keep(1).unwrap();
+        }
+        assert!(get(&second).is_none());
+    }
+}

@@ -1,0 +1,295 @@
+//! The audit report of a contract, made on this machine from a fresh copy of the ledger. It can take minutes, so it is made in
+//! the background, and a page shows how far it is.
+
+use std::{path::Path as Directory, sync::Arc};
+
+use agent::Session;
+use askama::{Template, filters::Safe};
+use axum::{
+    Extension,
+    extract::{Path, Query, State},
+};
+use client::backup::{Backup, ledger_in};
+use http::StatusCode;
+use supervisor::Mutex;
+
+use crate::{
+    auditor::{AuditReport, AuditVerdict, Auditor},
+    context::PageContext,
+    error_page::{Refusal, Result},
+    form::{Form, Nothing},
+    page::{self, Frame, Section, lead_to, page},
+    polling::{Known, News, Part},
+    state::Site,
+    text::segment,
+};
+
+/// ID of the element in which the stages are announced.
+const NEWS: &str = "news-of-the-audit";
+
+/// The last report that was asked for. Only one is made at a time.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Audits(Arc<Mutex<Option<Audit>>>);
+
+#[derive(Debug, Clone)]
+struct Audit {
+    contract: String,
+    stage: Stage,
+}
+
+#[derive(Debug, Clone)]
+enum Stage {
+    /// Copies the ledger; with the bytes that have arrived.
+    Copying(u64),
+    /// Percentage of the ledger that is checked.
+    Checking(u64),
+    Ready(Arc<Ready>),
+    Failed(String),
+}
+
+impl Stage {
+    /// Returns the heading of the page, as HTML.
+    fn headline(&self) -> &'static str {
+        match self {
+            Self::Copying(_) => "Downloading the ledger…",
+            Self::Checking(_) => "Verifying signatures and rechecking decisions…",
+            Self::Ready(ready) => match ready.report.verdict {
+                AuditVerdict::Agrees => "All votes and decisions were verified, and no inconsistencies were found.",
+                AuditVerdict::NotFullyChecked => {
+                    r#"<span class="unsure">Parts of the ledger could not be verified.</span> No inconsistencies were found in the rest."#
+                }
+                AuditVerdict::Contradicts => r#"<span class="no">The ledger contains inconsistencies.</span>"#,
+            },
+            Self::Failed(_) => r#"<span class="no">The report could not be generated.</span>"#,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Ready {
+    at: i64,
+    report: AuditReport,
+}
+
+impl Audits {
+    fn of(&self, contract: &str) -> Option<Stage> {
+        let last = self.0.lock();
+        last.as_ref()
+            .filter(|audit| audit.contract == contract)
+            .map(|audit| audit.stage.clone())
+    }
+
+    /// Begins a report. Returns whether it was not being made already.
+    ///
+    /// # Errors
+    /// The report of another contract is being made.
+    fn begin(&self, contract: &str) -> Result<bool> {
+        let mut last = self.0.lock();
+        if let Some(audit) = last
+            .as_ref()
+            .filter(|audit| !matches!(audit.stage, Stage::Ready(_) | Stage::Failed(_)))
+        {
+            if audit.contract == contract {
+                return Ok(false);
+            }
+            let why = format!(
+                "A report for {} is still being generated. Try again when it has finished.",
+                audit.contract
+            );
+            return Err(Refusal::new(StatusCode::CONFLICT, "The report was not started.", why));
+        }
+        *last = Some(Audit {
+            contract: contract.to_owned(),
+            stage: Stage::Copying(0),
+        });
+        Ok(true)
+    }
+
+    fn set(&self, stage: Stage) {
+        if let Some(audit) = self.0.lock().as_mut() {
+            audit.stage = stage;
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "rooms/audit.html")]
+struct RoomsAuditPage<'a> {
+    frame: Frame,
+    contract: &'a str,
+    stage: Safe<String>,
+}
+
+#[derive(Template)]
+#[template(path = "rooms/stage.html")]
+struct StagePart<'a> {
+    address: &'a str,
+    form_token: &'a str,
+    headline: Safe<&'static str>,
+    stage: Option<Stage>,
+}
+
+impl StagePart<'_> {
+    fn is_being_made(&self) -> bool {
+        matches!(self.stage, Some(Stage::Copying(_) | Stage::Checking(_)))
+    }
+}
+
+fn address(contract: &str) -> String {
+    format!("/ui/contracts/{}/audit", segment(contract))
+}
+
+/// Shows the report, or how far it is.
+pub(super) async fn show(
+    visit: PageContext,
+    Extension(audits): Extension<Audits>,
+    Path(contract): Path<String>,
+) -> Result {
+    let stage = part(&visit.site, &audits, &contract)?.html();
+    Ok(page(&RoomsAuditPage {
+        frame: visit.frame(Section::Contracts),
+        contract: &contract,
+        stage,
+    }))
+}
+
+/// Answers with the stage if it has changed.
+pub(super) async fn follow(
+    State(site): State<Site>,
+    Extension(audits): Extension<Audits>,
+    Path(contract): Path<String>,
+    Query(known): Query<Known>,
+) -> Result {
+    Ok(part(&site, &audits, &contract)?.answer(&known))
+}
+
+/// Returns the part of the page that shows the stage. Its headline is announced, and the percentages are not.
+fn part(site: &Site, audits: &Audits, contract: &str) -> Result<Part> {
+    let address = address(contract);
+    let stage = audits.of(contract);
+    let headline = stage.as_ref().map_or("Verify the ledger yourself.", Stage::headline);
+    let shown = StagePart {
+        address: &address,
+        form_token: site.form_token(),
+        headline: Safe(headline),
+        stage,
+    };
+    let news = News {
+        key: headline.to_owned(),
+        html: headline.to_owned(),
+    };
+    Ok(Part::new(&format!("{address}/live"), &shown)?.announcing(NEWS, vec![news]))
+}
+
+/// Begins a report.
+pub(super) async fn begin(
+    State(site): State<Site>,
+    Extension(audits): Extension<Audits>,
+    Path(contract): Path<String>,
+    Form(Nothing {}): Form<Nothing>,
+) -> Result {
+    let Some(auditor) = site.auditor() else {
+        return Err(Refusal::new(
+            StatusCode::NOT_FOUND,
+            "Audit reports are not available.",
+            "This web UI was started without support for audit reports.",
+        ));
+    };
+    let session = site.session().await?;
+    session.service().contract(&contract).await?;
+    if audits.begin(&contract)? {
+        let of = contract.clone();
+        tokio::spawn(async move {
+            let stage = match supervisor::caught(make(&audits, auditor, &session, &of)).await {
+                Ok(Ok(ready)) => Stage::Ready(Arc::new(ready)),
+                Ok(Err(why)) => Stage::Failed(why),
+                Err(panicked) => Stage::Failed(panicked.to_string()),
+            };
+            audits.set(stage);
+        });
+    }
+    Ok(lead_to(&address(&contract)))
+}
+
+/// Downloads the report as a page or as JSON.
+pub(super) async fn download(
+    Extension(audits): Extension<Audits>,
+    Path((contract, form)): Path<(String, String)>,
+) -> Result {
+    let missing = || {
+        Refusal::new(
+            StatusCode::NOT_FOUND,
+            "Report not found.",
+            "Generate the report before you download it.",
+        )
+    };
+    let Some(Stage::Ready(ready)) = audits.of(&contract) else {
+        return Err(missing());
+    };
+    let (kind, content) = match form.as_str() {
+        "report.html" => ("text/html; charset=utf-8", ready.report.html.clone()),
+        "report.json" => ("application/json", ready.report.json.clone()),
+        _ => return Err(missing()),
+    };
+    let name = crate::text::attachment(&format!("{contract}-{form}"));
+    Ok(page::download(kind, name, content))
+}
+
+async fn make(audits: &Audits, auditor: Arc<dyn Auditor>, session: &Session, contract: &str) -> Result<Ready, String> {
+    let directory =
+        tempfile::tempdir().map_err(|why| format!("A temporary folder for the ledger could not be created: {why}."))?;
+    let failed = |why: client::backup::BackupError| format!("The ledger could not be downloaded: {why}.");
+    let mut backup = Backup::open(directory.path()).await.map_err(failed)?;
+    let mut before = 0;
+    let mut file = (String::new(), 0);
+    let mut progress = |progress: client::backup::Progress| {
+        if progress.file != file.0 {
+            before += file.1;
+            file.0 = progress.file;
+        }
+        file.1 = progress.done;
+        audits.set(Stage::Copying(before + file.1));
+    };
+    backup.update(session.service(), &mut progress).await.map_err(failed)?;
+    drop(backup);
+    let audits = audits.clone();
+    let service = session.service().connection().service().clone();
+    let contract = contract.to_owned();
+    let auditing = tokio::task::spawn_blocking(move || {
+        let ledger = ledger_in(directory.path());
+        let total = length(&ledger).max(1);
+        let percent = |bytes: u64| (bytes.saturating_mul(100) / total).min(100);
+        auditor.audit(&ledger, &service, &contract, &mut |bytes| {
+            audits.set(Stage::Checking(percent(bytes)));
+        })
+    });
+    let report = auditing.await.map_err(|why| why.to_string())??;
+    Ok(Ready {
+        at: client::now(),
+        report,
+    })
+}
+
+/// Returns the length of all files of a directory.
+fn length(directory: &Directory) -> u64 {
+    let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_report_is_made_at_a_time() {
+        let audits = Audits::default();
+        assert!(audits.begin("a").unwrap());
+        audits.set(Stage::Checking(7));
+        assert!(!audits.begin("a").unwrap(), "it is being made");
+        assert!(matches!(audits.of("a"), Some(Stage::Checking(7))));
+        assert!(audits.begin("b").is_err());
+        audits.set(Stage::Failed("no".into()));
+        assert!(audits.begin("b").unwrap());
+        assert!(audits.of("a").is_none() && matches!(audits.of("b"), Some(Stage::Copying(0))));
+    }
+}

@@ -1,0 +1,273 @@
+//! The member's consent as one switch. It follows the service, since every party can withdraw its own.
+
+use askama::{Template, filters::Safe};
+use axum::extract::{Path, Query, State};
+use client::{ClientError, Consent, Policy, Precondition, Switch, Terms, TermsStatus, with_precondition};
+use serde::Deserialize;
+
+use crate::{
+    context::{ContractContext, PartContext},
+    error_page::{Refusal, Result},
+    form::{Form, check_seen, seen},
+    page::{lead_to, render},
+    polling::{self, Known},
+    state::Site,
+};
+
+const NOT_ACCEPTED: &str = "ContractNotAccepted";
+const WITHDRAWN: &str = "ContractDisabled";
+
+#[derive(Template)]
+#[template(path = "rooms/consent.html")]
+struct Section {
+    switch: Safe<String>,
+}
+
+#[derive(Template)]
+#[template(path = "rooms/switch.html")]
+struct ConsentSwitch {
+    contract: String,
+    action: String,
+    form_token: String,
+    /// Digest of the policy and the terms on the page. Consent is given to these, and can be withdrawn whatever they are.
+    seen: String,
+    /// When the switch was shown as off. A later withdrawal invalidates the form (D56).
+    read_at: Option<Precondition>,
+    /// Whether the member consents; `None` if the contract does not ask it.
+    mine: Option<bool>,
+    /// Names of the other parties who have withdrawn their consent.
+    others: Vec<String>,
+    /// Reason of the service why no clean room gets anything, whatever the parties say.
+    obstacle: Option<String>,
+    /// Whether the members have agreed on a policy, without which no clean room gets anything.
+    has_policy: bool,
+    /// Number of the member's secrets.
+    secrets: usize,
+    /// The first names of them.
+    secret_names: Safe<String>,
+}
+
+/// Renders the section, and names who has withdrawn consent; `None` for a contract that is not accepted.
+pub(super) async fn section(view: ContractContext<'_>) -> Result<Option<(Safe<String>, Vec<String>)>> {
+    let Some(consent) = load(view).await? else {
+        return Ok(None);
+    };
+    let consent = consent.with_current_precondition(view).await?;
+    let switch = polling::part(&consent.address(view), &consent)?;
+    let html = Safe(render(&Section { switch })?);
+    let mut withdrawn: Vec<String> = consent.others.iter().map(|name| crate::text::name(name)).collect();
+    withdrawn.extend((consent.mine == Some(false)).then(|| "you".to_owned()));
+    Ok(Some((html, withdrawn)))
+}
+
+/// What the page around the switch shows.
+#[derive(Debug, Deserialize)]
+pub(super) struct ConsentBasis {
+    #[serde(default)]
+    seen: String,
+    read_at: Option<Precondition>,
+}
+
+/// Answers with the switch if it has changed. The rest of the page has not, so the switch stays bound to what that shows.
+pub(super) async fn follow(
+    context: PartContext,
+    Path(contract): Path<String>,
+    Query(known): Query<Known>,
+    Query(shown): Query<ConsentBasis>,
+) -> Result {
+    let view = ContractContext::new(&context, &contract);
+    let now = load(view).await?.ok_or_else(|| not_accepted(&contract))?;
+    let consent = ConsentSwitch {
+        seen: shown.seen,
+        read_at: shown.read_at,
+        ..now
+    };
+    // Every transaction changes the precondition, so it is renewed only if the switch is replaced anyway.
+    let response = polling::answer(&consent.address(view), &known, &consent)?;
+    if response.status() == http::StatusCode::NO_CONTENT {
+        return Ok(response);
+    }
+    let consent = consent.with_current_precondition(view).await?;
+    polling::answer(&consent.address(view), &known, &consent)
+}
+
+impl ConsentSwitch {
+    /// Returns the address at which the page asks for changes.
+    fn address(&self, view: ContractContext<'_>) -> String {
+        let address = format!("{}?seen={}", view.address("consent"), crate::text::segment(&self.seen));
+        match self.read_at {
+            Some(read_at) => format!("{address}&read_at={read_at}"),
+            None => address,
+        }
+    }
+
+    /// Reads the precondition, if the form gives consent.
+    async fn with_current_precondition(self, view: ContractContext<'_>) -> Result<Self> {
+        let read_at = match self.mine {
+            Some(false) => Some(view.service().precondition(view.contract).await?),
+            _ => None,
+        };
+        Ok(Self { read_at, ..self })
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum To {
+    On,
+    Off,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Fields {
+    to: To,
+    /// Missing in forms that withdraw the consent.
+    #[serde(default)]
+    seen: String,
+    read_at: Option<Precondition>,
+}
+
+/// Gives or withdraws the consent.
+pub(super) async fn switch(
+    State(site): State<Site>,
+    Path(contract): Path<String>,
+    Form(fields): Form<Fields>,
+) -> Result {
+    let to = if fields.to == To::On {
+        Switch::Enabled
+    } else {
+        Switch::Disabled
+    };
+    let session = site.session().await?;
+    if to == Switch::Enabled {
+        let service = session.service();
+        let (terms, policy) = tokio::join!(service.contract_terms(&contract), service.policy(&contract));
+        let basis = basis(terms_of(terms)?.as_ref(), policy.ok().as_ref());
+        check_seen("The attestation policy or the terms", &fields.seen, &basis)?;
+    }
+    let of = contract.clone();
+    let read_at = fields.read_at;
+    session
+        .signed(|service| async move { with_precondition(read_at, service.set_consent(&of, to)).await })
+        .await?;
+    let back = format!("/ui/contracts/{}#consent", crate::text::segment(&contract));
+    Ok(lead_to(&back))
+}
+
+async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
+    let service = view.service();
+    let contract = view.contract;
+    let (consent, terms, secrets, policy) = tokio::join!(
+        service.contract_consent(contract),
+        service.contract_terms(contract),
+        service.secrets(contract),
+        service.policy(contract)
+    );
+    let Consent {
+        status,
+        disabled_by: withdrawn,
+        ..
+    } = consent?;
+    if status.reason.as_ref().is_some_and(|reason| reason.code == NOT_ACCEPTED) {
+        return Ok(None);
+    }
+    let terms = terms_of(terms)?;
+    let policy = policy.ok();
+    let seen = seen(&basis(terms.as_ref(), policy.as_ref()));
+    let parties = terms.and_then(|terms| terms.parties);
+    let me = view.my_record();
+    let is_asked = me.filter(|me| {
+        parties
+            .as_ref()
+            .map_or_else(|| me.is_counted(), |parties| parties.contains(&me.id))
+    });
+    let others = view
+        .members
+        .iter()
+        .filter(|other| Some(&other.id) != me.map(|me| &me.id));
+    let prefix = me.map(|me| format!("{}_", me.id)).unwrap_or_default();
+    // Secrets are no condition of consent.
+    let secrets: Vec<String> = secrets
+        .unwrap_or_default()
+        .iter()
+        .filter_map(|id| Some(id.strip_prefix(&prefix)?.to_owned()))
+        .collect();
+    Ok(Some(ConsentSwitch {
+        contract: view.contract.to_owned(),
+        action: view.address("consent"),
+        form_token: view.site.form_token().to_owned(),
+        seen,
+        read_at: None,
+        mine: is_asked.map(|me| !withdrawn.contains(&me.id)),
+        others: others
+            .filter(|member| withdrawn.contains(&member.id))
+            .map(|member| name(view, &member.id))
+            .collect(),
+        obstacle: status
+            .reason
+            .filter(|reason| reason.code != WITHDRAWN)
+            .map(|reason| reason.message),
+        // A policy that cannot be read is no reason to say that there is none.
+        has_policy: policy.is_none_or(|policy| !policy.claims.is_empty()),
+        secrets: secrets.len(),
+        secret_names: crate::text::first_names(&secrets, &view.address("secrets")),
+    }))
+}
+
+/// Returns the terms in force; `None` for a contract without any.
+fn terms_of(answer: client::Result<TermsStatus>) -> client::Result<Option<Terms>> {
+    match answer {
+        Ok(status) => Ok(status.terms),
+        // Of an earlier version.
+        Err(ClientError::Refused { status: 404, .. }) => Ok(None),
+        Err(why) => Err(why),
+    }
+}
+
+/// Returns what a member consents to.
+fn basis(terms: Option<&Terms>, policy: Option<&Policy>) -> serde_json::Value {
+    serde_json::json!([terms, policy.map(|policy| &policy.claims)])
+}
+
+fn name(view: ContractContext<'_>, id: &str) -> String {
+    view.names.of(id).to_owned()
+}
+
+fn not_accepted(contract: &str) -> Refusal {
+    Refusal::new(
+        http::StatusCode::NOT_FOUND,
+        "This contract is not in force.",
+        format!("Consent can be given or withdrawn only after {contract} has been accepted."),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn consent_is_given_to_what_the_page_shows() {
+        let form = |is_on| {
+            let consent = ConsentSwitch {
+                contract: "a".into(),
+                action: "/ui/contracts/a/consent".into(),
+                form_token: "t".into(),
+                seen: "ab".into(),
+                read_at: "2.17".parse().ok(),
+                mine: Some(is_on),
+                others: Vec::new(),
+                obstacle: None,
+                has_policy: true,
+                secrets: 0,
+                secret_names: Safe(String::new()),
+            };
+            render(&consent).unwrap()
+        };
+        let given = form(false);
+        assert!(given.contains(r#"name="to" value="on""#) && given.contains(r#"name="seen" value="ab""#));
+        assert!(given.contains(r#"name="read_at" value="2.17""#));
+        // It can be withdrawn at any time.
+        let withdrawn = form(true);
+        assert!(withdrawn.contains(r#"name="to" value="off""#) && !withdrawn.contains("seen"));
+    }
+}

@@ -1,0 +1,425 @@
+//! What clean rooms did, newest first. The last run follows the service; earlier ones are closed, and listed page by page.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use askama::{Template, filters::Safe};
+use axum::extract::{Path, Query};
+use client::{CleanRoomResult, Event, Events, LogEntry, LogFilter, Names, Range, Release, ResultState};
+use serde::Deserialize;
+
+use super::phrase::{self, Phrase};
+use crate::{
+    context::{ContractContext, PageContext, PartContext},
+    error_page::Result,
+    page::{Frame, Section, page, render},
+    polling::{Known, News, Part},
+};
+
+/// Most pages of a list that one page of this site is made from.
+const MAX_PAGES: usize = 5;
+
+/// Most ids of events whose sealed texts are fetched.
+const MAX_EVENT_IDS: usize = 8;
+
+/// ID of the element in which new lines are announced.
+const NEWS: &str = "news-of-clean-rooms";
+
+#[derive(Template)]
+#[template(path = "rooms/log.html")]
+struct Log<'a> {
+    /// The last run, which follows the service.
+    live: Safe<String>,
+    earlier: &'a [Run],
+    /// Address of the runs before these.
+    more: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "rooms/live.html")]
+struct Live<'a> {
+    runs: &'a [Run],
+}
+
+#[derive(Template)]
+#[template(path = "rooms/earlier.html")]
+struct Earlier<'a> {
+    frame: Frame,
+    contract: &'a str,
+    runs: &'a [Run],
+    more: Option<String>,
+}
+
+/// Renders the section.
+pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
+    let (runs, more) = load(view, None).await?;
+    let (last, earlier) = runs.split_at(runs.len().min(1));
+    let from = last.first().and_then(Run::first).unwrap_or_default();
+    let live = live(view, from, last)?.html();
+    Ok(Safe(render(&Log { live, earlier, more })?))
+}
+
+/// Returns the part with the runs since a transaction, newest first.
+fn live(view: ContractContext<'_>, from: u64, runs: &[Run]) -> Result<Part> {
+    let lines = runs.iter().rev().flat_map(|run| &run.lines);
+    let news = lines.map(|line| News {
+        key: line.transaction.clone(),
+        html: line.phrase.sentence().0,
+    });
+    let part = Part::new(&view.address(&format!("log/live?from={from}")), &Live { runs })?;
+    Ok(part.announcing(NEWS, news.collect()))
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct From {
+    from: u64,
+}
+
+/// Answers with the runs since a transaction if they have changed.
+pub(super) async fn follow(
+    context: PartContext,
+    Path(contract): Path<String>,
+    Query(From { from }): Query<From>,
+    Query(known): Query<Known>,
+) -> Result {
+    let view = ContractContext::new(&context, &contract);
+    let (mut runs, _) = load(view, None).await?;
+    runs.retain(|run| run.first().is_some_and(|first| first >= from));
+    Ok(live(view, from, &runs)?.answer(&known))
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct To {
+    to: Option<u64>,
+}
+
+/// Shows the runs up to a transaction.
+pub(super) async fn earlier(visit: PageContext, Path(contract): Path<String>, Query(To { to }): Query<To>) -> Result {
+    let (runs, more) = load(ContractContext::new(&visit, &contract), to).await?;
+    let frame = visit.frame(Section::Contracts);
+    Ok(page(&Earlier {
+        frame,
+        contract: &contract,
+        runs: &runs,
+        more,
+    }))
+}
+
+/// The records behind the entries of the log.
+#[derive(Default)]
+struct Records {
+    /// By transaction.
+    releases: BTreeMap<String, Release>,
+    /// By seqno.
+    events: BTreeMap<u64, Event>,
+    results: BTreeMap<String, CleanRoomResult>,
+}
+
+/// Returns the last runs up to a transaction, newest first, and the address of those before.
+async fn load(view: ContractContext<'_>, to: Option<u64>) -> Result<(Vec<Run>, Option<String>)> {
+    let service = view.service();
+    let filter = LogFilter::of_contract(view.contract);
+    let filter = if let Some(to) = to { filter.up_to(to) } else { filter };
+    let mut pages = service.log(&filter)?;
+    let mut entries = Vec::new();
+    let mut is_complete = false;
+    for _ in 0..MAX_PAGES {
+        let Some(page) = pages.next().await? else {
+            is_complete = true;
+            break;
+        };
+        entries.extend(page.into_iter().filter(is_shown));
+        if entries.len() >= 100 {
+            break;
+        }
+    }
+    entries.reverse();
+    let first = entries
+        .first()
+        .and_then(|entry: &LogEntry| seqno(&entry.transaction_id));
+    let records = records(view, &entries, Range { from: first, to }).await?;
+    let mut runs = Runs::default();
+    for entry in &entries {
+        if let Some((phrase, result)) = describe(entry, &records, &view.names) {
+            runs.add(entry, phrase, result);
+        }
+    }
+    let before = first.filter(|first| !is_complete && *first > 1);
+    let more = before.map(|first| view.address(&format!("log?to={}", first - 1)));
+    Ok((runs.finish(), more))
+}
+
+/// Describes the entries of one transaction.
+pub(super) async fn phrases(view: ContractContext<'_>, entries: &[LogEntry]) -> Result<Vec<Phrase>> {
+    let at = entries.first().and_then(|entry| seqno(&entry.transaction_id));
+    let is_of_rooms = entries.iter().any(is_shown);
+    let records = if is_of_rooms {
+        records(view, entries, Range { from: at, to: at }).await?
+    } else {
+        Records::default()
+    };
+    let phrase = |entry: &LogEntry| {
+        if is_shown(entry) {
+            return describe(entry, &records, &view.names).map(|(phrase, _)| phrase);
+        }
+        phrase::entry(entry, &view.names)
+    };
+    Ok(entries.iter().filter_map(phrase).collect())
+}
+
+fn is_shown(entry: &LogEntry) -> bool {
+    matches!(
+        entry.kind.as_str(),
+        "release" | "charge" | "result" | "event" | "consent" | "delegation"
+    )
+}
+
+async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -> Result<Records> {
+    if !entries.iter().any(|entry| entry.kind != "consent") {
+        return Ok(Records::default());
+    }
+    let service = view.service();
+    let (releases, events, results) = tokio::join!(
+        bounded(service.releases(view.contract, range)?),
+        events(view, entries, range),
+        service.results(view.contract)
+    );
+    Ok(Records {
+        releases: releases?
+            .into_iter()
+            .map(|release| (release.transaction_id.clone(), release))
+            .collect(),
+        events: events?.into_iter().map(|event| (event.seqno, event)).collect(),
+        results: results?.into_iter().map(|result| (result.id.clone(), result)).collect(),
+    })
+}
+
+/// Fetches the events whose text the log does not have, since it is sealed.
+async fn events(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -> Result<Vec<Event>> {
+    let sealed = entries
+        .iter()
+        .filter(|entry| entry.kind == "event" && entry.text.is_none());
+    let mut ids: Vec<&str> = sealed.filter_map(|entry| entry.subject.as_deref()).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    let mut events = Vec::new();
+    for id in ids.into_iter().take(MAX_EVENT_IDS) {
+        let which = Events {
+            id: Some(id),
+            scope: None,
+        };
+        events.extend(bounded(view.service().events(view.contract, which, range)?).await?);
+    }
+    Ok(events)
+}
+
+async fn bounded<T: serde::de::DeserializeOwned>(mut pages: client::Pages<'_, T>) -> Result<Vec<T>> {
+    let mut all = Vec::new();
+    for _ in 0..MAX_PAGES {
+        let Some(page) = pages.next().await? else { break };
+        all.extend(page);
+    }
+    Ok(all)
+}
+
+/// Describes an entry, with the state of the result that it announces; `None` for one that says nothing new.
+fn describe(entry: &LogEntry, records: &Records, names: &Names) -> Option<(Phrase, Option<ResultState>)> {
+    let subject = entry.subject.as_deref().unwrap_or_default();
+    let phrase = match entry.kind.as_str() {
+        "consent" => phrase::consent(entry, names)?,
+        "result" => {
+            let result = records.results.get(subject);
+            let name = result.and_then(|result| result.name.as_deref()).unwrap_or(subject);
+            return Some((phrase::result(entry, name, names)?, result.map(|result| result.state)));
+        }
+        "release" => match entry.text.as_deref().unwrap_or_default() {
+            // The announcement of the result says it.
+            "result-key" => return None,
+            kind => phrase::release(kind, subject, records.releases.get(&entry.transaction_id)),
+        },
+        "charge" => phrase::charge(entry),
+        "event" => {
+            let event = seqno(&entry.transaction_id).and_then(|seqno| records.events.get(&seqno));
+            phrase::told(entry, event.map(|event| &event.data))
+        }
+        _ => Phrase::Fact(format!(
+            "policy for {subject}: {}",
+            entry.text.as_deref().unwrap_or_default()
+        )),
+    };
+    Some((phrase, None))
+}
+
+// The log of clean rooms, in runs.
+//
+// The ledger does not count runs, and evidence is renewed while a clean room works. A run therefore ends where the next one must
+// have begun: a key or the consent is asked for again, a party has changed its consent, or nothing happened for a day.
+
+/// Seconds without an entry after which the next one belongs to another run.
+const PAUSE: i64 = 24 * 3600;
+
+/// A line of the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Line {
+    /// Time in seconds since 1970.
+    pub(super) at: Option<i64>,
+    pub(super) transaction: String,
+    pub(super) phrase: Phrase,
+}
+
+/// The lines between the start of a clean room and that of the next one.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Run {
+    pub(super) lines: Vec<Line>,
+    /// Whether its evidence met the policy, since it has received or charged something.
+    pub(super) is_proven: bool,
+    /// Names of the parties who had withdrawn their consent when it began.
+    pub(super) withdrawn: Vec<String>,
+    /// State of its last result.
+    pub(super) result: Option<ResultState>,
+    /// What it has received.
+    items: BTreeSet<String>,
+    is_over: bool,
+}
+
+impl Run {
+    /// Returns the time of the first line.
+    pub(super) fn began(&self) -> Option<i64> {
+        self.lines.iter().find_map(|line| line.at)
+    }
+
+    /// Returns the seqno of the first line.
+    pub(super) fn first(&self) -> Option<u64> {
+        seqno(&self.lines.first()?.transaction)
+    }
+}
+
+/// Groups lines, given with their entries, oldest first.
+#[derive(Debug, Default)]
+pub(super) struct Runs {
+    runs: Vec<Run>,
+    /// Parties whose consent is withdrawn.
+    withdrawn: Vec<String>,
+}
+
+impl Runs {
+    /// Adds a line. `result` is the state of the result that the entry announces.
+    pub(super) fn add(&mut self, entry: &LogEntry, phrase: Phrase, result: Option<ResultState>) {
+        if let (true, Phrase::Act(party, _)) = (entry.kind == "consent" && entry.subject.is_none(), &phrase) {
+            self.withdrawn.retain(|other| other != party);
+            if entry.text.as_deref() == Some("withdrawn") {
+                self.withdrawn.push(party.clone());
+            }
+        }
+        let line = Line {
+            at: entry.time,
+            transaction: entry.transaction_id.clone(),
+            phrase,
+        };
+        let is_of_member = matches!(line.phrase, Phrase::Act(..));
+        let item = (entry.kind == "release").then(|| format!("{:?} {:?}", entry.text, entry.subject));
+        let is_next = self.runs.last().is_none_or(|run| {
+            let last = run.lines.iter().rev().find_map(|line| line.at);
+            let has_paused = last
+                .zip(line.at)
+                .is_some_and(|(last, at)| at.saturating_sub(last) > PAUSE);
+            run.is_over || has_paused || item.as_ref().is_some_and(|item| run.items.contains(item))
+        });
+        if is_next && !is_of_member {
+            self.runs.push(Run {
+                withdrawn: self.withdrawn.clone(),
+                ..Run::default()
+            });
+        }
+        // Acts before the first run belong to none.
+        let Some(run) = self.runs.last_mut() else { return };
+        run.is_over |= entry.kind == "consent";
+        run.is_proven |= item.is_some() || entry.kind == "charge";
+        run.items.extend(item);
+        // Members can review or open the result of an earlier run during this one.
+        run.result = result.filter(|_| !is_of_member).or(run.result);
+        run.lines.push(line);
+    }
+
+    /// Returns the runs, newest first.
+    pub(super) fn finish(mut self) -> Vec<Run> {
+        self.runs.reverse();
+        self.runs
+    }
+}
+
+/// Returns the seqno of a transaction id.
+pub(super) fn seqno(transaction: &str) -> Option<u64> {
+    transaction.parse::<client::TxId>().ok().map(|id| id.seqno)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn runs(entries: &[(&str, &str, i64)]) -> Vec<Run> {
+        let mut runs = Runs::default();
+        for (at, (kind, text, time)) in entries.iter().enumerate() {
+            let entry = json!({ "transactionId": format!("2.{at}"), "time": time, "kind": kind, "text": text });
+            let phrase = match *kind {
+                "consent" => Phrase::Act("Ada".into(), (*text).into()),
+                _ => Phrase::Fact((*text).into()),
+            };
+            runs.add(&serde_json::from_value(entry).unwrap(), phrase, None);
+        }
+        runs.finish()
+    }
+
+    fn lengths(runs: &[Run]) -> Vec<usize> {
+        runs.iter().map(|run| run.lines.len()).collect()
+    }
+
+    #[test]
+    fn a_run_begins_when_something_is_released_again() {
+        let one = [
+            ("release", "consent", 0),
+            ("event", "opens", 1),
+            ("release", "key", 2),
+            ("event", "trained", 9000),
+        ];
+        let twice = runs(&[one, one].concat());
+        assert_eq!(lengths(&twice), [4, 4]);
+        assert!(twice.iter().all(|run| run.is_proven));
+        assert_eq!(twice.first().and_then(Run::first), Some(4));
+    }
+
+    #[test]
+    fn opening_an_earlier_result_does_not_change_the_state_of_the_current_run() {
+        let entry: LogEntry = serde_json::from_value(json!({ "transactionId": "2.1", "kind": "result" })).unwrap();
+        let mut runs = Runs::default();
+        runs.add(&entry, Phrase::Fact("announced".into()), Some(ResultState::Pending));
+        runs.add(
+            &entry,
+            Phrase::Act("Birch".into(), "opened".into()),
+            Some(ResultState::Approved),
+        );
+        assert_eq!(runs.finish()[0].result, Some(ResultState::Pending));
+    }
+
+    #[test]
+    fn a_run_after_a_withdrawal_names_the_party() {
+        let runs = runs(&[
+            ("release", "key", 0),
+            ("consent", "withdrawn", 1),
+            ("event", "was refused", 2),
+        ]);
+        assert_eq!(lengths(&runs), [1, 2]);
+        assert_eq!(
+            (runs[0].is_proven, &runs[0].withdrawn),
+            (false, &vec!["Ada".to_owned()])
+        );
+        assert!(runs[1].withdrawn.is_empty());
+    }
+
+    #[test]
+    fn a_run_ends_after_a_day_and_acts_before_the_first_one_belong_to_none() {
+        let runs = runs(&[("consent", "given", 0), ("event", "a", 1), ("event", "b", 2 + PAUSE)]);
+        assert_eq!(lengths(&runs), [1, 1]);
+    }
+}

@@ -1,0 +1,177 @@
+//! The sheet: the words of the parties clause by clause, and how two versions of them differ, down to single words.
+
+mod clauses;
+mod full_page;
+mod json;
+mod language;
+mod typeset;
+mod word_diff;
+
+use std::time::{Duration, Instant};
+
+use askama::filters::Safe;
+use serde_json::Value;
+
+use crate::{
+    signatures::{self, Signature},
+    text::escape,
+};
+pub(crate) use clauses::{Marked, identities, marked_where};
+pub(crate) use full_page::{Beside, Since, Whole, changed, clause_id, headings};
+pub(crate) use language::language;
+pub(crate) use word_diff::words;
+
+/// The difference of two documents.
+pub(crate) struct Difference {
+    /// The changed clauses with their neighbours, as a sheet.
+    pub(crate) changed: Safe<String>,
+    /// The other clauses, which stay word for word; `None` if all are shown.
+    pub(crate) rest: Option<Safe<String>>,
+    /// Number of changed clauses.
+    pub(crate) changes: usize,
+    /// Number of all clauses; of lines, for JSON.
+    pub(crate) total: usize,
+}
+
+impl Difference {
+    /// Says how many clauses of a text change, or lines of JSON.
+    pub(crate) fn count(&self, after: &Value) -> String {
+        let units = if after.is_string() { "clauses" } else { "lines" };
+        format!("{} of {} {units} changed", self.changes, self.total)
+    }
+}
+
+/// Renders a document as a sheet: a text as numbered clauses, other JSON in colours.
+pub(crate) fn document(data: &Value) -> Safe<String> {
+    Safe(match data {
+        Value::String(text) => clauses::sheet(text),
+        other => json::sheet(other),
+    })
+}
+
+/// Adds signatures below a rendered document.
+pub(crate) fn with_signatures(Safe(text): Safe<String>, signatures: &[Signature]) -> Safe<String> {
+    if signatures.is_empty() {
+        return Safe(text);
+    }
+    let text = text
+        .replacen(r#"class="sheet clauses""#, r#"class="clauses""#, 1)
+        .replacen(r#" class="sheet""#, "", 1);
+    Safe(format!(
+        r#"<div class="sheet">{text}{}</div>"#,
+        signatures::html(signatures).0
+    ))
+}
+
+/// Time for all comparisons of a page, which share it. After it they are correct, and longer than necessary.
+const PAGE_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// The end of the time for the comparisons of a page.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TimeLimit(Instant);
+
+impl TimeLimit {
+    /// Begins the comparisons of a page.
+    pub(crate) fn new() -> Self {
+        Self(Instant::now() + PAGE_TIMEOUT)
+    }
+
+    /// Returns the end of one comparison, which takes at most `time`.
+    fn within(self, time: Duration) -> Instant {
+        self.0.min(Instant::now() + time)
+    }
+
+    fn is_over(self) -> bool {
+        self.0 <= Instant::now()
+    }
+}
+
+/// Compares two documents; `None` is a missing one.
+pub(crate) fn difference(before: Option<&Value>, after: Option<&Value>, limit: TimeLimit) -> Difference {
+    match (before, after) {
+        (None | Some(Value::String(_)), Some(Value::String(after))) => {
+            clauses::difference(before.and_then(Value::as_str).unwrap_or_default(), after, limit)
+        }
+        (Some(Value::String(before)), None) => clauses::difference(before, "", limit),
+        _ => json::difference(before, after, limit),
+    }
+}
+
+/// Shows two documents with their names side by side: one column where they agree, two where they differ.
+pub(crate) fn sides(left: (&str, &Value), right: (&str, &Value), limit: TimeLimit) -> Safe<String> {
+    Safe(match (left.1, right.1) {
+        (Value::String(one), Value::String(other)) => full_page::sides((left.0, one), (right.0, other), limit),
+        _ => json::sides(left, right, limit),
+    })
+}
+
+/// Marks what is new in a list, and what is gone.
+pub(crate) fn changed_list(before: &[String], now: &[String]) -> Safe<String> {
+    let gone = before.iter().filter(|one| !now.contains(one));
+    let gone = gone.map(|one| format!("<li><del>{}</del></li>", escape(one)));
+    let items = now.iter().map(|one| match before.contains(one) {
+        true => format!("<li>{}</li>", escape(one)),
+        false => format!("<li><ins>{}</ins></li>", escape(one)),
+    });
+    Safe(format!("<ul>{}</ul>", gone.chain(items).collect::<String>()))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_comparisons_of_a_page_share_one_time_limit() {
+        let text = |step: usize| {
+            let clause = |number: usize| {
+                let words = (0..4000).map(|at| format!("w{} ", (at + number * 4000) * step % 5003));
+                format!("{}\n\n", words.collect::<String>())
+            };
+            Value::from((0..40).map(clause).collect::<String>())
+        };
+        let [one, other] = [7, 4861].map(text);
+        let limit = TimeLimit::new();
+        let started = Instant::now();
+        for _ in 0..3 {
+            sides(("", &one), ("", &other), limit);
+            difference(Some(&one), Some(&other), limit);
+        }
+        assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
+        assert_eq!(
+            words("a b c", "a b d", TimeLimit(Instant::now())).0,
+            "<del>a b c</del> <ins>a b d</ins>"
+        );
+    }
+
+    #[test]
+    fn signatures_stand_on_the_sheet() {
+        let ada = [Signature {
+            name: "ada".into(),
+            vote: Some(true),
+            ..Signature::default()
+        }];
+        for (data, text) in [
+            (json!("One"), "<ol class=\"clauses\" lang="),
+            (json!({"a": 1}), "<pre lang="),
+        ] {
+            let html = with_signatures(document(&data), &ada).0;
+            assert!(html.starts_with(&format!("<div class=\"sheet\">{text}")), "{html}");
+            assert!(
+                html.ends_with("</ol></div>") && html.contains("<ol class=\"signatures\">"),
+                "{html}"
+            );
+            assert_eq!(with_signatures(document(&data), &[]).0, document(&data).0);
+        }
+    }
+
+    #[test]
+    fn lists_have_their_changes_marked() {
+        let list = |items: &[&str]| items.iter().map(|&item| item.to_owned()).collect::<Vec<_>>();
+        assert_eq!(
+            changed_list(&list(&["a", "<b>"]), &list(&["a", "c"])).0,
+            "<ul><li><del>&#60;b&#62;</del></li><li>a</li><li><ins>c</ins></li></ul>"
+        );
+    }
+}

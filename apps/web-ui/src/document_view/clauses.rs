@@ -1,0 +1,493 @@
+//! Texts as numbered clauses, and how those of two versions differ.
+
+use std::time::Duration;
+
+use askama::filters::Safe;
+use serde_json::Value;
+use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
+use text_diff::{Clause, Role, clauses as split, roles};
+
+use super::{
+    Difference, TimeLimit, json,
+    language::attributes,
+    typeset::Typesetter,
+    word_diff::{inline, mark, side_by_side},
+};
+use crate::text::escape;
+
+/// Time for the comparison of the clauses of two texts.
+const TIMEOUT: Duration = Duration::from_millis(50);
+
+/// Unchanged clauses that may be shown with the changed ones, without an extra list.
+pub(super) const FEW: usize = 4;
+
+/// A clause in a list.
+pub(super) struct ClauseItem {
+    /// Its number, or its place.
+    pub(super) number: String,
+    /// Attribute for its direction; empty without letters.
+    direction: &'static str,
+    pub(super) class: Vec<&'static str>,
+    pub(super) id: Option<String>,
+    pub(super) role: Role,
+    /// Its words, in which changes can be marked.
+    pub(super) words: String,
+    /// HTML that is not typeset, in the place of the words: two versions side by side.
+    sides: Option<String>,
+    /// HTML after the words.
+    pub(super) beside: String,
+}
+
+impl ClauseItem {
+    pub(super) fn new(clause: &Clause<'_>, role: Role, words: String) -> Self {
+        Self {
+            // A title has no number, also if the others are counted.
+            number: if role == Role::Title {
+                String::new()
+            } else {
+                clause.number.clone()
+            },
+            direction: direction(clause),
+            class: Vec::new(),
+            id: None,
+            role,
+            words,
+            sides: None,
+            beside: String::new(),
+        }
+    }
+
+    fn same(mut self) -> Self {
+        self.class.push("same");
+        self
+    }
+
+    /// Stands for clauses that are not open.
+    pub(super) fn gap(clauses: usize) -> Self {
+        let words = match clauses {
+            1 => "1 unchanged clause".to_owned(),
+            clauses => format!("{clauses} unchanged clauses"),
+        };
+        Self {
+            number: String::new(),
+            direction: "",
+            class: vec!["gap"],
+            id: None,
+            role: Role::Clause,
+            words,
+            sides: None,
+            beside: String::new(),
+        }
+    }
+
+    fn html(&self, typesetter: &mut Typesetter) -> String {
+        let Self { direction, beside, .. } = self;
+        let words = match &self.sides {
+            Some(sides) => sides.clone(),
+            None => format!("<p>{}</p>", typesetter.set(&self.words, self.role)),
+        };
+        let number = escape(&self.number);
+        let class = match self.class.as_slice() {
+            [] => String::new(),
+            classes => format!(r#" class="{}""#, classes.join(" ")),
+        };
+        let id = self.id.as_ref().map(|id| format!(r#" id="{id}""#)).unwrap_or_default();
+        format!(r#"<li data-n="{number}"{class}{direction}{id}>{words}{beside}</li>"#)
+    }
+}
+
+/// Renders a text.
+pub(super) fn sheet(text: &str) -> String {
+    let clauses = split(text);
+    let items = clauses.iter().zip(roles(&clauses));
+    list(
+        text,
+        items.map(|(clause, role)| ClauseItem::new(clause, role, escape(clause.text))),
+    )
+}
+
+/// Renders clauses in the direction of their text, which those without letters take over.
+pub(super) fn list(text: &str, items: impl Iterator<Item = ClauseItem>) -> String {
+    let mut typesetter = Typesetter::default();
+    let items: String = items.map(|item| item.html(&mut typesetter)).collect();
+    let language = attributes(text);
+    if text_diff::is_right_to_left(text) == Some(true) {
+        return format!(r#"<ol class="sheet clauses"{language} dir="rtl">{items}</ol>"#);
+    }
+    // Pages run from left to right. Quotation marks of a text are escaped, so this is never one.
+    let items = items.replace(LEFT_TO_RIGHT, "");
+    format!(r#"<ol class="sheet clauses"{language}>{items}</ol>"#)
+}
+
+const LEFT_TO_RIGHT: &str = r#" dir="ltr""#;
+
+/// Returns the attribute for the direction of a clause.
+fn direction(clause: &Clause<'_>) -> &'static str {
+    match text_diff::is_right_to_left(clause.text) {
+        Some(true) => r#" dir="rtl""#,
+        Some(false) => LEFT_TO_RIGHT,
+        None => "",
+    }
+}
+
+/// A text with all its clauses, in which the changes since another one are marked.
+pub(crate) struct Marked {
+    pub(crate) html: Safe<String>,
+    /// Number of changed clauses; of lines, for JSON.
+    pub(crate) changes: usize,
+}
+
+/// Compares clauses by their texts; numbers move when a clause is added.
+fn compare<'a>(before: &[Clause<'a>], after: &[Clause<'a>], limit: TimeLimit) -> Vec<DiffOp> {
+    let [before, after] = [before, after].map(|all| all.iter().map(|clause| clause.text).collect::<Vec<_>>());
+    capture_diff_slices_deadline(Algorithm::Patience, &before, &after, Some(limit.within(TIMEOUT)))
+}
+
+/// A row of a comparison: a clause of each text that belongs together.
+pub(super) struct ClausePair<'a, 'b> {
+    before: Option<&'b Clause<'a>>,
+    after: Option<&'b Clause<'a>>,
+    /// Place of the later clause in its text.
+    pub(super) at: Option<usize>,
+    /// Whether their [numbers differ](has_another_number).
+    is_renumbered: bool,
+    pub(super) role: Role,
+}
+
+impl<'a, 'b> ClausePair<'a, 'b> {
+    fn clause(&self) -> Option<&'b Clause<'a>> {
+        self.after.or(self.before)
+    }
+
+    pub(super) fn is_same(&self) -> bool {
+        let pair = self.before.zip(self.after);
+        !self.is_renumbered && pair.is_some_and(|(before, after)| before.text == after.text)
+    }
+
+    /// Returns the clause with its changes.
+    pub(super) fn item(&self, limit: TimeLimit) -> Option<ClauseItem> {
+        let clause = self.clause()?;
+        let words = if self.is_same() {
+            escape(clause.text)
+        } else {
+            let text = |clause: Option<&Clause<'_>>| {
+                clause
+                    .map(|clause| text_of(clause, self.is_renumbered))
+                    .unwrap_or_default()
+            };
+            inline(&text(self.before), &text(self.after), limit)
+        };
+        Some(ClauseItem::new(clause, self.role, words))
+    }
+
+    /// Returns both clauses side by side if they differ. Each text has a name.
+    pub(super) fn sides(&self, (left, right): (&str, &str), limit: TimeLimit) -> Option<ClauseItem> {
+        if self.is_same() {
+            return self.item(limit).map(ClauseItem::same);
+        }
+        let [one, other] = match (self.before, self.after) {
+            (Some(one), Some(other)) => {
+                let [one, other] = [one, other].map(|clause| text_of(clause, self.is_renumbered));
+                side_by_side(&one, &other, limit).map(Some)
+            }
+            (one, other) => {
+                [one, other].map(|clause| clause.map(|clause| format!("<mark>{}</mark>", escape(clause.text))))
+            }
+        };
+        let side = |name: &str, html: Option<String>| {
+            let html = html.unwrap_or_else(|| r#"<span class="same">Not in this version</span>"#.into());
+            format!("<p><small>{}</small>{html}</p>", escape(name))
+        };
+        let both = side(left, one) + &side(right, other);
+        Some(ClauseItem {
+            sides: Some(format!(r#"<div class="sides">{both}</div>"#)),
+            ..ClauseItem::new(self.clause()?, Role::Clause, String::new())
+        })
+    }
+}
+
+/// Compares two texts, clause by clause.
+pub(super) fn rows<'a, 'b>(
+    before: &'b [Clause<'a>],
+    after: &'b [Clause<'a>],
+    limit: TimeLimit,
+) -> Vec<ClausePair<'a, 'b>> {
+    let [old_counted, new_counted] = [before, after].map(counted);
+    let roles = roles(after);
+    let mut rows = Vec::new();
+    for change in compare(before, after, limit) {
+        let old = before.get(change.old_range()).unwrap_or_default();
+        let new = after.get(change.new_range()).unwrap_or_default();
+        let both = old.len().max(new.len());
+        let row = |place: usize| {
+            let before = old.get(place);
+            let after = new.get(place);
+            let is_counted = |counted: &[bool], start: usize| counted.get(start + place).copied().unwrap_or_default();
+            let are_counted = is_counted(&old_counted, change.old_range().start)
+                && is_counted(&new_counted, change.new_range().start);
+            let pair = before.zip(after);
+            let at = after.map(|_| change.new_range().start + place);
+            ClausePair {
+                before,
+                after,
+                at,
+                is_renumbered: pair.is_some_and(|(before, after)| has_another_number(before, after, are_counted)),
+                role: at.and_then(|at| roles.get(at)).copied().unwrap_or(Role::Clause),
+            }
+        };
+        rows.extend((0..both).map(row));
+    }
+    rows
+}
+
+/// Returns whether a clause has another number, and not because both are counted: then another clause before it was added or removed.
+/// A line can begin with a number that is none of a clause, such as a price or a number of days, and a change of that must be seen.
+fn has_another_number(before: &Clause<'_>, after: &Clause<'_>, are_counted: bool) -> bool {
+    match (before.own_number(), after.own_number()) {
+        (None, None) => false,
+        (Some(before), Some(after)) => before != after && !are_counted,
+        _ => true,
+    }
+}
+
+/// Returns for each clause whether its number follows the one before it.
+fn counted(clauses: &[Clause<'_>]) -> Vec<bool> {
+    let mut last: Option<Vec<usize>> = None;
+    let is_counted = |clause: &Clause<'_>| {
+        let Some(number) = clause.own_number() else {
+            return false;
+        };
+        let digits = number.trim_start_matches(|c: char| !c.is_ascii_digit());
+        let parts: Vec<usize> = digits.split('.').filter_map(|part| part.parse().ok()).collect();
+        let is_next = is_next(last.as_deref().unwrap_or_default(), &parts);
+        last = Some(parts);
+        is_next
+    };
+    clauses.iter().map(is_counted).collect()
+}
+
+/// Returns whether a number follows another one: `4.2`, `5` and `4.1.1` follow `4.1`. The first one is `1`.
+fn is_next(before: &[usize], number: &[usize]) -> bool {
+    let Some((last, section)) = number.split_last() else {
+        return false;
+    };
+    let earlier = before.get(section.len()).copied().unwrap_or_default();
+    before.get(..section.len()) == Some(section) && earlier.checked_add(1) == Some(*last)
+}
+
+/// Returns what tells the clauses of a text apart, for a note of those that were read: their words, with the numbers that are not
+/// counted.
+pub(crate) fn identities(data: &Value) -> Vec<String> {
+    let Value::String(text) = data else {
+        return vec![data.to_string()];
+    };
+    let clauses = split(text);
+    let counted = counted(&clauses);
+    let clauses = clauses.iter().zip(counted);
+    clauses
+        .map(|(clause, is_counted)| text_of(clause, !is_counted))
+        .collect()
+}
+
+/// Marks the clauses of a text whose [identity](identities) is new, each as a whole.
+pub(crate) fn marked_where(data: &Value, is_new: impl Fn(&str) -> bool) -> Marked {
+    let identities = identities(data);
+    let changes = identities.iter().filter(|identity| is_new(identity)).count();
+    let Value::String(text) = data else {
+        return Marked {
+            html: Safe(json::sheet(data)),
+            changes,
+        };
+    };
+    let clauses = split(text);
+    let items = clauses.iter().zip(roles(&clauses)).zip(&identities);
+    let items = items.map(|((clause, role), identity)| marked_item(clause, role, is_new(identity)));
+    Marked {
+        html: Safe(list(text, items)),
+        changes,
+    }
+}
+
+/// Returns a clause, marked as a whole if it is new.
+pub(super) fn marked_item(clause: &Clause<'_>, role: Role, is_new: bool) -> ClauseItem {
+    let words = if is_new {
+        mark("ins", clause.text)
+    } else {
+        escape(clause.text)
+    };
+    ClauseItem::new(clause, role, words)
+}
+
+/// Returns the text of a clause, if asked for with its number.
+fn text_of(clause: &Clause<'_>, has_number: bool) -> String {
+    match clause.own_number().filter(|_| has_number) {
+        Some(number) => format!("{number}. {}", clause.text),
+        None => clause.text.to_owned(),
+    }
+}
+
+/// Marks the changes of a text.
+pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Difference {
+    let all = if after.is_empty() { before } else { after };
+    let before = split(before);
+    let after = split(after);
+    let rows = rows(&before, &after, limit);
+    let is_changed: Vec<bool> = rows.iter().map(|row| !row.is_same()).collect();
+    let changes = is_changed.iter().filter(|is_changed| **is_changed).count();
+    let total = rows.len();
+    let is_shown = near(&is_changed);
+    let (near, far): (Vec<_>, Vec<_>) = rows.iter().zip(is_shown).partition(|(_, is_shown)| *is_shown);
+    let item = |(row, _): (&ClausePair<'_, '_>, bool)| {
+        let item = row.item(limit)?;
+        Some(if row.is_same() { item.same() } else { item })
+    };
+    let render = |rows: Vec<_>| Safe(list(all, rows.into_iter().filter_map(item)));
+    let rest = (!far.is_empty()).then(|| render(far));
+    Difference {
+        changed: render(near),
+        rest,
+        changes,
+        total,
+    }
+}
+
+/// Returns for each clause whether it is shown at first: the changed ones with their neighbours, and all if only few are left.
+pub(super) fn near(is_changed: &[bool]) -> Vec<bool> {
+    let changes = is_changed.iter().filter(|is_changed| **is_changed).count();
+    let shows_all = is_changed.len() - changes <= FEW;
+    let is_near = |at: usize| {
+        let around = is_changed.get(at.saturating_sub(1)..(at + 2).min(is_changed.len()));
+        shows_all || around.unwrap_or_default().contains(&true)
+    };
+    (0..is_changed.len()).map(is_near).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use serde_json::json;
+
+    use super::*;
+
+    fn difference(before: &str, after: &str) -> Difference {
+        super::difference(before, after, TimeLimit::new())
+    }
+
+    #[test]
+    fn each_clause_has_its_direction() {
+        let html = sheet("Ada Hospital تدفع 10,000 EUR إذا خالفت هذا العقد.\n\nYes.\n\n10,000");
+        assert!(
+            html.starts_with(r#"<ol class="sheet clauses" lang="" translate="no" dir="rtl"><li data-n="1" dir="rtl">"#),
+            "{html}"
+        );
+        assert!(
+            html.contains(r#"<li data-n="2" dir="ltr">"#) && html.contains(r#"<li data-n="3"><p>"#),
+            "{html}"
+        );
+    }
+
+    #[test]
+    fn a_changed_clause_is_shown_with_its_neighbours() {
+        let text = |program: &str| {
+            (1..=8)
+                .map(|n| {
+                    format!(
+                        "{n}. Clause {n} of the text runs {}.\n",
+                        if n == 4 { program } else { "on" }
+                    )
+                })
+                .collect()
+        };
+        let before: String = text("1.4");
+        let after: String = text("1.5");
+        let found = difference(&before, &after);
+        assert_eq!((found.changes, found.total), (1, 8));
+        let changed = found.changed.0;
+        assert!(
+            changed.contains(r#"<li data-n="4"><p>Clause 4 of the text runs <del>1.4.</del> <ins>1.5.</ins></p></li>"#),
+            "{changed}"
+        );
+        assert!(
+            changed.contains(r#"<li data-n="3" class="same">"#) && !changed.contains("Clause 2"),
+            "{changed}"
+        );
+        let rest = found.rest.unwrap().0;
+        assert!(
+            rest.contains("Clause 1") && rest.contains("Clause 8") && !rest.contains("Clause 4"),
+            "{rest}"
+        );
+    }
+
+    #[test]
+    fn a_number_at_the_beginning_of_a_line_does_not_change_unseen() {
+        let text = |days: &str| format!("1. Notice in days:\n{days}. The parties agree.\n");
+        let found = difference(&text("30"), &text("3"));
+        assert_eq!((found.changes, found.total), (1, 2));
+        let changed = found.changed.0;
+        assert!(
+            changed.contains("<del>30.</del> <ins>3.</ins> The parties agree."),
+            "{changed}"
+        );
+        // Also not if clauses are added before it.
+        let longer = "1. Purpose\n2. Law\n3. Notice in days:\n28. The parties agree.\n";
+        let changed = difference(&text("30"), longer).changed.0;
+        assert!(changed.contains("<del>30.</del> <ins>28.</ins>"), "{changed}");
+        for (before, number, expected) in [
+            (vec![], vec![1], true),
+            (vec![4, 1], vec![4, 2], true),
+            (vec![4, 1], vec![5], true),
+            (vec![4, 1], vec![4, 1, 1], true),
+            (vec![4], vec![4, 2], false),
+            (vec![1], vec![30], false),
+            (vec![4, 1], vec![5, 2], false),
+        ] {
+            assert_eq!(is_next(&before, &number), expected, "{before:?} {number:?}");
+        }
+    }
+
+    #[test]
+    fn clauses_that_were_not_read_are_marked_as_a_whole() {
+        let text = |days: &str| json!(format!("1. Purpose\n2. Data stay {days} days.\n3. Law\n"));
+        let known = identities(&text("30"));
+        let found = marked_where(&text("3"), |clause| !known.iter().any(|one| one == clause));
+        assert_eq!(found.changes, 1);
+        assert!(
+            found.html.0.contains("<ins>Data stay 3 days.</ins>"),
+            "{}",
+            found.html.0
+        );
+        // A clause that was added before does not change the others.
+        let longer = json!("1. New\n2. Purpose\n3. Data stay 30 days.\n4. Law\n");
+        let found = marked_where(&longer, |clause| !known.iter().any(|one| one == clause));
+        assert_eq!(found.changes, 1);
+    }
+
+    #[test]
+    fn an_added_clause_does_not_change_the_later_ones() {
+        let found = difference(
+            "1. One two three\n2. Four five\n",
+            "1. One two three\n2. New\n3. Four five\n",
+        );
+        assert_eq!((found.changes, found.total), (1, 3));
+        assert!(
+            found.changed.0.contains(r#"<li data-n="2"><p><ins>New</ins></p></li>"#),
+            "{}",
+            found.changed.0
+        );
+    }
+
+    #[test]
+    fn long_unrelated_texts_are_compared_in_bounded_time() {
+        let text = |step: usize| {
+            (0..20_000)
+                .map(|n| format!("{}\n\n", n * step % 20_011))
+                .collect::<String>()
+        };
+        let one = text(7);
+        let other = text(8_611);
+        let started = Instant::now();
+        assert!(difference(&one, &other).changes > 10_000);
+        assert!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
+    }
+}

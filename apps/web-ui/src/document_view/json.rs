@@ -1,0 +1,270 @@
+//! JSON documents, one member a line, in colours.
+
+use std::time::Duration;
+
+use askama::filters::Safe;
+use serde_json::Value;
+use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
+
+use super::{
+    Difference, TimeLimit,
+    word_diff::{inline, side_by_side},
+};
+use crate::text::escape;
+
+/// Time for the comparison of the lines of two documents.
+const TIMEOUT: Duration = Duration::from_millis(50);
+/// Unchanged lines that are shown beside changed ones.
+const CONTEXT: usize = 3;
+/// Longest unchanged line beside changed ones, in characters. The whole document follows them.
+const MAX_SAME_CHARS: usize = 120;
+
+/// Renders a document.
+pub(super) fn sheet(data: &Value) -> String {
+    sheet_of(
+        &lines(Some(data))
+            .iter()
+            .map(|line| colour(line))
+            .collect::<Vec<_>>()
+            .join("\n"),
+    )
+}
+
+fn sheet_of(html: &str) -> String {
+    // Names and values of several languages stand side by side.
+    format!(r#"<pre class="sheet" lang="" translate="no">{html}</pre>"#)
+}
+
+fn lines(data: Option<&Value>) -> Vec<String> {
+    match data {
+        None => Vec::new(),
+        // Compared with other JSON, so that a text never looks like it.
+        Some(text @ Value::String(_)) => vec![text.to_string()],
+        Some(data) => text_diff::lines(data).lines().map(str::to_owned).collect(),
+    }
+}
+
+/// Marks strings and numbers. Names of members stay ink.
+fn colour(line: &str) -> String {
+    let mut html = String::new();
+    let mut rest = line;
+    if line.trim_start().starts_with('|') {
+        // A line of a longer text.
+        return string(line);
+    }
+    while let Some(first) = rest.chars().next() {
+        let length = match first {
+            '"' => end_of_string(rest),
+            c if c.is_ascii_alphanumeric() || c == '-' => rest
+                .find(|c: char| !(c.is_ascii_alphanumeric() || "+-.".contains(c)))
+                .unwrap_or(rest.len()),
+            c => c.len_utf8(),
+        };
+        let (token, after) = rest.split_at_checked(length).unwrap_or((rest, ""));
+        html += &match first {
+            '"' if !after.starts_with(':') => string(token),
+            c if c.is_ascii_alphanumeric() || c == '-' => format!("<b>{}</b>", escape(token)),
+            _ => escape(token),
+        };
+        rest = after;
+    }
+    html
+}
+
+/// Marks a string. One from right to left does not change the order of what stands around it.
+fn string(token: &str) -> String {
+    let direction = if text_diff::is_right_to_left(token) == Some(true) {
+        r#" dir="rtl""#
+    } else {
+        ""
+    };
+    format!("<i{direction}>{}</i>", escape(token))
+}
+
+/// Returns the length of the string that a text begins with.
+fn end_of_string(text: &str) -> usize {
+    let mut is_escaped = false;
+    for (at, c) in text.char_indices().skip(1) {
+        match c {
+            _ if is_escaped => is_escaped = false,
+            '\\' => is_escaped = true,
+            '"' => return at + 1,
+            _ => {}
+        }
+    }
+    text.len()
+}
+
+fn compare(before: &[String], after: &[String], limit: TimeLimit) -> Vec<DiffOp> {
+    capture_diff_slices_deadline(Algorithm::Myers, before, after, Some(limit.within(TIMEOUT)))
+}
+
+/// Marks the changed lines of a document.
+pub(super) fn difference(before: Option<&Value>, after: Option<&Value>, limit: TimeLimit) -> Difference {
+    let old = lines(before);
+    let new = lines(after);
+    let mut html = Vec::new();
+    let mut changes = 0;
+    let mut hidden = false;
+    let ops = compare(&old, &new, limit);
+    for (at, op) in ops.iter().enumerate() {
+        let old = old.get(op.old_range()).unwrap_or_default();
+        let new = new.get(op.new_range()).unwrap_or_default();
+        if matches!(op, DiffOp::Equal { .. }) {
+            let first = if at == 0 { 0 } else { CONTEXT };
+            let last = if at + 1 == ops.len() { 0 } else { CONTEXT };
+            let mut same = |lines: &[String]| {
+                hidden |= lines.iter().any(|line| beginning(line).is_some());
+                html.extend(
+                    lines
+                        .iter()
+                        .map(|line| beginning(line).map_or_else(|| colour(line), |cut| colour(&cut))),
+                );
+            };
+            if new.len() > first + last + 1 {
+                same(new.get(..first).unwrap_or_default());
+                same(&["  …".to_owned()]);
+                same(new.get(new.len() - last..).unwrap_or_default());
+                hidden = true;
+            } else {
+                same(new);
+            }
+            continue;
+        }
+        changes += old.len().max(new.len());
+        html.extend(changed(old, new, limit));
+    }
+    let rest = after.filter(|_| hidden).map(|after| Safe(sheet(after)));
+    Difference {
+        changed: Safe(sheet_of(&html.join("\n"))),
+        rest,
+        changes,
+        total: new.len().max(old.len()),
+    }
+}
+
+/// Returns the beginning of an unchanged line that would push the changed ones off the screen.
+fn beginning(line: &str) -> Option<String> {
+    let (end, _) = line.char_indices().nth(MAX_SAME_CHARS)?;
+    Some(line.get(..end)?.to_owned() + "…")
+}
+
+/// Marks words in lines that belong together, and whole lines else.
+fn changed(old: &[String], new: &[String], limit: TimeLimit) -> Vec<String> {
+    if old.len() == new.len() {
+        let lines = old.iter().zip(new);
+        return lines.map(|(old, new)| inline(old, new, limit)).collect();
+    }
+    let whole = |tag: &str, line: &String| {
+        let text = line.trim_start();
+        format!("{}<{tag}>{}</{tag}>", " ".repeat(line.len() - text.len()), escape(text))
+    };
+    old.iter()
+        .map(|line| whole("del", line))
+        .chain(new.iter().map(|line| whole("ins", line)))
+        .collect()
+}
+
+/// Shows two documents side by side.
+pub(super) fn sides(left: (&str, &Value), right: (&str, &Value), limit: TimeLimit) -> String {
+    let one = lines(Some(left.1));
+    let other = lines(Some(right.1));
+    let mut marked_one = Vec::new();
+    let mut marked_other = Vec::new();
+    for op in compare(&one, &other, limit) {
+        let one = one.get(op.old_range()).unwrap_or_default();
+        let other = other.get(op.new_range()).unwrap_or_default();
+        if matches!(op, DiffOp::Equal { .. }) {
+            marked_one.extend(one.iter().map(|line| colour(line)));
+            marked_other.extend(other.iter().map(|line| colour(line)));
+            continue;
+        }
+        // Empty lines keep both sides level.
+        for at in 0..one.len().max(other.len()) {
+            let [one, other] = match (one.get(at), other.get(at)) {
+                (Some(one), Some(other)) => side_by_side(one, other, limit),
+                (one, other) => [one, other].map(|line| {
+                    line.map(|line| format!("<mark>{}</mark>", escape(line)))
+                        .unwrap_or_default()
+                }),
+            };
+            marked_one.push(one);
+            marked_other.push(other);
+        }
+    }
+    let side = |name: &str, lines: Vec<String>| {
+        format!(
+            "<div><small>{}</small> <pre lang=\"\" translate=\"no\">{}</pre></div>",
+            escape(name),
+            lines.join("\n")
+        )
+    };
+    format!(
+        r#"<div class="sheet sides">{}{}</div>"#,
+        side(left.0, marked_one),
+        side(right.0, marked_other)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn difference(before: Option<&Value>, after: Option<&Value>) -> Difference {
+        super::difference(before, after, TimeLimit::new())
+    }
+
+    #[test]
+    fn values_have_colours_and_names_have_none() {
+        let html = sheet(&json!({"a\"b": "x: \"1\"", "n": -1.5, "t": true, "l": ["<b>"]}));
+        for part in [
+            "&#34;a\\&#34;b&#34;: <i>&#34;x: \\&#34;1\\&#34;&#34;</i>",
+            "<b>-1.5</b>",
+            "<b>true</b>",
+            "<i>&#34;&#60;b&#62;&#34;</i>",
+        ] {
+            assert!(html.contains(part), "{part}: {html}");
+        }
+    }
+
+    #[test]
+    fn a_changed_member_is_marked_in_its_line() {
+        let text =
+            |days: u32| json!({"purpose": "train", "deletedAfterDays": days, "list": (0..20).collect::<Vec<_>>()});
+        let found = difference(Some(&text(90)), Some(&text(30)));
+        assert_eq!(found.changes, 1);
+        let changed = found.changed.0;
+        assert!(changed.contains("<del>90,</del> <ins>30,</ins>"), "{changed}");
+        assert!(changed.contains('…') && found.rest.is_some(), "{changed}");
+    }
+
+    #[test]
+    fn long_unchanged_lines_are_cut_and_follow_whole() {
+        let text = |program: &str| json!({"policy": "ö".repeat(500), "program": program});
+        let found = difference(Some(&text("1.4")), Some(&text("1.5")));
+        assert!(
+            found.changed.0.len() < 600 && found.changed.0.contains("ö…"),
+            "{}",
+            found.changed.0
+        );
+        assert!(found.rest.unwrap().0.contains(&"ö".repeat(500)));
+    }
+
+    #[test]
+    fn a_new_document_is_added_whole() {
+        let found = difference(None, Some(&json!({"a": 1})));
+        assert_eq!((found.changes, found.rest.is_none()), (3, true));
+        assert!(
+            found.changed.0.contains("  <ins>&#34;a&#34;: 1</ins>"),
+            "{}",
+            found.changed.0
+        );
+    }
+
+    #[test]
+    fn a_text_and_equal_looking_json_differ() {
+        assert!(difference(Some(&json!({"a": 1})), Some(&json!("{\n  \"a\": 1\n}"))).changes > 0);
+    }
+}

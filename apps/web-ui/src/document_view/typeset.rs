@@ -1,0 +1,252 @@
+//! The layout of a clause: its heading, the hanging marks of its sub-clauses, and its columns. No character is added, left out or
+//! moved: what is signed is what stands here.
+
+use text_diff::{Mark, Role, mark};
+
+use crate::text_table;
+
+/// Most columns that fit on a phone.
+const MAX_NARROW: usize = 4;
+
+/// Elements in the HTML of a clause, which mark its changes.
+const MARKUP: [&str; 3] = ["ins", "del", "mark"];
+
+/// Sets the clauses of a text one after the other.
+#[derive(Debug, Default)]
+pub(super) struct Typesetter {
+    /// The letter of the last sub-clause: `(i)` after `(h)` is a letter, and else a Roman number.
+    letter: Option<char>,
+}
+
+impl Typesetter {
+    /// Sets a clause. `html` is its text, escaped, in which changes can be marked.
+    pub(super) fn set(&mut self, html: &str, role: Role) -> String {
+        let lines: Vec<&str> = html.split_inclusive('\n').collect();
+        if !lines.iter().all(|line| is_whole(line)) {
+            return html.to_owned();
+        }
+        let mut set = String::with_capacity(html.len() + 64);
+        let mut rest = lines.as_slice();
+        let class = match role {
+            Role::Title => Some("title"),
+            Role::Heading { level: 0 | 1 } => Some("head"),
+            Role::Heading { .. } => Some("head sub"),
+            Role::Clause => None,
+        };
+        if let (Some(class), Some((first, below))) = (class, rest.split_first()) {
+            let (heading, hangs) = match hanging(first) {
+                Some(item) => (item.html, " item in0"),
+                None => ((*first).to_owned(), ""),
+            };
+            set += &format!(r#"<span class="{class}{hangs}" role="heading" aria-level="3">{heading}</span>"#);
+            rest = below;
+        }
+        while let Some((first, below)) = rest.split_first() {
+            let rows = columns(rest);
+            if rows > 0 {
+                let (rows, below) = rest.split_at(rows);
+                set += &columns_of(rows);
+                rest = below;
+                continue;
+            }
+            rest = below;
+            let Some(item) = hanging(first) else {
+                set += first;
+                continue;
+            };
+            // The sub-clause goes on to the next one.
+            let more = (0..rest.len()).take_while(|at| {
+                let lines = rest.get(*at..).unwrap_or_default();
+                lines.first().is_some_and(|line| hanging(line).is_none()) && columns(lines) == 0
+            });
+            let (own, below) = rest.split_at(more.count());
+            let level = self.level(&item);
+            set += &format!(r#"<span class="item in{level}">{}{}</span>"#, item.html, own.concat());
+            rest = below;
+        }
+        set
+    }
+
+    /// Returns the level of a sub-clause after those before it.
+    fn level(&mut self, item: &HangingItem) -> usize {
+        let before = self.letter;
+        let is_next = |letter: char| before.is_some_and(|before| u32::from(before) + 1 == u32::from(letter));
+        let is_letter = item.letter.is_some_and(is_next);
+        match item.level {
+            2 if !is_letter => 2,
+            0 => 0,
+            _ => {
+                self.letter = item.letter;
+                1
+            }
+        }
+    }
+}
+
+/// A line that begins with the mark of a sub-clause.
+struct HangingItem {
+    /// The line, with its mark set apart.
+    html: String,
+    level: usize,
+    /// The only letter of the mark.
+    letter: Option<char>,
+}
+
+fn hanging(line: &str) -> Option<HangingItem> {
+    let Mark { length, level } = mark(line)?;
+    let (sign, words) = line.split_at_checked(length)?;
+    // The blanks after the mark have changed.
+    if sign.contains('<') {
+        return None;
+    }
+    let mut letters = sign.chars().filter(char::is_ascii_alphabetic);
+    let letter = letters.next().filter(|_| letters.next().is_none());
+    Some(HangingItem {
+        html: format!(r#"<span class="n">{sign}</span>{words}"#),
+        level,
+        letter,
+    })
+}
+
+/// Sets the rows of a table below each other. One with many columns can be moved sideways.
+fn columns_of(rows: &[&str]) -> String {
+    let row = |line: &&str| {
+        let cells = cells(line).into_iter().map(|cell| format!("<span>{cell}</span>"));
+        format!("<span>{}</span>", cells.collect::<String>())
+    };
+    let table = format!(
+        r#"<span class="columns">{}</span>"#,
+        rows.iter().map(row).collect::<String>()
+    );
+    let is_wide = rows.first().is_some_and(|row| cells(row).len() > MAX_NARROW);
+    if is_wide {
+        format!(r#"<span class="wide" tabindex="0">{table}</span>"#)
+    } else {
+        table
+    }
+}
+
+/// Returns whether each mark of a change that begins in a piece of HTML also ends there.
+fn is_whole(html: &str) -> bool {
+    MARKUP.iter().all(|name| {
+        let begins = html.matches(&format!("<{name}>")).count();
+        begins == html.matches(&format!("</{name}>")).count()
+    }) && !html.trim_start().starts_with("</")
+}
+
+/// Returns the number of lines at the beginning that are rows of a table: one with bars between its cells, or at least two whose columns
+/// are separated by tabs or by several blanks.
+fn columns(lines: &[&str]) -> usize {
+    let Some(first) = lines.first().map(|line| cells(line)).filter(|cells| cells.len() > 1) else {
+        return 0;
+    };
+    let is_row = |line: &&&str| {
+        let own = cells(line);
+        let has_tabs = line.trim().contains('\t');
+        own.len() > 1 && (has_tabs || own.len() == first.len()) && own.iter().all(|cell| is_whole(cell))
+    };
+    let rows = lines.iter().take_while(is_row).count();
+    let has_bars = lines.first().is_some_and(|line| text_table::cells(line).is_some());
+    if rows > 1 || has_bars { rows } else { 0 }
+}
+
+/// Splits a line after the blanks between its columns. Two blanks after a sentence separate none.
+fn cells(line: &str) -> Vec<&str> {
+    if text_table::cells(line).is_some() {
+        return text_table::with_bars(line);
+    }
+    let mut cells = Vec::new();
+    let mut start = 0;
+    let mut blanks = 0;
+    let mut has_tab = false;
+    let mut last = None;
+    for (at, c) in line.char_indices() {
+        match c {
+            '\t' | ' ' => {
+                blanks += 1;
+                has_tab |= c == '\t';
+                continue;
+            }
+            '\n' => break,
+            _ => {}
+        }
+        let is_sentence = last.is_some_and(|c| ".:?!".contains(c));
+        if last.is_some() && (has_tab || (blanks > 1 && !is_sentence)) {
+            cells.extend(line.get(start..at));
+            start = at;
+        }
+        blanks = 0;
+        has_tab = false;
+        last = Some(c);
+    }
+    cells.extend(line.get(start..));
+    cells
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn typeset(html: &str, role: Role) -> String {
+        Typesetter::default().set(html, role)
+    }
+
+    /// Returns the characters outside tags.
+    fn text(html: &str) -> String {
+        html.split('<')
+            .map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text))
+            .collect()
+    }
+
+    #[test]
+    fn no_character_is_lost_or_moved() {
+        for html in [
+            "One two\n  three\n",
+            "Heading\n(a) one\n    more\n\t(b)  two\n(iv) three",
+            "Item   Price\nApples     <ins>3</ins>\nPears      4\nThe end.  Two blanks.",
+            "May\t10\nJune\t20\n\n- a\n- b",
+            "<del>one\ntwo</del> (a) x\n(b) y",
+            "&#60;b&#62;\u{a0}x\r\n1.1 Data",
+        ] {
+            for role in [Role::Clause, Role::Title, Role::Heading { level: 2 }] {
+                assert_eq!(text(&typeset(html, role)), text(html), "{html}");
+            }
+        }
+    }
+
+    #[test]
+    fn sub_clauses_hang_by_their_marks() {
+        assert_eq!(
+            typeset("The parties\n(a) agree\n    on this\n(ii) sign", Role::Clause),
+            "The parties\n<span class=\"item in1\"><span class=\"n\">(a) </span>agree\n    on this\n</span>\
+             <span class=\"item in2\"><span class=\"n\">(ii) </span>sign</span>"
+        );
+        assert_eq!(
+            typeset("1.1 Data", Role::Clause),
+            r#"<span class="item in0"><span class="n">1.1 </span>Data</span>"#
+        );
+    }
+
+    #[test]
+    fn letters_are_told_from_roman_numbers() {
+        let text = "(g) one\n(h) two\n(i) three\n(i) four\n(j) five";
+        let levels: Vec<_> = typeset(text, Role::Clause)
+            .matches("item in1")
+            .map(str::to_owned)
+            .collect();
+        assert_eq!(levels.len(), 4);
+    }
+
+    #[test]
+    fn columns_are_a_table() {
+        let rows = |html: &str| typeset(html, Role::Clause).matches("<span><span>").count();
+        assert_eq!(rows("May\t10\nJune\t20"), 2);
+        assert_eq!(rows("Item    Price\nApples  3\nPears   4"), 3);
+        assert_eq!(rows("One sentence.  Two.\nMore words.  And more."), 0);
+        assert_eq!(rows("Name:\tAda"), 0);
+        assert_eq!(
+            typeset("| May |  | <ins>10</ins> |", Role::Clause),
+            "<span class=\"columns\"><span><span>| May </span><span>|  </span><span>| <ins>10</ins> |</span></span></span>"
+        );
+    }
+}

@@ -1,0 +1,333 @@
+//! Errors as pages: what was not done, why, and what to do.
+
+use agent::Failure;
+use askama::Template;
+use axum::response::{IntoResponse, Response};
+use client::ClientError;
+use http::StatusCode;
+
+use crate::{
+    page::{Frame, lead_to, page_with},
+    saved_input,
+};
+
+/// The outcome of a request for a page, or of making a part of one.
+pub(crate) type Result<T = Response, E = Refusal> = std::result::Result<T, E>;
+
+/// An error of a page.
+#[derive(Debug, Clone)]
+pub(crate) struct Refusal {
+    status: StatusCode,
+    /// One sentence of the page's own.
+    pub(crate) headline: String,
+    /// More, also texts of the service.
+    pub(crate) detail: String,
+    /// What the operator or an engineer needs to find the cause.
+    pub(crate) cause: Option<String>,
+    /// The next step: its address and words.
+    pub(crate) next: Option<(String, &'static str)>,
+    /// Whether the agent has no key or no service yet, so that the reader begins at the first page.
+    pub(crate) is_for_start: bool,
+}
+
+#[derive(Template)]
+#[template(path = "refusal.html")]
+struct RefusalPage<'a> {
+    frame: Frame,
+    refusal: &'a Refusal,
+    /// What the reader has written, so that it is not lost.
+    typed: Vec<String>,
+}
+
+impl Refusal {
+    /// Creates an error about a request that the page does not accept.
+    pub(crate) fn invalid(headline: impl Into<String>, detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, headline, detail)
+    }
+
+    /// Creates the error of a form whose page showed another state than the present one.
+    pub(crate) fn changed(detail: impl Into<String>) -> Self {
+        Self::new(StatusCode::CONFLICT, "Not signed.", detail)
+    }
+
+    /// Creates an error.
+    pub(crate) fn new(status: StatusCode, headline: impl Into<String>, detail: impl Into<String>) -> Self {
+        Self {
+            status,
+            headline: headline.into(),
+            detail: detail.into(),
+            cause: None,
+            next: None,
+            is_for_start: false,
+        }
+    }
+
+    /// Adds the address of the next step, with its words, unless there is another one.
+    pub(crate) fn leading_to(mut self, address: String, words: &'static str) -> Self {
+        self.next.get_or_insert((address, words));
+        self
+    }
+
+    /// Names the margin of the page: the service refuses, or does not answer.
+    fn label(&self) -> &'static str {
+        if self.status.is_server_error() {
+            "Unavailable"
+        } else {
+            "Request failed"
+        }
+    }
+}
+
+/// Answers requests for paths without a page.
+pub(crate) async fn no_such_page() -> Refusal {
+    Refusal::new(
+        StatusCode::NOT_FOUND,
+        "Page not found.",
+        "The URL may be mistyped or out of date.",
+    )
+}
+
+// Errors of the service in the words of the page.
+
+/// Place in a script, with which the lines of its stack begin.
+const PLACE: &str = "(public:ccf.gov.constitution";
+
+/// Codes of refusals, and what they mean on a page.
+const CODES: [(&str, &str); 3] = [
+    (
+        "VoteAlreadyExists",
+        "You have already voted on this proposal, and a signed vote cannot be changed.",
+    ),
+    (
+        "FrontendNotOpen",
+        "You cannot create drafts until the members have opened the service.",
+    ),
+    (
+        "NotParty",
+        "Only the parties to this contract can do this, and you are not a party.",
+    ),
+];
+
+/// Mistakes in the terms of a contract, which a page has fields for. The service and the shipped constitution name the field first, and
+/// have one code for all of them.
+const TERMS: [(&str, &str); 10] = [
+    (
+        "terms.validUntil is in the past",
+        "The contract's last day has already passed. Edit the terms and choose a later date.",
+    ),
+    (
+        "terms.validUntil must be a time",
+        "The contract's last day is not a valid date. Edit the terms and choose a date.",
+    ),
+    (
+        "terms.parties is missing",
+        "Select the parties in the terms. Sealed text and result approval both require parties.",
+    ),
+    (
+        "terms.sealed needs terms.parties",
+        "Select the parties in the terms. Only the parties can read a sealed text.",
+    ),
+    (
+        "terms.results.reviewers: ",
+        "Only parties can approve results. Edit the terms to fix this.",
+    ),
+    (
+        "terms.limits: perSeconds needs",
+        "A recurring limit requires an end date. Edit the terms and choose a last day.",
+    ),
+    (
+        "terms.limits",
+        "Each limit must be a whole number of at least 1. Edit the terms to fix this.",
+    ),
+    (
+        "terms.budgets",
+        "A budget in the terms is invalid, or it belongs to a member that is not a party. Select every budget owner \
+         as a party, or edit the terms with `cgs contract update --terms`.",
+    ),
+    (
+        "terms.replaces: ",
+        "The contract to be replaced has not been accepted or has already been replaced. Edit the terms to fix this.",
+    ),
+    (
+        "terms.parties: ",
+        "One of the parties is no longer a voting member. Edit the terms to fix this.",
+    ),
+];
+
+/// Returns the reason of a refusal in words for people: without the stack of a script, and without the names of fields where the page
+/// has others.
+pub(crate) fn words(why: &Failure) -> String {
+    in_words(why.code().as_deref().unwrap_or_default(), &why.message())
+}
+
+fn in_words(code: &str, message: &str) -> String {
+    if let Some((_, meaning)) = CODES.iter().find(|(known, _)| *known == code) {
+        return (*meaning).to_owned();
+    }
+    let message = without_stack(message);
+    let is_name = |name: &str| !name.is_empty() && name.bytes().all(|c| c.is_ascii_lowercase() || c == b'_');
+    let text = match message.split_once(": ") {
+        Some((action, rest)) if is_name(action) => rest,
+        _ => message,
+    };
+    if let Some((_, meaning)) = TERMS.iter().find(|(beginning, _)| text.starts_with(beginning)) {
+        return (*meaning).to_owned();
+    }
+    if code != "ServiceResuming" {
+        return crate::assessment::sentence(text);
+    }
+    // The sentence with a command is for the command line.
+    let sentences: Vec<&str> = text.split(". ").take_while(|part| !part.contains('`')).collect();
+    let status = crate::assessment::sentence(&sentences.join(". "));
+    format!("{status} Members can confirm the restart from their inbox.")
+}
+
+/// Returns a text up to the first place in a script.
+fn without_stack(text: &str) -> &str {
+    let Some((before, _)) = text.split_once(PLACE) else {
+        return text.trim();
+    };
+    // The name of the function stands before its place.
+    before.rsplit_once(" at ").map_or(before, |(before, _)| before).trim()
+}
+
+impl From<Failure> for Refusal {
+    fn from(why: Failure) -> Self {
+        Self::of(&why, "The service rejected this request.")
+    }
+}
+
+impl Refusal {
+    /// Words an error of the agent or the service. `refused` is the headline for what the service has examined and does not accept.
+    pub(crate) fn of(why: &Failure, refused: &str) -> Self {
+        let status = StatusCode::from_u16(why.status()).unwrap_or(StatusCode::BAD_GATEWAY);
+        let message = why.message();
+        let unanswered = match why.code().as_deref() {
+            Some("OutcomeUnknown") => {
+                let detail = "Your request may have taken effect. Reload the contract, document or proposal to \
+                     check before you try again.";
+                Some(("The service did not respond in time.", detail))
+            }
+            Some("ServiceUnreachable") => {
+                let detail = "Nothing was saved or signed. Try again in a minute. If the problem continues, contact \
+                     the service operator.";
+                Some(("The service is not responding.", detail))
+            }
+            _ => None,
+        };
+        if let Some((headline, detail)) = unanswered {
+            return Self {
+                cause: Some(message),
+                ..Self::new(status, headline, detail)
+            };
+        }
+        if why.code().as_deref() == Some("FrontendNotOpen") {
+            return Self {
+                next: Some(("/ui".into(), "See the next steps")),
+                ..Self::new(status, "The service is not open yet.", words(why))
+            };
+        }
+        let headline = match why.code().as_deref() {
+            Some("ServiceRolledBack") => "Do not sign anything. The service has been rolled back to an older state.",
+            Some("ServiceNotProven") => "Do not sign anything. This is not the service that you joined.",
+            Some("ServiceNotReady") => "The service is not ready yet.",
+            Some("ServiceResuming") => "The service has restarted and is waiting for its members to confirm.",
+            // A desk refuses its people.
+            Some("SignedOut" | "RoleMissing" | "ProviderUnanswered" | "NotRecorded") => "No changes were made.",
+            Some("NothingSeen") => {
+                "Not signed. This profile has no pinned receipt, so it cannot detect missing transactions."
+            }
+            _ if status == StatusCode::NOT_FOUND => "Not found.",
+            _ => refused,
+        };
+        Self {
+            is_for_start: why.is_unconfigured(),
+            ..Self::new(status, headline, words(why))
+        }
+    }
+}
+
+impl From<ClientError> for Refusal {
+    fn from(why: ClientError) -> Self {
+        Failure::from(why).into()
+    }
+}
+
+impl From<askama::Error> for Refusal {
+    fn from(why: askama::Error) -> Self {
+        Self::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "The page could not be displayed.",
+            why.to_string(),
+        )
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        if self.is_for_start {
+            return lead_to("/ui/start");
+        }
+        let page = RefusalPage {
+            frame: Frame::with_pages(),
+            refusal: &self,
+            typed: saved_input::of_request(),
+        };
+        page_with(self.status, &page)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_of_the_rules_has_no_stack() {
+        let long = "Error: contract 'a' is in use at check (public:ccf.gov.constitution[0]:101:21) at checkEnd \
+                    (public:ccf.gov.constitution[0]:7:1)";
+        let in_words = |text: &str| in_words("ProposalFailedToValidate", text);
+        assert_eq!(in_words(long), "Error: contract 'a' is in use.");
+        assert_eq!(
+            in_words(
+                "set_contract: terms.validUntil is in the past: 2020-01-01T00:00:00Z at check (public:ccf.gov.constitution[0]:1:2)"
+            ),
+            "The contract's last day has already passed. Edit the terms and choose a later date."
+        );
+    }
+
+    #[test]
+    fn refusals_say_what_to_do() {
+        let ballot = "Different ballot already submitted by m[ab] for cd.";
+        assert!(in_words("VoteAlreadyExists", ballot).starts_with("You have already voted"));
+        let stranger =
+            "m[2d] cannot propose it: only the parties of contract trial can (terms.parties), and it is none of them.";
+        assert!(in_words("NotParty", stranger).contains("you are not a party"));
+        let waits = "The service was restarted (1 of 2 confirmed). Members confirm by running `cgs member \
+             confirm-restart`, and GET /node/service/resume lists who must confirm.";
+        assert_eq!(
+            in_words("ServiceResuming", waits),
+            "The service was restarted (1 of 2 confirmed). Members can confirm the restart from their inbox."
+        );
+        assert_eq!(in_words("", "the draft is gone"), "The draft is gone.");
+    }
+
+    /// Fails after a mistake in the terms is worded anew, since a page looks for its beginning.
+    #[test]
+    fn mistakes_in_terms_are_worded_as_the_page_expects() {
+        for (beginning, _) in TERMS {
+            // The constitution puts the name of the field before the text of some, and the service alone misses parties.
+            let (field, text) = beginning.split_at(beginning.find([' ', ':']).unwrap_or(beginning.len()));
+            let has = |part: &str| sandbox::DEFAULT_CONSTITUTION.contains(part);
+            assert!(has(field) && (has(text) || text == " is missing"), "{beginning}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_page_about_an_error_repeats_what_was_written() {
+        let refused = async { Refusal::changed("The draft changed.").into_response() };
+        let response = saved_input::noted(vec!["</textarea> Three days".into()], refused).await;
+        let page = axum::body::to_bytes(response.into_body(), 100_000).await.unwrap();
+        let page = String::from_utf8(page.to_vec()).unwrap();
+        assert!(page.contains("&#60;/textarea&#62; Three days</textarea>"), "{page}");
+    }
+}

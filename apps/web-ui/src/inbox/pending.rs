@@ -1,0 +1,131 @@
+//! All that awaits the member, to search by party and text, and in the order in which answers are due or contracts end.
+
+use askama::Template;
+use axum::extract::Query;
+use client::{InboxItem, InboxKind};
+use futures_util::future::join_all;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::waiting_row;
+use crate::{
+    context::PageContext,
+    error_page::Result,
+    page::{Frame, Section, page as respond},
+    questions,
+    search::{Search, Selected},
+    text::{phrase, unescape},
+};
+
+/// Items on a page.
+const PER_PAGE: usize = 100;
+
+/// The order of the list.
+#[derive(Debug, Default, Deserialize)]
+pub(super) struct Order {
+    /// `end` for those first whose contract ends first, `answer` for those whose answer is due first; otherwise the latest request
+    /// comes first.
+    #[serde(default)]
+    by: String,
+}
+
+/// Orders to choose from, with their words.
+const ORDERS: [(&str, &str); 3] = [
+    ("", "newest request"),
+    ("answer", "earliest response deadline"),
+    ("end", "earliest contract end date"),
+];
+
+/// An item with what it is found by.
+struct Item {
+    row: super::InboxRow,
+    /// Last moment of the contract that it is about.
+    ends: Option<i64>,
+    /// Its words.
+    words: String,
+}
+
+#[derive(Template)]
+#[template(path = "waiting.html")]
+struct InboxWaitingPage {
+    frame: Frame,
+    search: Search,
+    by: String,
+    rows: Vec<Item>,
+    found: usize,
+    total: usize,
+    pages: usize,
+}
+
+pub(super) async fn page(
+    visit: PageContext,
+    Query(mut search): Query<Search>,
+    Query(Order { by }): Query<Order>,
+) -> Result {
+    let all = &visit.inbox.items;
+    let every: Vec<&InboxItem> = all.iter().collect();
+    let sentences = questions::sentences(visit.service(), &every).await;
+    let items = all.iter().zip(sentences);
+    let items = items.map(|(item, sentence)| Item::of(item, sentence, &visit));
+    let items = join_all(items.collect::<Vec<_>>()).await;
+    let mut matching = search.matching(items.into_iter(), |item| &item.words);
+    match by.as_str() {
+        "answer" => matching.sort_by_key(|item| item.row.answer_by.unwrap_or(i64::MAX)),
+        "end" => matching.sort_by_key(|item| item.ends.unwrap_or(i64::MAX)),
+        _ => {}
+    }
+    let Selected { items, found, pages } = search.page_with(matching, PER_PAGE);
+    Ok(respond(&InboxWaitingPage {
+        frame: visit.frame(Section::Inbox),
+        rows: items,
+        found,
+        total: all.len(),
+        pages,
+        search,
+        by,
+    }))
+}
+
+impl Item {
+    /// Describes an item. `sentence` is that of its analysis, as HTML.
+    async fn of(item: &InboxItem, sentence: Option<String>, visit: &PageContext) -> Self {
+        let service = visit.service();
+        let names = &visit.names;
+        let actions = match item.kind {
+            InboxKind::Proposal => service.proposal_actions(&item.id).await.unwrap_or_default(),
+            _ => Vec::new(),
+        };
+        let request = (!actions.is_empty()).then(|| workflows::request(&actions, names).capitalized());
+        let terms = actions
+            .iter()
+            .find_map(|action| action.args.as_ref()?.get("contract")?.get("terms"));
+        let parties = terms.and_then(|terms| terms.get("parties")?.as_array());
+        let parties = parties
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+            .map(|id| names.of(id).to_owned());
+        let ends = terms.and_then(|terms| crate::text::parse(terms.get("validUntil")?.as_str()?));
+        let said = request.as_ref().map(ToString::to_string).unwrap_or_default();
+        let by = item.by.as_deref().map(|by| names.of(by).to_owned());
+        let contract = item.contract.clone().unwrap_or_default();
+        let words: Vec<String> = parties
+            .chain(by)
+            .chain([said, contract, item.summary.clone()])
+            .chain(sentence.as_deref().map(unescape))
+            .collect();
+        let row = waiting_row(
+            item,
+            request.as_ref().map(|request| phrase(request).0).or(sentence),
+            names,
+        );
+        Self {
+            row: super::InboxRow {
+                answer_by: visit.site.agent().answer_by(item),
+                ..row
+            },
+            ends,
+            words: words.join(" "),
+        }
+    }
+}

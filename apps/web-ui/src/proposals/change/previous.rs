@@ -1,0 +1,158 @@
+//! What is different from the last proposal of the same thing that was not accepted: of a policy, a deployment, the data of a member or an
+//! option. Drafts have versions, which say it for texts.
+
+use client::{Action, Proposal};
+use futures_util::future::join_all;
+use serde_json::{Map, Value, json};
+
+use super::{Part, address, policies, policy_part, text::has_text};
+use crate::{
+    context::PageContext,
+    document_view::{self, TimeLimit},
+    error_page::Result,
+    proposals::{self, details::ProposalDetails},
+};
+
+/// Most earlier proposals that are looked at, the latest ones.
+const MAX_COMPARED: usize = 10;
+
+/// Arguments that name what an action is about.
+const SUBJECTS: [&str; 9] = [
+    "cert",
+    "contractId",
+    "member_id",
+    "user_id",
+    "node_id",
+    "option",
+    "issuer",
+    "invitationId",
+    "name",
+];
+
+/// Says what an action is about: its name with its subject.
+fn subject(action: &Action) -> String {
+    let named = |name: &&str| action.args.as_ref()?.get(*name).cloned();
+    let subject = SUBJECTS.iter().find_map(named);
+    // Without a name, an action is only like one that asks for exactly the same.
+    let subject = subject.unwrap_or_else(|| json!(action.args));
+    format!("{} {subject}", action.name)
+}
+
+/// Returns what each action is about.
+fn subjects(actions: &[&Action]) -> Vec<String> {
+    actions.iter().map(|action| subject(action)).collect()
+}
+
+/// Returns the actions that no version of a draft is compared for, in the order of their subjects: two proposals of the same can have
+/// them in different ones.
+fn others(actions: &[Action]) -> Vec<&Action> {
+    let is_other = |action: &&Action| !has_text(action) && action.name != "assert_service_identity";
+    let mut others: Vec<&Action> = actions.iter().filter(is_other).collect();
+    others.sort_by_cached_key(|action| subject(action));
+    others
+}
+
+/// Returns the parts that compare an open proposal with the last one about the same, if that was not accepted.
+pub(super) async fn parts(details: &ProposalDetails, visit: &PageContext, limit: TimeLimit) -> Result<Vec<Part>> {
+    let now = others(&details.actions);
+    if !details.proposal.is_open() || now.is_empty() {
+        return Ok(Vec::new());
+    }
+    let service = visit.service();
+    let mut ended = proposals::latest_first(service).await?;
+    ended.retain(|one| ["Rejected", "Withdrawn", "Failed", "Dropped"].contains(&one.state.as_str()));
+    ended.truncate(MAX_COMPARED);
+    let actions = ended.iter().map(|one| service.proposal_actions(&one.id));
+    let actions = join_all(actions.collect::<Vec<_>>()).await;
+    let wanted = subjects(&now);
+    for (proposal, actions) in ended.iter().zip(actions) {
+        let actions = actions?;
+        let before = others(&actions);
+        if subjects(&before) == wanted {
+            return Ok(compared(proposal, &before, &now, limit));
+        }
+    }
+    Ok(Vec::new())
+}
+
+fn compared(proposal: &Proposal, before: &[&Action], now: &[&Action], limit: TimeLimit) -> Vec<Part> {
+    let state = proposal.state.to_lowercase();
+    let link = format!(
+        "<p class=\"note\"><a href=\"{}\">View the {state} proposal</a></p>",
+        address(&proposal.id)
+    );
+    let title = "Compared with the previous proposal";
+    if before == now {
+        let note = format!("This is identical to the {state} proposal");
+        return vec![Part::new(title, note, askama::filters::Safe(link))];
+    }
+    let note = format!("Differences from the {state} proposal are highlighted");
+    let is_policy = |action: &&Action| action.name == policies::ACTION;
+    let mut parts = Vec::new();
+    for (before, now) in before.iter().zip(now).filter(|(before, now)| before != now) {
+        let claims = |action: &Action| -> Map<String, Value> {
+            let claims = action.args.as_ref().and_then(|args| args.get("claims")?.as_object());
+            claims.cloned().unwrap_or_default()
+        };
+        let part = policy_part("", claims(before), claims(now)).filter(|_| is_policy(now));
+        let part = part.unwrap_or_else(|| {
+            let [before, now] = [before, now].map(|action| json!(action.args));
+            Part::new(
+                title,
+                "",
+                document_view::difference(Some(&before), Some(&now), limit).changed,
+            )
+        });
+        parts.push(Part {
+            title: title.to_owned(),
+            note: note.clone(),
+            ..part
+        });
+    }
+    if let Some(part) = parts.first_mut() {
+        part.body.0 += &link;
+    }
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn option(option: &str, status: &str) -> Action {
+        Action::new("set_cgs_runtime_options", json!({"option": option, "status": status}))
+    }
+
+    fn compared_with(before: &[Action], now: &[Action]) -> Vec<Part> {
+        let proposal = json!({"proposalId": "ab", "proposalState": "Rejected", "proposerId": "m"});
+        let proposal: Proposal = serde_json::from_value(proposal).unwrap();
+        compared(&proposal, &others(before), &others(now), TimeLimit::new())
+    }
+
+    #[test]
+    fn what_differs_from_a_rejected_proposal_is_marked() {
+        let parts = compared_with(&[option("a", "enabled")], &[option("a", "disabled")]);
+        assert!(parts[0].body.0.contains("<ins>") && parts[0].body.0.contains("/ui/proposals/ab"));
+        assert!(parts[0].note.starts_with("Differences from the rejected proposal"));
+        let same = compared_with(&[option("a", "enabled")], &[option("a", "enabled")]);
+        assert!(same[0].note.ends_with("identical to the rejected proposal"));
+        let policy = |debug: bool| {
+            let claims = json!({"x-ms-sevsnpvm-is-debuggable": [debug]});
+            Action::new(
+                policies::ACTION,
+                json!({"contractId": "trial", "type": "add", "claims": claims}),
+            )
+        };
+        let parts = compared_with(&[policy(false)], &[policy(true)]);
+        assert!(parts[0].body.0.contains("can see inside"), "{}", parts[0].body.0);
+    }
+
+    #[test]
+    fn proposals_are_about_the_same_by_action_and_subject() {
+        let before = [option("a", "enabled"), option("b", "enabled")];
+        let now = [option("b", "disabled"), option("a", "enabled")];
+        assert_eq!(subjects(&others(&before)), subjects(&others(&now)));
+        assert_eq!(compared_with(&before, &now).len(), 1);
+        assert_ne!(subjects(&others(&before[..1])), subjects(&others(&now[..1])));
+    }
+}

@@ -1,0 +1,455 @@
+//! Proposals from pages: a page says in words what would be proposed, and the member signs that, or leaves.
+//!
+//! `/ui/propose/{what}` takes the fields of a form, or a query, and shows the proposal that they make. Only `POST /ui/propose`
+//! signs, and only what was shown.
+
+mod deployments;
+mod description;
+mod fields;
+mod meaning;
+mod members;
+mod service;
+
+use agent::Failure;
+use askama::{Template, filters::Safe};
+use axum::extract::{Path, Query, State};
+use client::{Action, Ballot, ClientError, MAX_REASON_CHARS, PrivateActions, Proposal};
+use crypto::random_bytes;
+use futures_util::future::join_all;
+use http::StatusCode;
+use serde::Deserialize;
+use serde_json::json;
+use workflows::Phrase;
+
+use crate::{
+    Act,
+    context::PageContext,
+    document_view::TimeLimit,
+    error_page::{Refusal, Result},
+    form::{Form, check_seen, seen},
+    page::{Frame, Section, lead_to, page_with},
+    proposals::{self, deciders},
+    routes::Routes,
+    state::Site,
+    text::first_names,
+};
+pub(crate) use deployments::has_answers_room;
+use description::{SignedValue, Words};
+pub(crate) use fields::Fields;
+pub(crate) use meaning::meaning;
+pub(crate) use members::data_fields;
+
+pub(crate) fn routes() -> Routes {
+    Routes::new()
+        .upload("/ui/propose", Act::Proposals, MAX_FILES_BYTES, sign)
+        .upload("/ui/propose/shown", Act::Look, MAX_FILES_BYTES, shown)
+        .page("/ui/propose/{what}", from_query)
+        .upload("/ui/propose/{what}", Act::Prepare, MAX_FILES_BYTES, from_form)
+        .page("/ui/propose/kept/{digest}", kept)
+}
+
+/// Longest files of a form, in bytes.
+const MAX_FILES_BYTES: usize = 8 << 20;
+
+/// Why fields make no proposal.
+enum Problem {
+    /// The fields are wrong. The form is shown again with them.
+    Input(String),
+    /// Anything else.
+    Refused(Refusal),
+}
+
+impl From<ClientError> for Problem {
+    fn from(why: ClientError) -> Self {
+        Self::Refused(why.into())
+    }
+}
+
+impl From<Refusal> for Problem {
+    fn from(why: Refusal) -> Self {
+        Self::Refused(why)
+    }
+}
+
+impl Problem {
+    fn input(why: impl Into<String>) -> Self {
+        Self::Input(why.into())
+    }
+}
+
+async fn from_query(
+    visit: PageContext,
+    Path(what): Path<String>,
+    Query(texts): Query<Vec<(String, String)>>,
+) -> Result {
+    ask(&visit, &what, Fields::from(texts)).await
+}
+
+async fn from_form(visit: PageContext, Path(what): Path<String>, fields: Fields) -> Result {
+    ask(&visit, &what, fields).await
+}
+
+/// Shows the proposal that fields make, or their form again.
+async fn ask(visit: &PageContext, what: &str, mut fields: Fields) -> Result {
+    require_membership(visit)?;
+    let actions = match members::actions(what, &mut fields, visit).await {
+        Ok(None) if what == "deployment" => deployments::actions(&fields, visit).await.map(Some),
+        Ok(None) => service::actions(what, &mut fields, visit).await,
+        made => made,
+    };
+    match actions {
+        Ok(Some(actions)) => show(visit, &actions, "", None).await,
+        Ok(None) => Err(crate::error_page::no_such_page().await),
+        Err(Problem::Refused(refusal)) => Err(refusal),
+        Err(Problem::Input(problem)) => Again::response(visit, what, fields, problem).await,
+    }
+}
+
+/// Refuses callers whose proposals the service does not accept.
+///
+/// # Errors
+/// 403 for users, and for members who have not joined.
+pub(crate) fn require_membership(visit: &PageContext) -> Result<()> {
+    let me = visit.my_record();
+    let (headline, detail) = match me {
+        Some(me) if me.is_active() => return Ok(()),
+        Some(_) => (
+            "You cannot make proposals yet.",
+            "Join the service first by signing its current state.",
+        ),
+        None => (
+            "You cannot make proposals.",
+            "Only members can make proposals. Ask a member to propose this for you.",
+        ),
+    };
+    Err(Refusal::new(StatusCode::FORBIDDEN, headline, detail))
+}
+
+/// A form that is shown again with its problem.
+#[derive(Template)]
+#[template(path = "propose/again.html")]
+struct Again<'a> {
+    frame: Frame,
+    what: &'a str,
+    fields: Fields,
+    problem: String,
+    /// Trusted issuers of tokens.
+    issuers: Vec<String>,
+}
+
+/// Forms that can be shown again.
+const FORMS: [&str; 7] = [
+    "member",
+    "member-data",
+    "user",
+    "identity",
+    "invitation",
+    "issuer",
+    "deployment",
+];
+
+impl<'a> Again<'a> {
+    async fn response(visit: &PageContext, what: &'a str, fields: Fields, problem: String) -> Result {
+        if !FORMS.contains(&what) {
+            return Err(Refusal::invalid("This cannot be proposed.", problem));
+        }
+        let issuers = match what {
+            "identity" => visit
+                .session
+                .service()
+                .token_issuers()
+                .await?
+                .issuers
+                .into_keys()
+                .collect(),
+            _ => Vec::new(),
+        };
+        let again = Self {
+            frame: visit.frame(section(what)),
+            what,
+            fields,
+            problem,
+            issuers,
+        };
+        Ok(page_with(StatusCode::BAD_REQUEST, &again))
+    }
+}
+
+fn section(what: &str) -> Section {
+    match what {
+        "issuer" => Section::Service,
+        "deployment" => Section::Contracts,
+        _ => Section::Members,
+    }
+}
+
+/// A proposal that is not signed yet.
+#[derive(Template)]
+#[template(path = "propose/ask.html")]
+struct Ask<'a> {
+    frame: Frame,
+    request: Phrase,
+    words: &'a Words,
+    /// The actions, as the form sends them back, or the digest of long ones.
+    actions: String,
+    /// The actions word for word, if they are short.
+    document: Option<serde_json::Value>,
+    /// Whether a deployment fits its contract.
+    judged: Option<Safe<String>>,
+    seen: String,
+    reason: &'a str,
+    problem: Option<String>,
+    /// Open proposals that ask for the same.
+    similar: Vec<Similar>,
+    /// Whether names stay out of the ledger.
+    has_private_values: bool,
+    /// Whether the member's vote counts.
+    decides: bool,
+    /// Says whose signatures it takes besides this one, as HTML.
+    others: Safe<String>,
+    /// Number of the form, which makes one proposal if it is sent twice.
+    form: String,
+    limit: TimeLimit,
+}
+
+async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Option<String>) -> Result {
+    let request = workflows::request(&principal(actions), &visit.names);
+    let (others, words, similar, judged) = tokio::join!(
+        others(visit, actions),
+        Words::checked(visit, actions),
+        Similar::to(&request, visit),
+        deployments::judged(actions, visit)
+    );
+    let (words, error) = words?;
+    let problem = problem.or(error);
+    let is_of_members = actions
+        .iter()
+        .any(|action| action.name.contains("member") || action.name.contains("user"));
+    let section = if is_of_members {
+        Section::Members
+    } else {
+        Section::Service
+    };
+    let status = if problem.is_some() {
+        StatusCode::BAD_REQUEST
+    } else {
+        StatusCode::OK
+    };
+    let document = json!(actions);
+    // Hidden characters would be replaced in the page.
+    let text = text_diff::visible_in_json(&document.to_string()).into_owned();
+    let is_long = text.len() > MAX_ACTIONS_BYTES;
+    let ask = Ask {
+        frame: visit.frame(section),
+        request,
+        actions: if is_long { visit.site.keep_actions(text) } else { text },
+        document: Some(document).filter(|_| !is_long),
+        judged: judged?,
+        seen: seen(&words),
+        words: &words,
+        similar: similar?,
+        reason,
+        problem,
+        has_private_values: PrivateActions::new(actions)?.actions() != actions,
+        decides: visit.my_record().is_some_and(client::Member::is_counted),
+        others: others?,
+        form: hex::encode(random_bytes::<8>().map_err(ClientError::from)?),
+        limit: TimeLimit::new(),
+    };
+    Ok(page_with(status, &ask))
+}
+
+/// Says whose signatures a proposal takes besides that of the reader, in HTML.
+async fn others(visit: &PageContext, actions: &[Action]) -> client::Result<Safe<String>> {
+    let at_once = || Safe("This takes effect immediately, because no other votes are needed.".to_owned());
+    if !visit.has_shipped_rules {
+        let why = "This service's custom rules determine whose signatures are required. You can withdraw the proposal \
+             until it is decided.";
+        return Ok(Safe(why.to_owned()));
+    }
+    if needs_one_party(actions) {
+        return Ok(at_once());
+    }
+    let me = visit.session.member_id();
+    let mut others = deciders::of(actions, &visit.electorate()).await?;
+    others.retain(|id| me != Some(id));
+    if others.is_empty() {
+        return Ok(at_once());
+    }
+    let mut names: Vec<String> = others.iter().map(|id| visit.names.of(id).to_owned()).collect();
+    names.sort_unstable();
+    let names = first_names(&names, "/ui/members").0;
+    // Operators can do some of it without a vote.
+    let is_operator = visit
+        .members
+        .iter()
+        .any(|member| me == Some(&member.id) && !member.is_counted());
+    let unless = if is_operator {
+        "Unless operators can make this change without a vote, "
+    } else {
+        ""
+    };
+    Ok(Safe(format!(
+        "{unless}{names} will be asked to vote. You can withdraw the proposal until it is decided."
+    )))
+}
+
+/// Returns whether the reader's party decides alone on a proposal. Such actions stop something.
+pub(crate) fn needs_one_party(actions: &[Action]) -> bool {
+    !actions.is_empty() && actions.iter().all(workflows::needs_one_party)
+}
+
+/// Returns the actions without those that only prepare or restrict another one, for the headline.
+fn principal(actions: &[Action]) -> Vec<Action> {
+    let issuer: Vec<Action> = actions
+        .iter()
+        .filter(|action| action.name == "set_jwt_issuer")
+        .cloned()
+        .collect();
+    if issuer.is_empty() { actions.to_vec() } else { issuer }
+}
+
+/// Longest actions that a form sends back, in bytes. Longer ones stay in the agent, and the form has their digest.
+const MAX_ACTIONS_BYTES: usize = 20_000;
+
+/// Shows long actions word for word.
+async fn kept(State(site): State<Site>, Path(digest): Path<String>) -> Result {
+    let text = site.kept_actions(&digest).ok_or_else(forgotten)?;
+    Ok(proposals::word_for_word(
+        &serde_json::from_str::<Vec<Action>>(&text).unwrap_or_default(),
+    ))
+}
+
+fn forgotten() -> Refusal {
+    let why = "This page has expired, because your member agent restarted or you have since prepared other proposals. \
+         Choose the files again.";
+    Refusal::new(StatusCode::GONE, "Nothing was sent.", why)
+}
+
+#[derive(Debug, Deserialize)]
+struct ProposalForm {
+    actions: String,
+    seen: String,
+    #[serde(default)]
+    reason: String,
+    /// Number of the form.
+    #[serde(default)]
+    form: String,
+}
+
+/// Returns the actions in the field of a form, which can have their digest.
+pub(crate) fn actions_in(field: &str, site: &Site) -> Result<Vec<Action>> {
+    let broken = |why: serde_json::Error| Refusal::invalid("Not sent.", format!("The form is incomplete: {why}."));
+    if crypto::is_sha256(field) {
+        let kept = site.kept_actions(field).ok_or_else(forgotten)?;
+        return serde_json::from_str(&kept).map_err(broken);
+    }
+    serde_json::from_str(field).map_err(broken)
+}
+
+/// Shows a proposal again as it was, for a colleague who confirms it.
+async fn shown(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
+    let actions = actions_in(&form.actions, &visit.site)?;
+    show(&visit, &actions, &form.reason, None).await
+}
+
+/// Signs a proposal that was shown, and the member's vote for it.
+async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
+    require_membership(&visit)?;
+    let actions = actions_in(&form.actions, &visit.site)?;
+    let (words, error) = Words::checked(&visit, &actions).await?;
+    check_seen("The subject of this proposal", &form.seen, &words)?;
+    if error.is_some() {
+        return show(&visit, &actions, &form.reason, error).await;
+    }
+    // A reason is one line.
+    let reason = form.reason.split_whitespace().collect::<Vec<_>>().join(" ");
+    let length = reason.chars().count();
+    if length > MAX_REASON_CHARS {
+        let problem = format!("The reason is {length} characters long, but the limit is {MAX_REASON_CHARS}.");
+        return show(&visit, &actions, &form.reason, Some(problem)).await;
+    }
+    let sent = visit.site.sent(&form.form);
+    let mut made = sent.lock().await;
+    if let Some(id) = made.as_ref().filter(|_| !form.form.is_empty()) {
+        return Ok(lead_to(&format!("/ui/proposals/{id}")));
+    }
+    match submit(&visit, &actions, &reason).await {
+        Ok(id) => {
+            *made = Some(id.clone());
+            Ok(lead_to(&format!("/ui/proposals/{id}")))
+        }
+        Err(why) if (400..500).contains(&why.status()) => {
+            show(&visit, &actions, &form.reason, Some(crate::error_page::words(&why))).await
+        }
+        Err(why) => Err(why.into()),
+    }
+}
+
+async fn submit(visit: &PageContext, actions: &[Action], reason: &str) -> Result<String, Failure> {
+    let private = PrivateActions::new(actions)?;
+    let made = visit
+        .session
+        .signed(|service| async move { service.propose_privately(&private).await })
+        .await?;
+    if made.is_open() {
+        let id = made.id.clone();
+        let reason = reason.to_owned();
+        let vote = visit
+            .session
+            .signed(|service| async move { proposals::vote(&service, &id, &Ballot::Accept, &reason).await });
+        if let Err(why) = vote.await {
+            // The proposal exists, and its page asks for the vote.
+            tracing::warn!(
+                proposal = made.id,
+                why = why.message(),
+                "the proposer's vote on a new proposal was refused"
+            );
+        }
+    }
+    Ok(made.id)
+}
+
+// Open proposals that ask for the same. If two of them are accepted, the later one replaces the earlier one.
+
+/// Most open proposals that are compared.
+const MAX_COMPARED: usize = 50;
+
+/// An open proposal about the same subject.
+#[derive(Debug)]
+struct Similar {
+    id: String,
+    /// Name of the proposer; `None` for the caller.
+    by: Option<String>,
+}
+
+impl Similar {
+    /// Requests the open proposals whose request reads like this one.
+    async fn to(request: &Phrase, visit: &PageContext) -> client::Result<Vec<Self>> {
+        let service = visit.service();
+        let open: Vec<Proposal> = service
+            .proposals()
+            .await?
+            .into_iter()
+            .filter(Proposal::is_open)
+            .take(MAX_COMPARED)
+            .collect();
+        let mut requests = Vec::new();
+        for proposal in &open {
+            requests.push(service.proposal_actions(&proposal.id));
+        }
+        let mut similar = Vec::new();
+        for (proposal, actions) in open.iter().zip(join_all(requests).await) {
+            let actions: Vec<Action> = principal(&actions?);
+            if workflows::request(&actions, &visit.names) == *request {
+                let is_mine = visit.session.member_id() == Some(&proposal.proposer_id);
+                let by = (!is_mine).then(|| visit.names.of(&proposal.proposer_id).to_owned());
+                similar.push(Self {
+                    id: proposal.id.clone(),
+                    by,
+                });
+            }
+        }
+        Ok(similar)
+    }
+}

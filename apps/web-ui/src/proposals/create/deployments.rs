@@ -1,0 +1,381 @@
+//! Proposals of a deployment with its policy: from the files that `cgs deployment generate` and Azure's tools write, or of the clean room
+//! that answers questions.
+
+use askama::filters::Safe;
+use attestation::EvidenceKind;
+use client::{Action, ContractState};
+use deployment::{
+    Files, Generated, Order, Release, ReleaseError,
+    answers::{self, ReleaseImages},
+    change_policy,
+};
+use protocol::JsonFields as _;
+use serde_json::{Map, Value, json};
+use workflows::{
+    policy_change::{MAKER, Operation, PolicyChange},
+    policy_lint::{HOST_DATA, container_policy::ContainerPolicy},
+};
+
+use super::{Problem, fields::Fields};
+use crate::{
+    context::PageContext, error_page::Result, findings, policy, proposals::change::proposed_policy_part, text::escape,
+};
+
+/// First byte of a signed statement: the tag 18 of CBOR.
+const SIGNED: u8 = 0xd2;
+
+/// What the chosen files have.
+#[derive(Debug, Default)]
+struct Chosen {
+    template: Option<Value>,
+    /// The policy for the containers of the template.
+    of_template: Option<PolicyChange>,
+    /// Changes of the policy, one for each kind of evidence and operation.
+    changes: Vec<PolicyChange>,
+}
+
+/// Returns the actions that deploy a contract, and admit the clean rooms of this deployment.
+pub(super) async fn actions(fields: &Fields, visit: &PageContext) -> Result<Vec<Action>, Problem> {
+    let contract = fields.required("of", "a contract")?;
+    let service = visit.service();
+    let (state, policy) = tokio::join!(service.contract(&contract), service.policy(&contract));
+    let accepted = state?;
+    if accepted.state != ContractState::Accepted {
+        return Err(Problem::input(
+            "The contract must be accepted before you can propose a deployment.",
+        ));
+    }
+    let mut chosen = Chosen::default();
+    match (fields.text("registry"), ReleaseImages::installed()) {
+        ("", _) | (_, None) => {
+            for (name, content) in fields.contents() {
+                chosen.add(name, content)?;
+            }
+        }
+        (registry, Some(images)) => {
+            let connection = service.connection();
+            let order = Order {
+                contract: &contract,
+                data: &accepted.data,
+                endpoint: connection.url(),
+                certificate: &connection.service().to_pem(),
+            };
+            let room = answers_room(&order, images, registry, fields.contents())?;
+            chosen.add("the template", room.template.as_bytes())?;
+            chosen.add("the policy", room.attestation_policy.as_bytes())?;
+        }
+    }
+    let actions = chosen.actions(&contract, policy?.claims);
+    if actions.is_empty() {
+        return Err(Problem::input("Choose a template, a policy or both."));
+    }
+    Ok(actions)
+}
+
+/// Returns whether this program knows the images of the clean room that answers questions.
+pub(crate) fn has_answers_room() -> bool {
+    ReleaseImages::installed().is_some()
+}
+
+/// Generates the clean room that answers questions. `chosen` are the files of a release of Azure's clean rooms, or the folder with them.
+fn answers_room<'a>(
+    order: &Order<'_>,
+    images: &ReleaseImages,
+    registry: &str,
+    chosen: impl Iterator<Item = (&'a str, &'a [u8])>,
+) -> Result<Generated, Problem> {
+    let files: Files = chosen
+        .map(|(name, content)| (name_in_release(name), content.to_vec()))
+        .collect();
+    let release = Release::read_agent(&files, None).map_err(|why| {
+        Problem::input(match why {
+            ReleaseError::Missing(artifacts) => {
+                let copies: Vec<String> = artifacts.iter().map(|one| one.copy_command("release")).collect();
+                format!(
+                    "The selected folder is missing a file from Microsoft's release. To download it, run: {}",
+                    copies.join(" && ")
+                )
+            }
+            ReleaseError::Invalid(why) => {
+                format!("The selected folder does not contain a valid Microsoft release: {why}.")
+            }
+            _ => "The selected folder cannot be used.".to_owned(),
+        })
+    })?;
+    answers::generate(order, images, registry, &release).map_err(|why| {
+        Problem::input(format!(
+            "The clean room for answering questions could not be generated: {why}."
+        ))
+    })
+}
+
+/// Returns the name of a file in a release. Browsers put the names of the folders before it, or leave them out.
+fn name_in_release(name: &str) -> String {
+    let name = name.rsplit('/').next().unwrap_or(name);
+    if crypto::is_sha256(name) {
+        format!("blobs/sha256/{name}")
+    } else {
+        name.to_owned()
+    }
+}
+
+impl Chosen {
+    /// Recognises a file by its content.
+    fn add(&mut self, name: &str, content: &[u8]) -> Result<(), Problem> {
+        // COSE_Sign1 messages begin with this tag.
+        if content.first() == Some(&SIGNED) {
+            let change = PolicyChange::of_statement(content);
+            self.change(change.map_err(|why| Problem::input(format!("{name} {why}.")))?);
+            return Ok(());
+        }
+        match serde_json::from_slice(content) {
+            Ok(Value::Object(template)) if template.contains_key("resources") => {
+                self.template = Some(template.into());
+                // A template has its container policy, whose digest is what a clean room proves.
+                let policy = ContainerPolicy::find(content).ok();
+                self.of_template = policy.map(|policy| PolicyChange::of_host_data(&policy.host_data));
+            }
+            // Azure's tool has made the container policy from it.
+            Ok(Value::Object(input)) if input.contains_key("containers") => {}
+            Ok(Value::Object(claims)) => {
+                let change = PolicyChange::read(claims, EvidenceKind::of_unnamed().name);
+                let change = change.and_then(known);
+                self.change(change.map_err(|why| Problem::input(format!("{name} {why}.")))?);
+            }
+            _ => {
+                let policy = ContainerPolicy::find(content).map_err(|why| {
+                    Problem::input(format!(
+                        "{name} is not a template or a policy: {why}. To create these files, run `cgs deployment \
+                         generate`."
+                    ))
+                })?;
+                self.change(PolicyChange::of_host_data(&policy.host_data));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a change of the policy to those of the same kind.
+    fn change(&mut self, change: PolicyChange) {
+        let same = |one: &&mut PolicyChange| one.operation == change.operation && one.kind == change.kind;
+        match self.changes.iter_mut().find(same) {
+            Some(one) => change_policy(&mut one.claims, Operation::Add.name(), &change.claims),
+            None => self.changes.push(change),
+        }
+    }
+
+    /// Returns the actions for a contract with this policy. A file with host data counts more than those of the template.
+    fn actions(mut self, contract: &str, mut policy: Map<String, Value>) -> Vec<Action> {
+        let names_software = |change: &PolicyChange| {
+            [HOST_DATA, MAKER]
+                .iter()
+                .any(|claim| change.claims.contains_key(*claim))
+        };
+        let admits = |change: &PolicyChange| change.operation != Operation::Remove && names_software(change);
+        if !self.changes.iter().any(admits) {
+            self.changes.extend(self.of_template);
+        }
+        let mut actions = Vec::new();
+        if let Some(template) = self.template {
+            let spec = json!({ "contractId": contract, "spec": { "data": template } });
+            actions.push(Action::new("set_deployment_spec", spec));
+        }
+        for change in self.changes {
+            for change in change.adapted(&policy) {
+                policy = change.applied(policy);
+                actions.push(change.action(contract));
+            }
+        }
+        actions
+    }
+}
+
+/// Returns a change of claims that clean rooms can prove.
+fn known(change: PolicyChange) -> Result<PolicyChange, String> {
+    let is_unknown = |claim: &&String| EvidenceKind::of_claim(claim).is_none();
+    let unknown = change.claims.keys().find(is_unknown).cloned();
+    match unknown {
+        None => Ok(change),
+        Some(_) if change.claims.keys().all(|claim| is_unknown(&claim)) => {
+            Err("is not a template or a policy. To create these files, run `cgs deployment generate`".into())
+        }
+        Some(claim) => Err(format!(
+            "contains the unknown claim \"{claim}\", which no clean room can satisfy. Check the spelling"
+        )),
+    }
+}
+
+/// Says whether a deployment fits its contract, and what its clean rooms have to prove; `None` for other proposals.
+pub(super) async fn judged(actions: &[Action], visit: &PageContext) -> Result<Option<Safe<String>>> {
+    let arguments = |name: &'static str| {
+        let named = actions.iter().filter(move |action| action.name == name);
+        named.filter_map(|action| action.args.as_ref())
+    };
+    let spec = arguments("set_deployment_spec").next();
+    let contract = spec.or_else(|| arguments("set_clean_room_policy").next());
+    let Some(contract) = contract.and_then(|arguments| arguments.text("contractId")) else {
+        return Ok(None);
+    };
+    let service = visit.service();
+    let (data, voted, accepted) = tokio::join!(
+        service.contract(contract),
+        service.policy(contract),
+        service.deployment_spec(contract)
+    );
+    let data = data?.data;
+    let voted = voted?.claims;
+    let template = match spec.and_then(|arguments| arguments.pointer("/spec/data")) {
+        Some(template) => template.clone(),
+        None => accepted?.data,
+    };
+    let mut policy = voted.clone();
+    for change in arguments("set_clean_room_policy") {
+        let operation = change.text("type").unwrap_or_default();
+        if let Some(claims) = change.get("claims").and_then(Value::as_object) {
+            change_policy(&mut policy, operation, claims);
+        }
+    }
+    let connection = service.connection();
+    let urls: Vec<String> = connection.urls().map(str::to_owned).collect();
+    let found = deployment::check(&deployment::CheckInput {
+        contract,
+        data: &data,
+        template: &template,
+        policy: &policy,
+        accepted_policy: Some(&voted),
+        service: Some(deployment::Service {
+            urls: &urls,
+            certificate: connection.service(),
+        }),
+        release: None,
+    });
+    // The voters read the same about the policy.
+    let policy = match proposed_policy_part(contract, voted, policy.clone()) {
+        Some(part) => format!("<p>{}</p>{}", escape(&part.note), part.body.0),
+        None => format!("<p>The policy is unchanged.</p>{}", policy::html(&policy)?.0),
+    };
+    let html = format!(
+        "<p><b>{}</b></p>{}<h3>Attestation policy</h3>{policy}",
+        findings::verdict(&found),
+        findings::html(&found)?.0
+    );
+    Ok(Some(Safe(html)))
+}
+
+#[cfg(test)]
+mod tests {
+    use workflows::policy_lint::NO_HOST_DATA;
+
+    use super::*;
+
+    const DIGEST: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+
+    #[test]
+    fn the_clean_room_for_answers_is_one_choice() {
+        let image = json!({
+            "digests": [format!("sha256:{DIGEST}")], "layers": [DIGEST], "command": ["/usr/bin/cgs"], "variables": [],
+            "workingDir": "/", "user": "65532:65532",
+        });
+        let images = json!({"version": "1.0", "images": {"cgs": image, "cgs-answers": image}});
+        let images = ReleaseImages::read(&images.to_string()).unwrap();
+        let entry = json!({"layers": [DIGEST], "command": ["/skr.sh"], "env_rules": [], "working_dir": "/"});
+        let agent = json!({"image": "skr", "policy": {"rego": entry}}).to_string();
+        let digest = hex::encode(crypto::sha256(agent.as_bytes()));
+        let list = json!([
+            {"image": "policies/ccr-governance-opa-policy", "digest": format!("sha256:{DIGEST}")},
+            {"image": "skr", "digest": format!("sha256:{DIGEST}"),
+             "policyDocument": "skr-policy", "policyDocumentDigest": format!("sha256:{digest}")},
+        ])
+        .to_string();
+        let files = [
+            ("release/sidecar-digests.yaml", list.as_bytes()),
+            ("release/skr-policy.yaml", agent.as_bytes()),
+        ];
+        let order = Order {
+            contract: "study",
+            data: &json!("Ada and Birch count people."),
+            endpoint: "https://cgs.example",
+            certificate: "the certificate",
+        };
+        let Ok(room) = answers_room(&order, &images, "registry.example/cgs", files.into_iter()) else {
+            panic!("no clean room")
+        };
+        let template: Value = serde_json::from_str(&room.template).unwrap();
+        let policy: Value = serde_json::from_str(&room.attestation_policy).unwrap();
+        let proposed = changes(&[template, policy], &json!({}));
+        assert_eq!(proposed[0][2][HOST_DATA], room.host_data.as_str());
+        let Err(Problem::Input(why)) = answers_room(&order, &images, "registry.example/cgs", files.into_iter().take(1))
+        else {
+            panic!("no problem")
+        };
+        assert!(
+            why.contains("oras cp --to-oci-layout mcr.microsoft.com/azurecleanroom/policies/skr-policy@"),
+            "{why}"
+        );
+        assert_eq!(
+            name_in_release(&format!("release/blobs/sha256/{DIGEST}")),
+            format!("blobs/sha256/{DIGEST}")
+        );
+    }
+
+    /// The arguments of the policy's changes that some files make.
+    fn changes(files: &[Value], present: &Value) -> Vec<Value> {
+        let mut chosen = Chosen::default();
+        for file in files {
+            assert!(chosen.add("a.json", file.to_string().as_bytes()).is_ok(), "{file}");
+        }
+        let actions = chosen.actions("trial", present.as_object().unwrap().clone());
+        let arguments = actions.into_iter().filter_map(|action| action.args);
+        arguments
+            .filter(|arguments| arguments.get("claims").is_some())
+            .map(|arguments| json!([arguments["type"], arguments["policyType"], arguments["claims"]]))
+            .collect()
+    }
+
+    #[test]
+    fn files_are_recognised_by_their_content() {
+        let mut chosen = Chosen::default();
+        assert!(chosen.add("b.json", br#"{"resources": []}"#).is_ok());
+        assert!(chosen.template.is_some());
+        assert!(chosen.add("d.json", br#"{"version": "1.0", "containers": []}"#).is_ok());
+        assert!(chosen.changes.is_empty());
+        let Err(Problem::Input(why)) = chosen.add("c.txt", b"hello") else {
+            panic!("no problem")
+        };
+        assert!(why.starts_with("c.txt is not a template"), "{why}");
+        for (content, said) in [
+            (&br#"{"a": 1}"#[..], "e.json is not a template"),
+            (br#"{"oid": ["u"], "pcr99": [1]}"#, "\"pcr99\""),
+        ] {
+            let Err(Problem::Input(why)) = chosen.add("e.json", content) else {
+                panic!("no problem")
+            };
+            assert!(why.contains(said), "{why}");
+        }
+    }
+
+    #[test]
+    fn a_policy_is_proposed_as_its_file_says() {
+        let present = json!({HOST_DATA: ["aa"], "x-ms-sevsnpvm-is-debuggable": [false]});
+        let generated = json!({HOST_DATA: "bb", "x-ms-sevsnpvm-is-debuggable": false});
+        let file = |change: &str| json!({"type": change, "policyType": "snp-caci", "claims": generated});
+        assert_eq!(
+            changes(&[file("add")], &present),
+            [json!(["add", "snp-caci", {HOST_DATA: "bb"}])]
+        );
+        let removed = [
+            json!(["add", "snp-caci", {HOST_DATA: [NO_HOST_DATA]}]),
+            json!(["remove", "snp-caci", generated]),
+        ];
+        assert_eq!(changes(&[file("remove")], &present), removed);
+        let of_users = json!({"type": "add", "policyType": "jwt", "claims": {"oid": ["u"]}});
+        let both = changes(&[file("add"), of_users], &present);
+        assert_eq!(both[1], json!(["add", "jwt", {"oid": ["u"]}]));
+    }
+
+    #[test]
+    fn a_first_policy_names_the_machine_below_the_containers() {
+        let first = changes(&[json!({HOST_DATA: ["aa"]})], &json!({}));
+        assert_eq!(first[0][2].as_object().unwrap().len(), 4);
+    }
+}

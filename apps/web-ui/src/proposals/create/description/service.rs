@@ -1,0 +1,211 @@
+//! Proposals about the service in words.
+
+use crypto::certificates_from_pem;
+use jiff::{civil::DateTime, tz::TimeZone};
+use protocol::JsonFields as _;
+use serde_json::Value;
+
+use super::{Records, SignedValue, Words, text};
+use crate::{assessment, service::DELEGATIONS};
+
+impl Words {
+    /// Adds what depends on the arguments of an action about the service, or on the present records. Returns `false` for an option that
+    /// is only shown word for word.
+    pub(super) fn of_service(&mut self, name: &str, arguments: &Value, records: &Records<'_>) -> bool {
+        match name {
+            "set_service_certificate_validity" | "set_all_nodes_certificate_validity" => self.validity(arguments),
+            "transition_node_to_trusted" => self.machine(text(arguments, "node_id"), records),
+            "remove_node" => {
+                self.machine(text(arguments, "node_id"), records);
+                if records.nodes.iter().filter(|node| node.status == "Trusted").count() < 2 {
+                    self.warn("This is the only node. The service cannot run without it.");
+                }
+            }
+            "set_recovery_threshold" => {
+                let needed = arguments.number("recovery_threshold").unwrap_or_default();
+                self.threshold(needed, records);
+            }
+            "set_cgs_runtime_options" => return self.delegation(arguments),
+            "set_ca_cert_bundle" => {
+                for certificate in certificates_from_pem(text(arguments, "cert_bundle")).unwrap_or_default() {
+                    self.text("Certificate authority", certificate.subject());
+                    self.digest("Certificate digest", certificate.id());
+                }
+            }
+            "set_jwt_issuer" => self.follows(if arguments.get("auto_refresh") == Some(&Value::Bool(true)) {
+                "The service fetches the issuer's keys automatically."
+            } else if arguments.get("jwks").is_some_and(|keys| !keys.is_null()) {
+                "The issuer's keys are listed in this proposal and remain in use until the members vote to replace \
+                 them."
+            } else {
+                "The issuer will have no keys until the members vote to add them."
+            }),
+            "set_jwt_issuer_audiences" => self.audiences(arguments),
+            _ => {}
+        }
+        true
+    }
+
+    /// Describes what operators may decide alone from then on, or may no longer; returns `false` for an unknown option.
+    fn delegation(&mut self, arguments: &Value) -> bool {
+        let option = text(arguments, "option");
+        let Some(known) = DELEGATIONS.iter().find(|one| one.option == option) else {
+            return false;
+        };
+        match text(arguments, "status") {
+            "enabled" => {
+                self.follows("You will no longer be asked to vote on these changes.");
+                self.warn(known.text);
+            }
+            "disabled" => self.follows("These changes will require a vote by the members again."),
+            _ => return false,
+        }
+        true
+    }
+
+    fn audiences(&mut self, arguments: &Value) {
+        let issuer = ("Issuer", SignedValue::Text(text(arguments, "issuer").to_owned()));
+        if !self.facts.contains(&issuer) {
+            self.facts.push(issuer);
+        }
+        let audiences = arguments.get("audiences").and_then(Value::as_array);
+        let audiences: Vec<&str> = audiences.into_iter().flatten().filter_map(Value::as_str).collect();
+        if audiences.is_empty() {
+            self.text("Token audience", "any audience");
+            return;
+        }
+        self.text("Token audience", audiences.join(" or "));
+        self.follows("Tokens issued for other services will be rejected.");
+    }
+
+    /// Describes how long new certificates are valid.
+    fn validity(&mut self, arguments: &Value) {
+        let days = arguments.number("validity_period_days");
+        let lasts = match days {
+            None => "The period agreed when the service was created".to_owned(),
+            Some(1) => "1 day".to_owned(),
+            Some(days) => format!("{days} days"),
+        };
+        self.text("Valid for", lasts);
+        let from = DateTime::strptime("%y%m%d%H%M%SZ", text(arguments, "valid_from"));
+        let from = from.and_then(|from| from.to_zoned_datetime(TimeZone::UTC)).ok();
+        let from = from.map(|from| from.timestamp().as_second());
+        if let Some(from) = from.filter(|from| *from > client::now()) {
+            let begins = crate::text::in_full(from);
+            self.warn(format!(
+                "The certificates are not valid until {begins}. Clients will be unable to connect before then."
+            ));
+        }
+    }
+
+    fn machine(&mut self, id: &str, records: &Records<'_>) {
+        self.digest("Key", id);
+        let Some(node) = records.nodes.iter().find(|node| node.id == id) else {
+            return;
+        };
+        let interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
+        for address in interfaces.filter_map(|(_, interface)| interface.text("publishedAddress")) {
+            self.text("Address", address);
+        }
+        if node.status == "Pending"
+            && node
+                .quote_info
+                .get("format")
+                .is_some_and(|format| format == assessment::VIRTUAL)
+        {
+            self.warn("This node's software cannot be verified. Its host can read everything that the node receives.");
+        }
+    }
+
+    fn threshold(&mut self, needed: u64, records: &Records<'_>) {
+        let holders = u64::try_from(records.holders().count()).unwrap_or(u64::MAX);
+        self.text(
+            "Current threshold",
+            format!("{} of {holders} shares", records.recovery_threshold),
+        );
+        self.text("Proposed threshold", format!("{needed} of {holders} shares"));
+        if needed > holders {
+            self.warn(format!(
+                "The service will reject this change, because the number of members with a recovery share is only \
+                 {holders}."
+            ));
+        } else if needed == holders {
+            self.warn("If any holder loses its key, the service cannot be restored.");
+        } else if needed == 1 {
+            self.warn("Any single holder could read all secrets.");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use client::Member;
+    use serde_json::json;
+
+    use super::{super::tests::words, *};
+
+    #[test]
+    fn a_delegation_is_told_from_its_end() {
+        let of = |status: &str, option: &str| {
+            words(
+                "set_cgs_runtime_options",
+                &json!({"option": option, "status": status}),
+                &[],
+            )
+        };
+        let rules = "autoapprove-constitution-proposal";
+        assert!(of("enabled", rules).warnings[0].contains("can replace the rules without a vote"));
+        assert!(!of("enabled", rules).follows[0].contains("require a vote"));
+        assert!(
+            of("disabled", rules).follows[0].contains("require a vote") && of("disabled", rules).warnings.is_empty()
+        );
+        assert_eq!(of("enabled", "of-tomorrow").untold, ["set_cgs_runtime_options"]);
+    }
+
+    #[test]
+    fn a_risky_threshold_gets_a_warning() {
+        let member = json!({"memberId": "a", "certificate": "", "recoveryRole": "Participant", "status": "Active"});
+        let members: Vec<Member> = vec![serde_json::from_value(member).unwrap(); 3];
+        let warning = |needed: u64| {
+            let records = Records {
+                members: &members,
+                recovery_threshold: 2,
+                ..Records::default()
+            };
+            let mut words = Words::default();
+            words.of_service(
+                "set_recovery_threshold",
+                &json!({"recovery_threshold": needed}),
+                &records,
+            );
+            words.warnings.concat()
+        };
+        assert!(
+            warning(1).contains("Any single holder")
+                && warning(3).contains("loses its key")
+                && warning(4).contains("reject")
+        );
+        assert_eq!(warning(2), "");
+    }
+
+    #[test]
+    fn the_last_machine_is_not_removed_by_mistake() {
+        let node = |id: &str| {
+            let node = json!({"nodeId": id, "status": "Trusted", "rpcInterfaces": {"a": {"publishedAddress": "x:1"}}});
+            serde_json::from_value(node).unwrap()
+        };
+        let warnings = |nodes| {
+            let mut words = Words::default();
+            let records = Records {
+                nodes,
+                ..Records::default()
+            };
+            words.of_service("remove_node", &json!({"node_id": "a"}), &records);
+            words.warnings.len()
+        };
+        assert_eq!(
+            (warnings(vec![node("a")]), warnings(vec![node("a"), node("b")])),
+            (1, 0)
+        );
+    }
+}

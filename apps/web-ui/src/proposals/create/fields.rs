@@ -1,0 +1,171 @@
+//! The fields of a form, also of one with files.
+
+use std::path::Path;
+
+use axum::extract::{FromRequest, Request};
+use crypto::{KeyFile, KeyFileError};
+
+use super::Problem;
+use crate::{
+    error_page::{Refusal, Result},
+    form::{File, Files, Form},
+    saved_input::has_files,
+    state::Site,
+};
+
+/// Texts and files by the name of their field.
+#[derive(Debug, Default)]
+pub(crate) struct Fields {
+    texts: Vec<(String, String)>,
+    files: Vec<File>,
+}
+
+impl From<Vec<(String, String)>> for Fields {
+    fn from(texts: Vec<(String, String)>) -> Self {
+        Self {
+            texts,
+            files: Vec::new(),
+        }
+    }
+}
+
+impl FromRequest<Site> for Fields {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, site: &Site) -> Result<Self> {
+        if !has_files(request.headers()) {
+            return Form::<Vec<(String, String)>>::from_request(request, site)
+                .await
+                .map(|Form(texts)| texts.into());
+        }
+        let (texts, files) = Files::from_request(request, site).await?.into_parts();
+        Ok(Self { texts, files })
+    }
+}
+
+impl Fields {
+    /// Returns a text without the blanks around it; empty if there is none.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.texts
+            .iter()
+            .find(|(field, _)| field == name)
+            .map_or("", |(_, text)| text.trim())
+    }
+
+    /// Returns a text that must be there. `what` names it, for example "a name".
+    pub(super) fn required(&self, name: &str, what: &str) -> Result<String, Problem> {
+        match self.text(name) {
+            "" => Err(Problem::input(format!("Enter {what}."))),
+            text => Ok(text.to_owned()),
+        }
+    }
+
+    /// Sets a text.
+    pub(super) fn set(&mut self, name: &str, text: String) {
+        self.texts.retain(|(field, _)| field != name);
+        self.texts.push((name.to_owned(), text));
+    }
+
+    /// Returns the certificates and public keys in the chosen files, or in those that an earlier form has kept as the text
+    /// `kept`. Private keys in them go no further.
+    pub(super) fn keys(&self) -> Result<Vec<KeyFile>, Problem> {
+        let kept = self.text("kept");
+        let kept =
+            (self.files.is_empty() && !kept.is_empty()).then_some(("the previously selected file", kept.as_bytes()));
+        let chosen = self.contents();
+        let read = |(name, content): (&str, &[u8])| {
+            if is_invitation(content) {
+                let why = format!(
+                    "{name} is an invitation to the service, not a certificate. Ask for the .pem file instead."
+                );
+                return Err(Problem::input(why));
+            }
+            let closed = || Err("export it without a passphrase".to_owned());
+            KeyFile::read(Path::new(name), content, &closed).map_err(|why| unreadable(name, &why))
+        };
+        let files = chosen.chain(kept).map(read).collect::<Result<Vec<_>, _>>()?;
+        if files.is_empty() {
+            Err(Problem::input("Choose a certificate file."))
+        } else {
+            Ok(files)
+        }
+    }
+
+    /// Returns the chosen files by their names.
+    pub(super) fn contents(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.files
+            .iter()
+            .map(|file| (file.name.as_str(), file.content.as_ref()))
+    }
+
+    /// Returns the name of the first file.
+    pub(super) fn file_name(&self) -> &str {
+        self.files.first().map_or("The file", |file| &file.name)
+    }
+}
+
+/// Returns whether a file is an invitation, or a profile: both have the certificate of a service, and come with the same mails.
+fn is_invitation(content: &[u8]) -> bool {
+    let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
+    let file: Option<serde_json::Value> = serde_json::from_slice(content).ok();
+    let has = |name: &str| file.as_ref().is_some_and(|file| file.get(name).is_some());
+    ["service_certificate", "serviceCertificate"].into_iter().any(has)
+}
+
+/// Describes a file that cannot be used, without the commands for a terminal that the error names.
+pub(super) fn unreadable(name: &str, why: &KeyFileError) -> Problem {
+    let why = why.to_string();
+    let is_for_people = |part: &&str| {
+        !["openssl", "ssh-keygen", "cgs "]
+            .iter()
+            .any(|command| part.contains(command))
+    };
+    let parts: Vec<&str> = why.split(". ").filter(is_for_people).collect();
+    let why = if parts.is_empty() {
+        "it is the wrong type of file".to_owned()
+    } else {
+        parts.join(". ")
+    };
+    Problem::input(format!("{name} cannot be used: {}.", why.trim_end_matches('.')))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn problem(result: Result<Vec<KeyFile>, Problem>) -> String {
+        match result {
+            Err(Problem::Input(why)) => why,
+            _ => panic!("no problem"),
+        }
+    }
+
+    #[test]
+    fn a_file_that_is_no_key_is_named() {
+        let file = |content: &'static str| Fields {
+            texts: Vec::new(),
+            files: vec![File::new("file", "ada.pem", content.as_bytes())],
+        };
+        let why = problem(file("hello").keys());
+        assert!(
+            why.starts_with("ada.pem cannot be used: ") && !why.contains("openssl"),
+            "{why}"
+        );
+        assert!(!format!("{:?}", file("secret")).contains("secret"));
+        assert!(problem(Fields::default().keys()).contains("Choose a certificate file"));
+        let invitation = file(r#"{"url": "https://a", "service_certificate": "-----BEGIN CERTIFICATE-----"}"#);
+        assert!(problem(invitation.keys()).contains("is an invitation"));
+    }
+
+    #[test]
+    fn commands_for_a_terminal_are_left_out() {
+        let sealed = "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAAA\n-----END EC \
+                      PRIVATE KEY-----\n";
+        let read = KeyFile::read(Path::new("a b.pem"), sealed.as_bytes(), &|| Err(String::new()));
+        let why = read.and_then(|keys| keys.certificate().cloned()).unwrap_err();
+        let Problem::Input(shown) = unreadable("a b.pem", &why) else {
+            panic!("no problem")
+        };
+        assert!(!shown.contains("openssl"), "{shown}");
+    }
+}

@@ -1,0 +1,366 @@
+//! Makes the text of an analysis from the gaps of a sentence.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Map, Value, json};
+use strict_input::amount::Amount;
+use workflows::answers::AnalysisText;
+
+use super::{
+    analysis::{Analysis, LANGUAGE, ValueRange},
+    catalog::Described,
+    parameters::{ASKER, Choices, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS, Source},
+};
+
+/// Charged amount (epsilon) as long as nobody has chosen.
+pub(super) const USUAL_AMOUNT: &str = "0.500";
+
+/// Smallest group as long as nobody has chosen.
+pub(super) const USUAL_SMALLEST: u64 = 10;
+
+/// A text in the making.
+#[derive(Default)]
+struct Draft {
+    text: String,
+    parameters: Map<String, Value>,
+}
+
+impl Draft {
+    fn line(&mut self, line: &str) {
+        if !self.text.is_empty() {
+            self.text.push('\n');
+        }
+        self.text += line;
+    }
+
+    /// Leaves a place open, and returns it as the text names it.
+    fn open(&mut self, wanted: &str, range: &ValueRange) -> String {
+        let mut name = wanted.to_owned();
+        let mut number = 2;
+        while self.parameters.contains_key(&name) {
+            name = format!("{wanted}_{number}");
+            number += 1;
+        }
+        self.parameters.insert(name.clone(), json!(range));
+        format!("${name}")
+    }
+}
+
+/// Makes an analysis from the choices of a reader.
+///
+/// # Errors
+/// A sentence that says what is missing.
+pub(super) fn compose(choices: &Choices, tables: &[Described]) -> Result<Analysis, String> {
+    let chosen = chosen_tables(choices, tables);
+    let typed = choices.one("text");
+    let mut draft = Draft::default();
+    if typed.is_empty() {
+        write_sentence(&mut draft, choices, &chosen)?;
+    } else {
+        typed.clone_into(&mut draft.text);
+        draft.parameters = parameters(choices.one("parameters"))?;
+    }
+    AnalysisText::new(&draft.text, &draft.parameters).check_size()?;
+    let amount = choices.or("amount", USUAL_AMOUNT);
+    let amount = Amount::parse(&amount).filter(|amount| !amount.is_zero());
+    let amount = amount.ok_or("The privacy budget for each answer must be a positive number, such as 0.5.")?;
+    let smallest = choices.or("smallest", USUAL_SMALLEST).parse::<u64>().ok();
+    let smallest = smallest.filter(|smallest| *smallest > 0);
+    let smallest = smallest.ok_or("The minimum group size must be a whole number of at least 1.")?;
+    let named = tables.iter().filter(|table| names(&draft, &table.name));
+    let amounts: BTreeMap<String, Amount> = named.map(|table| (table.table.budget.clone(), amount)).collect();
+    Ok(Analysis {
+        language: LANGUAGE.into(),
+        text: draft.text,
+        parameters: draft.parameters,
+        smallest_group: Some(smallest),
+        amounts,
+        askers: None,
+        until: None,
+    })
+}
+
+/// Returns the tables that are ticked. The first one is, as long as nobody has chosen.
+pub(super) fn chosen_tables<'a>(choices: &Choices, tables: &'a [Described]) -> Vec<&'a Described> {
+    let is_chosen = |table: &&Described| choices.has("table", &table.name);
+    let chosen: Vec<&Described> = tables.iter().filter(is_chosen).collect();
+    if chosen.is_empty() && choices.0.is_empty() {
+        // Most questions are about people whom several parties know.
+        return tables.iter().collect();
+    }
+    chosen
+}
+
+/// Parses the places of a text that the reader writes.
+fn parameters(typed: &str) -> Result<Map<String, Value>, String> {
+    if typed.is_empty() {
+        return Ok(Map::new());
+    }
+    match strict_input::json::from_kept_json(typed.as_bytes()) {
+        Ok(Value::Object(parameters)) => Ok(parameters),
+        Ok(_) => Err(r#"The parameters must be a JSON object, such as {"youngest": {"type": "integer", "least": 40, "most": 70}}."#.into()),
+        Err(why) => Err(format!("The parameters are not valid JSON: {why}.")),
+    }
+}
+
+/// Returns whether a text or one of its open places names a table.
+fn names(draft: &Draft, table: &str) -> bool {
+    let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let has = |text: &str| text.split(|c: char| !is_part(c)).any(|word| word == table);
+    let mut places = draft.parameters.values().filter_map(|place| place.get("choices"));
+    has(&draft.text)
+        || places.any(|choices| {
+            choices
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str)
+                .any(has)
+        })
+}
+
+fn write_sentence(draft: &mut Draft, choices: &Choices, chosen: &[&Described]) -> Result<(), String> {
+    let names: Vec<&str> = chosen.iter().map(|table| table.name.as_str()).collect();
+    let steps = steps(choices);
+    let sources = Source::all(chosen);
+    let of = |name: &str| sources.iter().copied().find(|source| source.full_name() == name);
+    match (names.as_slice(), steps.is_empty()) {
+        ([], _) => return Err("Select at least one table.".into()),
+        ([_, _, ..], false) => {
+            return Err(
+                "A sequence of steps must start from a single table. Select only the table for the first step.".into(),
+            );
+        }
+        _ => {}
+    }
+    let link = if choices.one("join") == "or" { " or " } else { " and " };
+    draft.line(&format!("people in {}", names.join(link)));
+    for number in 1..=MAX_CONDITIONS {
+        if let Some(source) = of(choices.one(&format!("where{number}"))) {
+            let values = condition(draft, choices, number, source)?;
+            draft.line(&format!("with {} {values}", source.full_name()));
+        }
+    }
+    for (table, days) in steps {
+        draft.line(&format!("then {table} within {days} days"));
+    }
+    for number in 1..=MAX_GROUPINGS {
+        if let Some(grouping) = grouping(draft, choices, number, &sources)? {
+            draft.line(&format!("by {grouping}"));
+        }
+    }
+    let Some(source) = of(choices.one("sum")) else {
+        return Ok(());
+    };
+    let (from, to) = source.sum_bounds(choices);
+    let line = source
+        .sum((&from, &to))
+        .ok_or("Only numeric columns can be added up.")?;
+    if from.is_empty() || to.is_empty() {
+        let name = source.full_name();
+        return Err(format!(
+            "Enter a lower and an upper bound for each person's total of {name} across all their rows."
+        ));
+    }
+    draft.line(&line);
+    Ok(())
+}
+
+/// Returns the further steps that were chosen, with their days.
+fn steps(choices: &Choices) -> Vec<(&str, String)> {
+    let step = |number: usize| {
+        let table = choices.one(&format!("then{number}"));
+        (!table.is_empty()).then(|| (table, choices.or(&format!("days{number}"), 30)))
+    };
+    (1..=MAX_STEPS).filter_map(step).collect()
+}
+
+/// Returns the values of a condition. Within them, an asker can choose.
+fn condition(draft: &mut Draft, choices: &Choices, number: usize, source: Source<'_>) -> Result<String, String> {
+    let is_open = !choices.one(&format!("open{number}")).is_empty();
+    let name = source.name;
+    let typed = |end: &str, usual: &str| choices.or(&format!("{end}{number}"), usual);
+    match source.range() {
+        ValueRange::Text { choices: all } => {
+            let field = format!("value{number}");
+            let mut some: Vec<String> = all.iter().filter(|one| choices.has(&field, one)).cloned().collect();
+            if some.is_empty() {
+                some = all;
+            }
+            if is_open {
+                return Ok(draft.open(name, &ValueRange::Text { choices: some }));
+            }
+            Ok(some.iter().map(|one| quoted(one)).collect::<Vec<_>>().join(" or "))
+        }
+        all @ (ValueRange::Integer { .. } | ValueRange::Date { .. }) => {
+            let (least, most) = all.ends();
+            let from = all.parse(&typed("from", &least)).map_err(|why| problem(source, &why))?;
+            let to = all.parse(&typed("to", &most)).map_err(|why| problem(source, &why))?;
+            let range = all
+                .between(&from, &to)
+                .ok_or_else(|| problem(source, "the start of the range must not be after its end"))?;
+            if is_open {
+                let from = draft.open(&format!("{name}_from"), &range);
+                let to = draft.open(&format!("{name}_to"), &range);
+                return Ok(format!("{from} to {to}"));
+            }
+            let (from, to) = range.ends();
+            Ok(format!("{from} to {to}"))
+        }
+    }
+}
+
+fn problem(source: Source<'_>, why: &str) -> String {
+    format!("{}: {why}.", source.full_name())
+}
+
+/// Returns what stands after `by`; `None` for a gap without a choice.
+fn grouping(
+    draft: &mut Draft,
+    choices: &Choices,
+    number: usize,
+    sources: &[Source<'_>],
+) -> Result<Option<String>, String> {
+    let chosen = choices.one(&format!("by{number}"));
+    let width = choices.one(&format!("each{number}")).parse::<i64>().ok();
+    let width = width.filter(|width| *width > 0);
+    let of = |name: &str, width: Option<i64>| {
+        let source = sources.iter().copied().find(|source| source.full_name() == name);
+        match source {
+            Some(source) => source.grouping(width),
+            // Whether somebody is in a table.
+            None => name.to_owned(),
+        }
+    };
+    match chosen {
+        "" => Ok(None),
+        ASKER => {
+            let field = format!("among{number}");
+            let among: Vec<String> = choices.all(&field).map(|name| of(name, None)).collect();
+            if among.is_empty() {
+                return Err("Select the groupings that the person asking can choose from.".into());
+            }
+            let name = if number == 1 { "group" } else { "second_group" };
+            Ok(Some(draft.open(name, &ValueRange::Text { choices: among })))
+        }
+        name => Ok(Some(of(name, width))),
+    }
+}
+
+/// Writes a text of a column as lines have it. Quotation marks keep apart what could be words of the language.
+fn quoted(text: &str) -> String {
+    let is_word = |word: &str| !word.is_empty() && word != "or" && !word.starts_with(['$', '"']);
+    if text.split(' ').all(is_word) {
+        return text.to_owned();
+    }
+    format!("\"{}\"", text.replace('"', "\"\""))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn tables() -> Vec<Described> {
+        let patients = json!({
+            "data": "ada/patients", "budget": "privacy", "person": {"column": "email", "kind": "email"}, "rows": "one",
+            "columns": {"ward": {"type": "text", "choices": ["heart", "lungs or heart"]},
+                        "age": {"type": "integer", "least": 0, "most": 99}},
+        });
+        let claims = json!({
+            "data": "birch/claims", "budget": "privacy", "person": {"column": "email", "kind": "email"},
+            "rows": {"several": "day"},
+            "columns": {"day": {"type": "date", "least": "2025-01-01", "most": "2025-12-31"},
+                        "amount": {"type": "integer", "least": 0, "most": 5000}},
+        });
+        let described = |name: &str, table: Value| Described {
+            name: name.into(),
+            document: format!("trial.{name}"),
+            owner: "m".into(),
+            time: None,
+            is_allowed: true,
+            table: serde_json::from_value(table).unwrap(),
+        };
+        vec![described("patients", patients), described("claims", claims)]
+    }
+
+    fn composed(query: &str) -> Result<Analysis, String> {
+        let choices = Choices(serde_urlencoded::from_str(query).unwrap());
+        compose(&choices, &tables())
+    }
+
+    #[test]
+    fn gaps_become_lines() {
+        let query = "table=patients&table=claims&where1=patients.age&from1=60&where2=patients.ward&value2=lungs+or+heart\
+                     &by1=patients.ward&by2=claims.day&sum=claims.amount&sum_to=20000";
+        let analysis = composed(query).unwrap();
+        assert_eq!(
+            analysis.text,
+            "people in patients and claims\nwith patients.age 60 to 99\nwith patients.ward \"lungs or heart\"\n\
+             by patients.ward\nby first claims.day\nsum total claims.amount 0 to 20000"
+        );
+        assert_eq!(json!(analysis.amounts), json!({"privacy": 500}));
+        assert!(analysis.parameters.is_empty());
+    }
+
+    #[test]
+    fn no_bound_is_proposed_for_a_total() {
+        for query in [
+            "table=claims&sum=claims.amount",
+            "table=claims&sum=claims.amount&sum_from=0&sum_to=",
+            "table=claims&table=patients&sum=claims.amount&sum_of=patients.age&sum_from=0&sum_to=99",
+        ] {
+            let why = composed(query).unwrap_err();
+            assert!(
+                why.starts_with("Enter a lower and an upper bound for each person's total"),
+                "{query}: {why}"
+            );
+        }
+        let single = composed("table=patients&sum=patients.age").unwrap();
+        assert_eq!(single.text, "people in patients\nsum patients.age 0 to 99");
+    }
+
+    #[test]
+    fn askers_choose_within_what_was_agreed() {
+        let query = "table=patients&where1=patients.age&from1=40&to1=70&open1=on&by1=%3F&among1=patients.ward&among1=patients.age";
+        let analysis = composed(query).unwrap();
+        assert_eq!(
+            analysis.text,
+            "people in patients\nwith patients.age $age_from to $age_to\nby $group"
+        );
+        let range = json!({"type": "integer", "least": 40, "most": 70});
+        let group = json!({"type": "text", "choices": ["patients.ward", "patients.age each 10"]});
+        assert_eq!(
+            Value::from(analysis.parameters),
+            json!({"age_from": range, "age_to": range, "group": group})
+        );
+    }
+
+    #[test]
+    fn what_does_not_fit_is_named() {
+        for (query, why) in [
+            ("join=and", "Select at least one table"),
+            (
+                "table=patients&where1=patients.age&from1=120",
+                "patients.age: “120” is not a whole number between 0 and 99.",
+            ),
+            (
+                "table=patients&where1=patients.age&from1=70&to1=40",
+                "the start of the range must not be after its end",
+            ),
+            (
+                "table=patients&table=claims&then1=claims",
+                "A sequence of steps must start from a single table",
+            ),
+            ("table=patients&amount=0", "The privacy budget for each answer"),
+            (
+                "text=people+in+patients&parameters=7",
+                "The parameters must be a JSON object",
+            ),
+        ] {
+            let refused = composed(query).unwrap_err();
+            assert!(refused.contains(why), "{query}: {refused}");
+        }
+    }
+}

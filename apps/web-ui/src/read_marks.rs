@@ -1,0 +1,421 @@
+//! What a member has read of a text: the version that it last wrote, answered, or was shown. Pages mark what has changed since.
+
+pub(crate) mod sealed;
+pub(crate) mod shown;
+
+use std::collections::BTreeMap;
+
+use agent::Agent;
+use client::{ClientError, DraftId, EarlierDraft, LogEntry, LogFilter, Service, TxId, sealed_commitment};
+use serde::{Deserialize, Serialize};
+use supervisor::Mutex;
+
+/// Name of the note in which the agent keeps the shown versions.
+const NOTE: &str = "read";
+
+/// Most texts whose versions are remembered.
+const MAX_TEXTS: usize = 5000;
+
+/// Most pages of the log that are read for the past of a text.
+const MAX_PAGES: usize = 10;
+
+/// The versions that pages have shown, by text. The agent keeps a note of them.
+#[derive(Debug)]
+pub(crate) struct Readings {
+    agent: Agent,
+    /// `None` until they are needed.
+    kept: Mutex<Option<BTreeMap<String, Reading>>>,
+}
+
+/// The versions of a text that were shown.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Reading {
+    /// The last one.
+    last: String,
+    /// The one before it. The changes stay marked when a page is loaded again.
+    before: Option<String>,
+    /// Time of the last one, in seconds since 1970.
+    at: i64,
+    /// A version that the reader has saved, and that has changes of others whom it has not read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    merged: Option<String>,
+}
+
+/// What is known of one text.
+pub(crate) struct TextReadings<'a> {
+    readings: &'a Readings,
+    service: &'a Service,
+    draft: DraftId<'a>,
+    /// Name of the text among those of all services and members.
+    key: String,
+}
+
+impl Readings {
+    pub(crate) fn new(agent: Agent) -> Self {
+        Self {
+            agent,
+            kept: Mutex::default(),
+        }
+    }
+
+    /// Returns what is known of a text.
+    pub(crate) fn of<'a>(&'a self, draft: DraftId<'a>, service: &'a Service) -> TextReadings<'a> {
+        let text = match draft {
+            DraftId::Contract(id) => format!("contract/{id}"),
+            DraftId::MemberDocument { id, .. } => format!("document/{id}"),
+            DraftId::UserDocument { id, .. } => format!("user-document/{id}"),
+            _ => String::new(),
+        };
+        TextReadings {
+            readings: self,
+            service,
+            draft,
+            key: format!("{}/{text}", whose(service)),
+        }
+    }
+}
+
+impl TextReadings<'_> {
+    fn known(&self) -> Option<Reading> {
+        let Readings { agent, kept } = self.readings;
+        let mut kept = kept.lock();
+        let all = kept.get_or_insert_with(|| agent.note(NOTE).unwrap_or_default());
+        all.get(&self.key).cloned()
+    }
+
+    /// Returns whether a page has shown any version.
+    pub(crate) fn has_any(&self) -> bool {
+        self.known().is_some()
+    }
+
+    /// Returns whether a version was the last one that a page has shown.
+    pub(crate) fn has_shown(&self, version: &str) -> bool {
+        self.known().is_some_and(|known| known.last == version)
+    }
+
+    /// Returns the version that was shown before this one.
+    fn before(&self, version: &str) -> Option<TxId> {
+        let known = self.known()?;
+        let before = if known.last == version {
+            known.before
+        } else {
+            Some(known.last)
+        };
+        before?.parse().ok()
+    }
+
+    /// Notes that a page shows a version.
+    pub(crate) fn note(&self, version: &str) {
+        self.replace(|known| {
+            let is_new = known.is_none_or(|known| known.last != version);
+            is_new.then(|| Reading {
+                last: version.to_owned(),
+                before: known.map(|known| known.last.clone()),
+                at: client::now(),
+                merged: known.and_then(|known| known.merged.clone()),
+            })
+        });
+    }
+
+    /// Notes that the reader has changed the version `base`, and that its text was saved as `merged`, with changes of others.
+    pub(crate) fn note_merged(&self, base: &str, merged: TxId) {
+        self.replace(|_| {
+            Some(Reading {
+                last: base.to_owned(),
+                before: None,
+                at: client::now(),
+                merged: Some(merged.to_string()),
+            })
+        });
+    }
+
+    /// Replaces what is known, unless `next` returns nothing.
+    fn replace(&self, next: impl FnOnce(Option<&Reading>) -> Option<Reading>) {
+        let Readings { agent, kept } = self.readings;
+        let mut kept = kept.lock();
+        let all = kept.get_or_insert_with(|| agent.note(NOTE).unwrap_or_default());
+        let Some(reading) = next(all.get(&self.key)) else {
+            return;
+        };
+        all.insert(self.key.clone(), reading);
+        if all.len() > MAX_TEXTS {
+            let oldest = all
+                .iter()
+                .min_by_key(|(_, reading)| reading.at)
+                .map(|(text, _)| text.clone());
+            oldest.and_then(|oldest| all.remove(&oldest));
+        }
+        if let Err(why) = agent.keep_note(NOTE, &*all) {
+            tracing::warn!(why = why.message(), "failed to record which versions were viewed");
+        }
+    }
+
+    /// Returns the version that the member has read last before this one; `None` if there is none, or if this one is its own.
+    ///
+    /// # Errors
+    /// Those of the service.
+    pub(crate) async fn last_read(&self, past: &Past, version: &str) -> client::Result<Option<LastRead>> {
+        let Ok(now) = version.parse::<TxId>() else {
+            return Ok(None);
+        };
+        let shown = self.before(version).map(|version| (version, How::Shown));
+        // What a colleague wrote or answered for the member, this reader may not have read.
+        let own = match crate::user::present() {
+            Some(_) => None,
+            None => {
+                let merged = self.known().and_then(|known| known.merged?.parse().ok());
+                past.last(me(self.service), now, merged)
+            }
+        };
+        let Some((last, how)) = own.max(shown).filter(|(last, _)| *last < now) else {
+            return Ok(None);
+        };
+        match self.service.draft_version(self.draft, last).await {
+            Ok(draft) => Ok(Some(LastRead { how, draft })),
+            Err(ClientError::Refused { .. } | ClientError::NotYet { .. } | ClientError::Malformed { .. }) => Ok(None),
+            Err(other) => Err(other),
+        }
+    }
+}
+
+/// How a member has read a version.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum How {
+    Shown,
+    Written,
+    Answered,
+}
+
+/// The version of a text that a member has read last.
+#[derive(Debug, Clone)]
+pub(crate) struct LastRead {
+    pub(crate) how: How,
+    pub(crate) draft: EarlierDraft,
+}
+
+impl LastRead {
+    /// Returns whether the service has the words of the version. Of a sealed text it keeps only the latest ones.
+    pub(crate) fn has_text(&self) -> bool {
+        sealed_commitment(&self.draft.data).is_none()
+    }
+
+    /// Returns the end of the sentence "changed since you …".
+    pub(crate) fn since(&self) -> String {
+        let version = &self.draft.version;
+        match self.how {
+            How::Shown => format!("you read version {version}"),
+            How::Written => format!("you wrote version {version}"),
+            How::Answered => format!("you voted on version {version}"),
+        }
+    }
+}
+
+/// A proposal of a text that was decided, or withdrawn.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Decided {
+    pub(crate) proposal: String,
+    /// `Rejected`, `Withdrawn`, or another state.
+    pub(crate) state: String,
+    /// The version that was proposed.
+    pub(crate) version: Option<TxId>,
+    /// Members who have rejected it, with their reasons.
+    pub(crate) against: Vec<(String, Option<String>)>,
+}
+
+/// What the log says about a text, newest first.
+#[derive(Debug, Default)]
+pub(crate) struct Past {
+    entries: Vec<LogEntry>,
+    /// Id of a document; `None` for the contract itself.
+    document: Option<String>,
+}
+
+/// Returns the past of a text: its drafts and proposals. It is empty while the service rebuilds its index.
+///
+/// # Errors
+/// Those of the service.
+pub(crate) async fn past(draft: DraftId<'_>, service: &Service) -> client::Result<Past> {
+    let (contract, document) = match draft {
+        DraftId::Contract(id) => (id, None),
+        DraftId::MemberDocument { contract, id } | DraftId::UserDocument { contract, id } => {
+            (contract, Some(id.to_owned()))
+        }
+        _ => return Ok(Past::default()),
+    };
+    let mut pages = service.log(&LogFilter::of_contract(contract))?;
+    let mut entries = Vec::new();
+    for _ in 0..MAX_PAGES {
+        match pages.next().await {
+            Ok(Some(page)) => entries.extend(page),
+            Ok(None) | Err(ClientError::NotYet { .. } | ClientError::Refused { .. }) => break,
+            Err(other) => return Err(other),
+        }
+    }
+    Ok(Past { entries, document })
+}
+
+fn transaction(entry: &LogEntry) -> Option<TxId> {
+    entry.transaction_id.parse().ok()
+}
+
+impl Past {
+    /// Returns the versions with their authors, newest first.
+    fn drafts(&self) -> impl Iterator<Item = (TxId, Option<&str>)> {
+        let of_text =
+            |entry: &&LogEntry| entry.kind == "draft" && entry.subject == self.document && entry.text.is_none();
+        self.entries
+            .iter()
+            .filter(of_text)
+            .filter_map(|entry| Some((transaction(entry)?, entry.by.as_deref())))
+    }
+
+    /// Returns the proposals of the text with their transactions, newest first.
+    fn proposals(&self) -> impl Iterator<Item = (&str, TxId)> {
+        let action = match &self.document {
+            None => "set_contract".to_owned(),
+            Some(document) => document.clone(),
+        };
+        self.entries.iter().filter_map(move |entry| {
+            let subject = entry.subject.as_deref().unwrap_or_default();
+            let is_about = subject.split([',', ' ']).any(|word| word == action);
+            (entry.kind == "proposal" && is_about).then_some(())?;
+            Some((entry.proposal.as_deref()?, transaction(entry)?))
+        })
+    }
+
+    /// Returns the version that a proposal of this transaction is about.
+    fn proposed(&self, proposal: TxId) -> Option<TxId> {
+        self.drafts()
+            .map(|(version, _)| version)
+            .find(|version| *version < proposal)
+    }
+
+    fn of<'a>(&'a self, proposal: &'a str, kind: &'a str) -> impl Iterator<Item = &'a LogEntry> {
+        self.entries
+            .iter()
+            .filter(move |entry| entry.kind == kind && entry.proposal.as_deref() == Some(proposal))
+    }
+
+    /// Returns the last version up to `now` that a member wrote or answered. The one that was `merged` has changes that it has not
+    /// read.
+    fn last(&self, me: &str, now: TxId, merged: Option<TxId>) -> Option<(TxId, How)> {
+        let written = self
+            .drafts()
+            .find(|(version, by)| *version <= now && *by == Some(me) && Some(*version) != merged)
+            .map(|(version, _)| (version, How::Written));
+        let is_mine = |entry: &LogEntry| entry.by.as_deref() == Some(me);
+        let answered = self
+            .proposals()
+            .filter(|(proposal, _)| self.of(proposal, "ballot").any(is_mine))
+            .filter_map(|(_, transaction)| self.proposed(transaction))
+            .find(|version| *version <= now)
+            .map(|version| (version, How::Answered));
+        written.max(answered)
+    }
+
+    /// Returns the last proposal that has ended without an acceptance.
+    pub(crate) fn ended(&self) -> Option<Decided> {
+        self.proposals().find_map(|(proposal, transaction)| {
+            let withdrawn = || self.of(proposal, "withdrawal").next().map(|_| "Withdrawn".to_owned());
+            let state = self.of(proposal, "decision").find_map(|entry| entry.text.clone());
+            let state = state.or_else(withdrawn).filter(|state| state != "Accepted")?;
+            let against = self
+                .of(proposal, "ballot")
+                .filter(|entry| entry.text.as_deref() == Some("reject"))
+                .filter_map(|entry| Some((entry.by.clone()?, entry.reason.clone())));
+            Some(Decided {
+                proposal: proposal.to_owned(),
+                state,
+                version: self.proposed(transaction),
+                against: against.collect(),
+            })
+        })
+    }
+}
+
+/// Returns the id of the member; empty for a user.
+fn me(service: &Service) -> &str {
+    let identity = service.connection().identity();
+    identity.map(client::Identity::id).unwrap_or_default()
+}
+
+/// Distinguishes the readers of all services and members.
+fn whose(service: &Service) -> String {
+    let person = crate::user::present().map(|person| person.id.clone());
+    let whose = service.connection().service().id() + me(service) + &person.unwrap_or_default();
+    let whose = hex::encode(crypto::sha256(whose.as_bytes()));
+    whose.get(..16).unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Creates the past of the contract `trial`. Entries are the transaction and the rest, oldest first.
+    fn past(entries: &[(&str, Value)]) -> Past {
+        let entry = |(transaction, rest): &(&str, Value)| {
+            let mut entry = json!({"transactionId": transaction, "contract": "trial"});
+            entry.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
+            serde_json::from_value(entry).unwrap()
+        };
+        Past {
+            entries: entries.iter().rev().map(entry).collect(),
+            document: None,
+        }
+    }
+
+    fn version(text: &str) -> TxId {
+        text.parse().unwrap()
+    }
+
+    fn after_a_veto() -> Past {
+        past(&[
+            ("2.1", json!({"kind": "draft", "by": "ada"})),
+            ("2.2", json!({"kind": "draft", "by": "birch"})),
+            ("2.3", json!({"kind": "draft", "by": "birch", "subject": "annex"})),
+            (
+                "2.4",
+                json!({"kind": "proposal", "proposal": "p", "by": "birch", "subject": "set_contract"}),
+            ),
+            (
+                "2.5",
+                json!({"kind": "ballot", "proposal": "p", "by": "ada", "text": "accept"}),
+            ),
+            (
+                "2.6",
+                json!({"kind": "ballot", "proposal": "p", "by": "cedar", "text": "reject", "reason": "too long"}),
+            ),
+            ("2.6", json!({"kind": "decision", "proposal": "p", "text": "Rejected"})),
+            ("2.7", json!({"kind": "draft", "by": "birch"})),
+        ])
+    }
+
+    #[test]
+    fn a_member_has_read_what_it_wrote_or_answered() {
+        let past = after_a_veto();
+        let last = |me: &str, now: &str| past.last(me, version(now), None);
+        assert_eq!(last("ada", "2.7"), Some((version("2.2"), How::Answered)));
+        assert_eq!(last("birch", "2.7"), Some((version("2.7"), How::Written)));
+        assert_eq!(last("ada", "2.1"), Some((version("2.1"), How::Written)));
+        assert_eq!(last("dana", "2.7"), None);
+        // What was put together with changes of others was not read by its author.
+        let merged = Some(version("2.7"));
+        assert_eq!(
+            past.last("birch", version("2.7"), merged),
+            Some((version("2.2"), How::Written))
+        );
+    }
+
+    #[test]
+    fn a_rejection_is_found_with_its_reason() {
+        let found = after_a_veto().ended().unwrap();
+        assert_eq!(
+            (found.state.as_str(), found.version),
+            ("Rejected", Some(version("2.2")))
+        );
+        assert_eq!(found.against, [("cedar".to_owned(), Some("too long".to_owned()))]);
+        assert_eq!(past(&[("2.1", json!({"kind": "draft"}))]).ended(), None);
+    }
+}

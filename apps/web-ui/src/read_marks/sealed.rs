@@ -1,0 +1,131 @@
+//! Marks in sealed texts. The service keeps only the latest version of one, so the agent notes digests of the clauses that a reader has
+//! seen. What is new since is marked, a clause as a whole.
+
+use std::collections::BTreeSet;
+
+use agent::Agent;
+use client::Service;
+use serde_json::Value;
+
+use super::shown;
+use crate::document_view::{self, Marked};
+
+/// Bytes of a digest: enough to tell the clauses of a text apart.
+const DIGEST_BYTES: usize = 12;
+
+/// The clauses of a sealed text that a page shows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SealedClauses {
+    /// Name of the note.
+    thing: String,
+    digests: Vec<String>,
+}
+
+/// What has changed in a sealed text since its reader has seen it.
+pub(crate) struct Unread {
+    /// The text, with its new clauses marked.
+    pub(crate) text: Marked,
+    /// Number of clauses that are gone.
+    pub(crate) removed: usize,
+    /// Digests of the clauses that the reader has seen.
+    known: BTreeSet<String>,
+    /// Whether it has clauses. Other documents have no marks.
+    has_clauses: bool,
+}
+
+fn digest(clause: &str) -> String {
+    let digest = crypto::sha256(clause.as_bytes());
+    hex::encode(digest.get(..DIGEST_BYTES).unwrap_or_default())
+}
+
+impl SealedClauses {
+    /// Reads the clauses of a contract's text.
+    pub(crate) fn new(contract: &str, text: &Value) -> Self {
+        let clauses = document_view::identities(text);
+        Self {
+            thing: format!("sealed/{contract}"),
+            digests: clauses.iter().map(|clause| digest(clause)).collect(),
+        }
+    }
+
+    /// Compares the text with the one that the reader has seen before; `None` if there is none.
+    pub(crate) fn unread(&self, agent: &Agent, service: &Service, text: &Value) -> Option<Unread> {
+        let (known, _) = shown::before(agent, service, &self.thing, &self.digests)?;
+        Some(self.compared(&known, text))
+    }
+
+    fn compared(&self, known: &[String], text: &Value) -> Unread {
+        let now: BTreeSet<String> = self.digests.iter().cloned().collect();
+        let known: BTreeSet<String> = known.iter().cloned().collect();
+        Unread {
+            text: document_view::marked_where(text, |clause| !known.contains(&digest(clause))),
+            removed: known.difference(&now).count(),
+            known,
+            has_clauses: text.is_string(),
+        }
+    }
+
+    /// Notes that a page shows the text.
+    pub(crate) fn note(&self, agent: &Agent, service: &Service) {
+        shown::note(agent, service, &self.thing, self.digests.clone());
+    }
+}
+
+impl Unread {
+    /// Returns whether the reader has not seen a clause, which is named by its [identity](document_view::identities).
+    pub(crate) fn is_new(&self, clause: &str) -> bool {
+        !self.known.contains(&digest(clause))
+    }
+
+    /// Returns whether something has changed.
+    pub(crate) fn is_changed(&self) -> bool {
+        self.text.changes + self.removed > 0
+    }
+
+    /// Says what has changed.
+    pub(crate) fn note(&self) -> String {
+        if !self.has_clauses && self.is_changed() {
+            return "The text has changed since you last read it. Previous versions of a sealed text are not kept"
+                .to_owned();
+        }
+        // A changed clause is a new one in the place of another.
+        let changed = match (self.text.changes, self.removed) {
+            (0, 0) => return "Unchanged since you last read it".to_owned(),
+            (0, 1) => return "1 clause has been removed since you last read the text".to_owned(),
+            (0, removed) => return format!("{removed} clauses have been removed since you last read the text"),
+            (1, _) => "1 clause has changed".to_owned(),
+            (changes, _) => format!("{changes} clauses have changed"),
+        };
+        format!("{changed} since you last read the text (highlighted). Previous versions of a sealed text are not kept")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn changes_of_a_sealed_text_are_known_without_its_earlier_words() {
+        let text = |days: &str| json!(format!("Purpose.\n\nData stay {days} days.\n\nLaw."));
+        let known = SealedClauses::new("trial", &text("30")).digests;
+        let compared = |now: &Value| SealedClauses::new("trial", now).compared(&known, now);
+        assert!(!compared(&text("30")).is_changed());
+        let changed = compared(&text("3"));
+        assert!(changed.is_changed() && changed.text.html.0.contains("<ins>Data stay 3 days.</ins>"));
+        assert!(changed.note().contains("1 clause has changed"), "{}", changed.note());
+        let shorter = compared(&json!("Purpose.\n\nLaw."));
+        assert_eq!((shorter.text.changes, shorter.removed), (0, 1));
+        assert!(
+            shorter.note().starts_with("1 clause has been removed"),
+            "{}",
+            shorter.note()
+        );
+
+        let known = SealedClauses::new("trial", &json!({"days": 30})).digests;
+        let now = json!({"days": 3});
+        let changed = SealedClauses::new("trial", &now).compared(&known, &now);
+        assert!(changed.note().starts_with("The text has changed"), "{}", changed.note());
+    }
+}

@@ -1,0 +1,347 @@
+//! Files that were sent and are not signed for yet. On the disk they are encrypted, with keys that only this process has.
+
+use std::{
+    collections::VecDeque,
+    fmt, fs,
+    io::{self, Write as _},
+    path::Path,
+    sync::{Arc, Once},
+    time::{Duration, Instant},
+};
+
+use agent::Agent;
+use axum::{
+    body::Bytes,
+    extract::{Multipart, multipart::MultipartError},
+};
+use client::Precondition;
+use crypto::age::{Decryptor, Encryptor, Identity};
+use http::StatusCode;
+use supervisor::Mutex;
+use tabular::{Guess, Warning};
+use tempfile::TempPath;
+use tokio::sync::mpsc;
+
+use crate::{
+    error_page::{Refusal, Result},
+    form::check_token,
+    state::Site,
+    user::present,
+};
+
+/// Largest file that the page takes, in bytes.
+pub(super) const MAX_FILE_BYTES: u64 = 256 << 20;
+/// Longest form that is read to its end: browsers show no answer before they have sent the whole file.
+pub(super) const MAX_UPLOAD_BYTES: usize = 16 << 30;
+
+/// Field that is sent if values which do not fit are to be left out.
+pub(super) const LEAVE_OUT: &str = "leave-out";
+/// Field with the precondition of a form that gives consent.
+const READ_AT: &str = "read_at";
+
+/// Most files that wait for one person. The oldest is forgotten for the next one.
+const MAX_OF_PERSON: usize = 4;
+/// Most files that wait for all people together.
+const MAX_WAITING: usize = 24;
+/// Time after which a file is forgotten that nobody has used.
+const MAX_IDLE: Duration = Duration::from_secs(2 * 3600);
+/// Parts of a file that wait for the disk.
+const QUEUE: usize = 4;
+
+/// The waiting files, the oldest first.
+#[derive(Debug, Clone, Default)]
+pub(super) struct WaitingFiles {
+    files: Arc<Mutex<VecDeque<Arc<WaitingFile>>>>,
+    /// Held while a table changes, from its new file to the removal of the earlier one: a form can be sent twice.
+    pub(super) changing: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// The file schema and the row limit of a description, which determine the warnings for a file.
+type TrialKey = (String, u32);
+
+/// A file of a member, encrypted.
+pub(super) struct WaitingFile {
+    /// Names the file in addresses. Nobody can guess it.
+    pub(super) id: String,
+    /// Name on the machine of the reader.
+    pub(super) name: String,
+    /// The contract for which it was sent.
+    pub(super) contract: String,
+    /// Id of the reader; empty where the pages belong to one.
+    person: String,
+    content: SealedFile,
+    /// Whether values that do not fit are left out.
+    pub(super) leaves_out: bool,
+    /// The transaction at which the form was rendered, if the form states it.
+    pub(super) read_at: Option<Precondition>,
+    /// What it seems to have, counted by the person column that was chosen last.
+    pub(super) guess: Mutex<Option<Arc<Guess>>>,
+    /// The warnings of the last trial conversion.
+    pub(super) warnings: Mutex<Option<(TrialKey, Vec<Warning>)>>,
+    used: Mutex<Instant>,
+}
+
+/// An encrypted file that is removed with its last reader.
+struct SealedFile {
+    path: TempPath,
+    key: Identity,
+}
+
+impl fmt::Debug for WaitingFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WaitingFile")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+impl WaitingFile {
+    /// Opens the content. It is decrypted while it is read.
+    pub(super) fn open(&self) -> io::Result<Decryptor<fs::File>> {
+        let file = fs::File::open(&self.content.path)?;
+        Ok(Decryptor::new(std::slice::from_ref(&self.content.key), file)?)
+    }
+}
+
+impl WaitingFiles {
+    /// Keeps a file, in place of the oldest one of the same person if there are too many.
+    ///
+    /// # Errors
+    /// 503 if too many people have sent files.
+    fn add(&self, file: WaitingFile) -> Result<Arc<WaitingFile>> {
+        let mut all = self.files.lock();
+        all.retain(|one| one.used.lock().elapsed() < MAX_IDLE);
+        let own = all.iter().filter(|one| one.person == file.person).count();
+        if own >= MAX_OF_PERSON
+            && let Some(oldest) = all.iter().position(|one| one.person == file.person)
+        {
+            all.remove(oldest);
+        }
+        if all.len() >= MAX_WAITING {
+            let why = format!(
+                "Your colleagues already have {MAX_WAITING} uploads waiting to be signed, which is the limit. Try \
+                 again later."
+            );
+            return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The upload failed.", why));
+        }
+        let file = Arc::new(file);
+        all.push_back(Arc::clone(&file));
+        Ok(file)
+    }
+
+    /// Returns a file that was sent for a contract.
+    ///
+    /// # Errors
+    /// 404 for one that was signed for or forgotten.
+    pub(super) fn get(&self, contract: &str, id: &str) -> Result<Arc<WaitingFile>> {
+        let all = self.files.lock();
+        let found = all.iter().find(|one| one.id == id && one.contract == contract);
+        let found = found.ok_or_else(|| {
+            let why = "Uploads are removed when you sign them, after two hours of inactivity, or when the web UI \
+                 restarts. Upload the file again from the contract page.";
+            Refusal::new(StatusCode::NOT_FOUND, "This upload is no longer available.", why)
+        })?;
+        *found.used.lock() = Instant::now();
+        Ok(Arc::clone(found))
+    }
+
+    /// Returns the files that the reader has sent for a contract, and not signed for, the latest first.
+    pub(super) fn of_reader(&self, contract: &str) -> Vec<Arc<WaitingFile>> {
+        let reader = reader();
+        let all = self.files.lock();
+        let own = all.iter().rev();
+        let own =
+            own.filter(|one| one.contract == contract && one.person == reader && one.used.lock().elapsed() < MAX_IDLE);
+        own.cloned().collect()
+    }
+
+    /// Forgets a file.
+    pub(super) fn remove(&self, id: &str) {
+        self.files.lock().retain(|one| one.id != id);
+    }
+
+    /// Takes the file of a form. Its content reaches the disk only encrypted.
+    ///
+    /// # Errors
+    /// 400 without a file, 413 for one that is too long, and errors of the disk.
+    pub(super) async fn take(&self, site: &Site, contract: &str, mut form: Multipart) -> Result<Arc<WaitingFile>> {
+        let token = form
+            .next_field()
+            .await
+            .map_err(|why| broken(&why))?
+            .filter(|field| field.name() == Some("form_token"));
+        let token = match token {
+            Some(token) => Some(token.text().await.map_err(|why| broken(&why))?),
+            None => None,
+        };
+        check_token(site, token.as_deref())?;
+        let mut leaves_out = false;
+        let mut read_at = None;
+        let chosen = loop {
+            match form.next_field().await.map_err(|why| broken(&why))? {
+                Some(field) if field.name() == Some(LEAVE_OUT) => leaves_out = true,
+                Some(field) if field.name() == Some(READ_AT) => {
+                    let text = field.text().await.map_err(|why| broken(&why))?;
+                    let invalid = |_| refused("The form data is invalid. Reload the page and choose the file again.");
+                    read_at = Some(text.parse::<Precondition>().map_err(invalid)?);
+                }
+                field => break field,
+            }
+        };
+        let chosen = chosen.filter(|field| field.file_name().is_some_and(|name| !name.is_empty()));
+        let mut chosen = chosen.ok_or_else(|| refused("Choose a CSV file first."))?;
+        let name = chosen.file_name().unwrap_or_default().to_owned();
+        let directory = directory(site.agent())?;
+        let (sender, receiver) = mpsc::channel(QUEUE);
+        let writing = tokio::task::spawn_blocking(move || seal(&directory, receiver));
+        let mut length = 0;
+        while let Some(part) = chosen.chunk().await.map_err(|why| broken(&why))? {
+            length += part.len() as u64;
+            // The rest is read, and not kept. So it is after an error of the disk.
+            if length <= MAX_FILE_BYTES {
+                let _ = sender.send(part).await;
+            }
+        }
+        drop(sender);
+        let written = writing.await.map_err(io::Error::other).flatten();
+        if length > MAX_FILE_BYTES {
+            let why = format!(
+                "The file is {} MB, but the upload limit is {} MB. For larger files, use the command line: cgs data \
+                 encrypt FILE --table TABLE.json",
+                length.div_ceil(1 << 20),
+                MAX_FILE_BYTES >> 20
+            );
+            return Err(Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "The upload failed.", why));
+        }
+        if length == 0 {
+            return Err(refused("The file is empty. Choose the file that contains your table."));
+        }
+        let content = written.map_err(|why| of_disk(&why))?;
+        let id = crypto::random_bytes::<16>().map_err(client::ClientError::from)?;
+        self.add(WaitingFile {
+            id: hex::encode(id),
+            name,
+            contract: contract.to_owned(),
+            person: reader(),
+            content,
+            leaves_out,
+            read_at,
+            guess: Mutex::default(),
+            warnings: Mutex::default(),
+            used: Mutex::new(Instant::now()),
+        })
+    }
+}
+
+/// Returns the id of the person who reads; an empty text where the pages belong to one.
+fn reader() -> String {
+    present().map(|person| person.id.clone()).unwrap_or_default()
+}
+
+/// Returns the directory for waiting files. Those of an earlier process are removed, since their keys are gone.
+fn directory(agent: &Agent) -> Result<std::path::PathBuf> {
+    static CLEANED: Once = Once::new();
+    let directory = agent.page_files()?;
+    CLEANED.call_once(|| {
+        for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
+            if entry.file_name().to_string_lossy().starts_with(PREFIX) {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+    });
+    Ok(directory)
+}
+
+/// Beginning of the names of waiting files.
+const PREFIX: &str = "waiting-";
+
+/// Encrypts the parts of a file as they come.
+fn seal(directory: &Path, mut parts: mpsc::Receiver<Bytes>) -> io::Result<SealedFile> {
+    let key = Identity::generate().map_err(io::Error::other)?;
+    let (file, path) = tempfile::Builder::new()
+        .prefix(PREFIX)
+        .tempfile_in(directory)?
+        .into_parts();
+    let mut output = Encryptor::new(&[key.recipient()], io::BufWriter::new(file))?;
+    while let Some(part) = parts.blocking_recv() {
+        output.write_all(&part)?;
+    }
+    output.finish()?;
+    Ok(SealedFile { path, key })
+}
+
+fn refused(why: &str) -> Refusal {
+    Refusal::invalid("The upload failed.", why)
+}
+
+/// Explains an error of the disk of this machine.
+pub(super) fn of_disk(why: &io::Error) -> Refusal {
+    let words = match why.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            "The disk on this machine is full. Free up some space, then upload the file again.".to_owned()
+        }
+        _ => format!("The file could not be stored on this machine: {why}."),
+    };
+    Refusal::new(StatusCode::INSUFFICIENT_STORAGE, "The upload failed.", words)
+}
+
+fn broken(why: &MultipartError) -> Refusal {
+    let status = why.status();
+    let detail = format!("The upload was incomplete: {}. Try again.", why.body_text());
+    Refusal::new(status, "The upload failed.", detail)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use std::io::Read as _;
+
+    use super::*;
+
+    /// Creates a file that waits in a directory.
+    pub(in crate::tables) fn waiting(directory: &Path, content: &'static str) -> WaitingFile {
+        let (sender, receiver) = mpsc::channel(2);
+        sender.try_send(Bytes::from_static(content.as_bytes())).unwrap();
+        drop(sender);
+        WaitingFile {
+            id: content.len().to_string(),
+            name: "patients.csv".into(),
+            contract: "trial".into(),
+            person: String::new(),
+            content: seal(directory, receiver).unwrap(),
+            leaves_out: false,
+            read_at: None,
+            guess: Mutex::default(),
+            warnings: Mutex::default(),
+            used: Mutex::new(Instant::now()),
+        }
+    }
+
+    #[test]
+    fn waiting_files_are_encrypted_and_end_with_their_use() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = WaitingFiles::default();
+        let texts = ["a", "ab", "abc", "abcd", "abcde"];
+        for text in texts {
+            files.add(waiting(directory.path(), text)).unwrap();
+        }
+        // The first one was forgotten for the last one.
+        let count = || fs::read_dir(directory.path()).unwrap().count();
+        assert_eq!(count(), MAX_OF_PERSON);
+        assert!(files.get("trial", "1").is_err() && files.get("other", "5").is_err());
+        let begun: Vec<String> = files.of_reader("trial").iter().map(|one| one.id.clone()).collect();
+        assert_eq!(begun, ["5", "4", "3", "2"]);
+        assert!(files.of_reader("other").is_empty());
+        let last = files.get("trial", "5").unwrap();
+        let mut text = String::new();
+        last.open().unwrap().read_to_string(&mut text).unwrap();
+        assert_eq!(text, "abcde");
+        for entry in fs::read_dir(directory.path()).unwrap() {
+            let stored = fs::read(entry.unwrap().path()).unwrap();
+            assert!(stored.starts_with(b"age-encryption.org/v1"));
+        }
+        files.remove("5");
+        assert_eq!(count(), MAX_OF_PERSON, "somebody still reads it");
+        drop(last);
+        assert_eq!(count(), MAX_OF_PERSON - 1);
+    }
+}

@@ -1,0 +1,264 @@
+//! `cgs agent`: holds the key of a member or user, and serves the REST API of cgs-client to their programs.
+
+mod desk;
+
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::PathBuf,
+    time::Duration,
+};
+
+use ::agent::{Agent, AgentError, DockerAddress, DockerApi, Reminders, Settings};
+use clap::Subcommand;
+use client::Profiles;
+use tokio::net::TcpListener;
+
+use crate::{
+    context::Context,
+    error::{CliError, Result},
+    logging,
+    signals::serve_until_stopped,
+    support::{files, query_engine::PageTrials},
+};
+
+/// Directory of the agent beside the profiles. No profile can have this name.
+const CONFIGURED: &str = ".agent";
+/// Directory of an agent in the directory of its profile.
+const OF_PROFILE: &str = "agent";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AgentCommand {
+    Serve(Box<AgentArgs>),
+    Init(desk::InitArgs),
+    Check(desk::CheckArgs),
+    #[command(alias = "verify")]
+    VerifyLog(desk::VerifyArgs),
+}
+
+/// Run a member agent that signs for `az cleanroom governance` and other programs
+///
+/// The agent serves the REST API of cgs-client, which the Azure CLI relies on, and signs on behalf of
+/// one member or user. Without --profile, the agent takes its identity from the first configuration
+/// request that it receives (`az cleanroom governance client deploy` or `POST /configure`). The
+/// identity persists across restarts, and its key is stored encrypted.
+///
+///   cgs agent serve --profile ada
+///   cgs agent serve --docker-api unix:///tmp/cgs-agent.sock
+///   export DOCKER_HOST=unix:///tmp/cgs-agent.sock      # in the terminal where you run az
+///   az cleanroom governance proposal list
+///   cgs agent serve --config desk.json                 # run a team portal
+///
+/// Local programs do not need a token. Requests from websites and other machines are rejected. To
+/// allow access from other machines, use --token-file and --address.
+///
+/// The agent also monitors the service. It reports rollbacks, and can notify people of new inbox items
+/// with --webhook or --reminders. See "Member agent" in the manual.
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct AgentArgs {
+    /// Run a team portal with this configuration file (create one with `cgs agent init`)
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["address", "docker_api", "token_file", "directory"])]
+    config: Option<PathBuf>,
+    /// Address to serve the API on
+    #[arg(long, default_value = "127.0.0.1:8290", value_name = "HOST:PORT", value_parser = address)]
+    address: SocketAddr,
+    /// Also serve the Docker Engine API that az uses to find its client, at unix:///PATH or tcp://127.0.0.1:PORT
+    #[arg(long, value_name = "ADDRESS")]
+    docker_api: Option<DockerAddress>,
+    /// Send new inbox items and other notifications to this webhook URL, such as a chat integration
+    #[arg(long, env = "CGS_AGENT_WEBHOOK", value_name = "URL", hide_env_values = true)]
+    webhook: Option<String>,
+    /// Send email or webhook reminders about pending items and their deadlines, as configured in this JSON file
+    #[arg(long, value_name = "FILE", conflicts_with = "config")]
+    reminders: Option<PathBuf>,
+    /// Interval between checks of the service, in seconds
+    #[arg(long, default_value_t = 60, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    watch_interval: u64,
+    /// File containing the token that clients on other machines must present
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// Require the token from local programs too (az cannot send a token)
+    #[arg(long, requires = "token_file")]
+    require_token: bool,
+    /// Directory in which the agent stores its identity and pinned receipts [default: next to the profiles]
+    #[arg(long, value_name = "DIR")]
+    directory: Option<PathBuf>,
+    /// Token endpoint for users who authenticate in LocalIdp mode
+    #[arg(long, env = "LOCAL_IDP_ENDPOINT", value_name = "URL")]
+    local_idp: Option<String>,
+    /// Directory containing the cached Microsoft sign-in, for users who authenticate in MsLogin mode
+    #[arg(long, env = "MSAL_TOKEN_CACHE_DIR", value_name = "DIR")]
+    token_cache: Option<PathBuf>,
+}
+
+pub(crate) async fn run(verb: &AgentCommand, context: &Context) -> Result {
+    match verb {
+        AgentCommand::Serve(args) => match &args.config {
+            Some(file) => desk::serve(file, context, |settings| args.watching(settings)).await,
+            None => serve(args, context).await,
+        },
+        AgentCommand::Init(args) => desk::init(args, context),
+        AgentCommand::Check(args) => desk::check(args, context).await,
+        AgentCommand::VerifyLog(args) => desk::verify(args, context),
+    }
+}
+
+async fn serve(args: &AgentArgs, context: &Context) -> Result {
+    let settings = args.settings(context)?;
+    logging::start_for_server(context.output.is_json())?;
+    let agent = Agent::open(settings).await.map_err(failed)?;
+    let listener = TcpListener::bind(args.address).await.map_err(|why| {
+        CliError::Usage(format!(
+            "cannot listen on {}: {why}. Check whether another agent is running, or choose a different --address",
+            args.address
+        ))
+    })?;
+    let address = listener.local_addr()?;
+    let docker = match &args.docker_api {
+        Some(wanted) => Some(DockerApi::bind(wanted, address.port()).await.map_err(|why| {
+            CliError::Usage(format!(
+                "cannot listen on {wanted}: {why}. Choose a different address for --docker-api"
+            ))
+        })?),
+        None => None,
+    };
+    tracing::info!("the agent is at http://{address}");
+    if let Some(docker) = &docker {
+        tracing::info!(
+            "to use `az cleanroom governance`, run: export DOCKER_HOST={}",
+            docker.docker_host()?
+        );
+    }
+    if !agent.is_configured() {
+        tracing::info!(
+            "the agent has no identity yet. Set one with POST /configure or `az cleanroom governance client deploy`"
+        );
+    }
+    tracing::info!("the web UI is available at http://{address}/ui");
+    until_stopped(listener, agent, docker).await
+}
+
+/// Serves until a signal arrives, and then until all responses are sent or a second signal arrives.
+pub(crate) async fn until_stopped(listener: TcpListener, agent: Agent, docker: Option<DockerApi>) -> Result {
+    serve_with_trials(listener, agent, docker, PageTrials::default()).await
+}
+
+/// As [`until_stopped`], with a program that tries analyses.
+pub(crate) async fn serve_with_trials(
+    listener: TcpListener,
+    agent: Agent,
+    docker: Option<DockerApi>,
+    trials: PageTrials,
+) -> Result {
+    let tools = web_ui::Tools {
+        auditor: Some(std::sync::Arc::new(crate::commands::audit::PageAudits)),
+        founder: Some(std::sync::Arc::new(crate::commands::ui::Founding)),
+        trial: Some(std::sync::Arc::new(trials)),
+    };
+    let pages = web_ui::pages_with(agent.clone(), tools)?;
+    serve_until_stopped(|stop| async move {
+        let docker = async {
+            match docker {
+                Some(docker) => docker.serve(stop.clone().requested()).await,
+                None => Ok(()),
+            }
+        };
+        let agent = ::agent::serve_with_pages(listener, agent, pages, stop.clone().requested());
+        tokio::try_join!(agent, docker)?;
+        Ok(())
+    })
+    .await
+}
+
+impl AgentArgs {
+    /// Adds how the agent watches the service.
+    fn watching(&self, settings: Settings) -> Settings {
+        let settings = settings.with_watch_interval(Duration::from_secs(self.watch_interval));
+        match given(self.webhook.as_ref()) {
+            Some(url) => settings.with_webhook(url.clone()),
+            None => settings,
+        }
+    }
+
+    fn settings(&self, context: &Context) -> Result<Settings> {
+        let profiles = context.profiles()?;
+        let profile = context.chosen_profile().filter(|name| !name.is_empty());
+        let directory = self
+            .directory
+            .clone()
+            .unwrap_or_else(|| directory_of(profiles, profile));
+        let mut settings = self.watching(Settings::new(directory));
+        settings = match profile {
+            Some(name) => settings.for_profile(profiles.clone(), name.to_owned()),
+            None => settings.for_newcomer(profiles.clone(), None),
+        };
+        if let Some(file) = &self.reminders {
+            settings = settings.with_reminders(Reminders::read(file).map_err(failed)?);
+        }
+        if let Some(url) = given(self.local_idp.as_ref()) {
+            settings = settings.with_local_idp(url.clone());
+        }
+        if let Some(directory) = self.token_cache.clone().filter(|path| !path.as_os_str().is_empty()) {
+            settings = settings.with_token_cache(directory);
+        }
+        match &self.token_file {
+            Some(file) => settings = settings.with_token(files::text(file)?.trim()).map_err(failed)?,
+            None if !self.address.ip().is_loopback() => {
+                let why = format!(
+                    "{} is reachable from other machines, so the agent would sign for anyone who connects. Require a \
+                     token with --token-file FILE (generate one with `openssl rand -hex 32`)",
+                    self.address
+                );
+                return Err(CliError::Usage(why));
+            }
+            None => {}
+        }
+        Ok(if self.require_token {
+            settings.requiring_token_of_all()
+        } else {
+            settings
+        })
+    }
+}
+
+/// Returns the directory of the agent of a profile, or of the one without.
+pub(crate) fn directory_of(profiles: &Profiles, profile: Option<&str>) -> PathBuf {
+    match profile {
+        Some(name) => profiles.directory().join(name).join(OF_PROFILE),
+        None => profiles.directory().join(CONFIGURED),
+    }
+}
+
+fn given(text: Option<&String>) -> Option<&String> {
+    text.filter(|text| !text.is_empty())
+}
+
+pub(crate) fn failed(why: AgentError) -> CliError {
+    match why {
+        AgentError::Client(why) => why.into(),
+        why @ AgentError::InUse { .. } => CliError::Usage(format!("{why} with --directory")),
+        why => CliError::Usage(why.to_string()),
+    }
+}
+
+/// Parses an address. `localhost` is the loopback address.
+fn address(text: &str) -> Result<SocketAddr, String> {
+    let port = text.strip_prefix("localhost:").and_then(|port| port.parse().ok());
+    let local = port.map(|port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port));
+    let address = local.or_else(|| text.parse().ok());
+    address.ok_or_else(|| "expected an IP address and port, such as 127.0.0.1:8290".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_needs_a_port() {
+        assert_eq!(address("localhost:1"), Ok(SocketAddr::from(([127, 0, 0, 1], 1))));
+        assert_eq!(address("0.0.0.0:80"), Ok(SocketAddr::from(([0, 0, 0, 0], 80))));
+        for bad in ["localhost", "8290", "agent.example:8290", "127.0.0.1:70000"] {
+            assert!(address(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! `cgs agent serve --config`: the pages of a member for the people of its company.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use ::agent::{Agent, AgentError, Settings, busy_profile};
+use serde_json::json;
+use web_desk::{Config, Desk, DeskError, EXAMPLE, verify_record};
+use web_ui::Act;
+
+use super::{directory_of, failed};
+use crate::{
+    context::Context,
+    error::{CliError, Result},
+    logging,
+    signals::serve_until_stopped,
+    support::{files, new_file::refuse_existing},
+};
+
+/// Create a team portal configuration for `cgs agent serve --config`
+///
+/// A team portal serves the web UI to your colleagues over HTTPS. They sign in with your
+/// organisation's OpenID Connect provider, and their groups determine who can read, draft and sign.
+/// The generated file contains an example value for every setting. You must replace all of these
+/// values. See "Team portal with SSO" in the manual.
+///
+///   cgs agent init desk.json
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct InitArgs {
+    /// Path of the configuration file to create
+    #[arg(value_name = "FILE")]
+    config: PathBuf,
+}
+
+/// Check a team portal configuration without changing anything
+///
+/// Reads every file that the configuration refers to, fetches the identity provider's metadata, and
+/// prints the URLs to register with the provider. Exits with code 1 if the portal would fail to start.
+///
+///   cgs agent check desk.json
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct CheckArgs {
+    /// Configuration file to check
+    #[arg(value_name = "FILE")]
+    config: PathBuf,
+    /// Do not contact the identity provider
+    #[arg(long)]
+    offline: bool,
+}
+
+/// Verify a team portal's audit log offline
+///
+/// Checks that every entry is signed and chained to the previous entry. To detect a truncated log,
+/// compare it with an older copy. The last digest in the older copy must appear at the same line number
+/// in the current log.
+///
+///   cgs agent verify-log record.jsonl
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct VerifyArgs {
+    /// Audit log, taken from the portal's directory or downloaded from its web UI
+    #[arg(value_name = "FILE")]
+    record: PathBuf,
+}
+
+pub(super) fn init(args: &InitArgs, context: &Context) -> Result {
+    refuse_existing(&args.config)?;
+    files::save(&args.config, EXAMPLE)?;
+    let file = args.config.display();
+    context.show(&json!({ "file": args.config }), || {
+        format!("created {file}\nnext: replace the example values, then run cgs agent check {file}")
+    })
+}
+
+pub(super) async fn check(args: &CheckArgs, context: &Context) -> Result {
+    let file = &args.config;
+    let config = Config::read(file).map_err(refused)?;
+    let profile = context.profiles()?.load(&config.profile);
+    profile.map_err(|why| in_file(file, &format!("profile: {why}")))?;
+    let found = web_desk::check(&config, !args.offline).await;
+    let mut found = found.map_err(|why| refused_by(file, why))?;
+    found.extend(config.reminders.test(args.offline).await.map_err(failed)?);
+    context.show(&json!({ "valid": true, "found": found }), || {
+        format!(
+            "{}\nnext: cgs agent serve --config {}",
+            found.join("\n"),
+            args.config.display()
+        )
+    })
+}
+
+pub(super) fn verify(args: &VerifyArgs, context: &Context) -> Result {
+    let verified = verify_record(&args.record).map_err(|why| match why {
+        why @ DeskError::Record { .. } => CliError::NotAsExpected(why.to_string()),
+        why => refused(why),
+    })?;
+    let value = json!({
+        "entries": verified.entries,
+        "from": verified.from,
+        "until": verified.until,
+        "members": verified.members,
+        "digest": verified.digest,
+    });
+    context.show(&value, || {
+        format!(
+            "verified {} signed entries from {} to {}\nsigned by the team portal of {}\nlast digest {}",
+            verified.entries,
+            verified.from,
+            verified.until,
+            verified.members.join(", "),
+            verified.digest
+        )
+    })
+}
+
+/// Serves a desk until a signal arrives. `settings` are those of the command line that a desk has too.
+pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(Settings) -> Settings) -> Result {
+    let config = Config::read(file).map_err(refused)?;
+    if context.chosen_profile().is_some_and(|name| name != config.profile) {
+        let why = format!(
+            "{} already specifies the profile {:?}. Remove --profile",
+            file.display(),
+            config.profile
+        );
+        return Err(CliError::Usage(why));
+    }
+    logging::start_for_server(context.output.is_json())?;
+    let profiles = context.profiles()?;
+    let own = Settings::new(directory_of(profiles, Some(&config.profile)));
+    let own = own
+        .with_reminders(config.reminders.clone())
+        .with_page(format!("{}/ui", config.public_url.trim_end_matches('/')));
+    let mut own = settings(own.for_profile(profiles.clone(), config.profile.clone()));
+    if config.two_people.contains(&Act::Confirmations) {
+        // Otherwise the agent confirms restarts by itself.
+        own = own.for_pages_only();
+    }
+    let profile = config.profile.clone();
+    // Who has joined with a page keeps that page, whose directory is another one.
+    if busy_profile(&directory_of(profiles, None)).is_some_and(|busy| busy == profile) {
+        return Err(in_file(
+            file,
+            &format!(
+                "profile: {profile} is still in use by the `cgs ui` process that was used to join. Stop that process \
+                 first"
+            ),
+        ));
+    }
+    let agent = Agent::open(own).await.map_err(|why| match why {
+        AgentError::InUse { .. } => in_file(file, &format!(
+            "profile: {profile} is in use by another team portal, an agent or `cgs ui`. Stop that process, or create \
+             a separate profile for the portal with `cgs login`"
+        )),
+        why => failed(why),
+    })?;
+    let tools = web_ui::Tools {
+        auditor: Some(Arc::new(crate::commands::audit::PageAudits)),
+        founder: None,
+        trial: Some(Arc::new(crate::support::query_engine::PageTrials::default())),
+    };
+    let address = config.public_url.clone();
+    let listener = web_desk::listen(&config).await;
+    let listener = listener.map_err(|why| refused_by(file, why))?;
+    let desk = Desk::open(config, agent, tools).await;
+    let desk = desk.map_err(|why| refused_by(file, why))?;
+    tracing::info!("the team portal is available at {address}");
+    serve_until_stopped(|stop| async { web_desk::serve(listener, desk, stop.requested()).await.map_err(refused) }).await
+}
+
+fn refused(why: DeskError) -> CliError {
+    CliError::Usage(why.to_string())
+}
+
+/// Explains an error about a setting with the name of its file.
+fn refused_by(file: &Path, why: DeskError) -> CliError {
+    match why {
+        DeskError::Setting(why) => in_file(file, &why),
+        why => refused(why),
+    }
+}
+
+fn in_file(file: &Path, why: &str) -> CliError {
+    CliError::Usage(format!("{}: {why}", file.display()))
+}

@@ -1,0 +1,211 @@
+//! The verdict about evidence: the outcome of each check, and what follows from it.
+
+use ::attestation::{
+    BindingError, Check, Platform, Proven, Rejection, Trail, Verifier,
+    claims::add_endorsement_ledgers,
+    policy::Explanation,
+    snp,
+    statement::{self, Ledgers},
+};
+use serde_json::{Value, json};
+
+use super::files::Parsed;
+use crate::{error::Exit, support::files::extend};
+
+/// The check of the document format, which precedes all others.
+const FORM: Check = Check::DocumentFormat;
+
+/// The result of verifying evidence.
+pub(super) struct Verdict {
+    /// The platform, if the document could be parsed.
+    pub(super) platform: Option<Platform>,
+    /// All checks, in order.
+    pub(super) checks: Vec<(Check, Outcome)>,
+    /// What no check is about.
+    pub(super) unchecked: Vec<&'static str>,
+    /// The verified claims and keys; `None` if a check failed.
+    pub(super) proven: Option<Proven>,
+    /// The comparison with the policies, if any were given.
+    pub(super) policy: Option<Explanation>,
+    /// Whether the evidence binds the key, if one was given.
+    pub(super) key: Option<Result<(), BindingError>>,
+}
+
+/// The outcome of a check.
+pub(super) enum Outcome {
+    Passed,
+    Failed(Rejection),
+    /// An earlier check failed.
+    NotReached,
+}
+
+impl Verdict {
+    /// Verifies evidence.
+    pub(super) fn of(document: Parsed) -> Self {
+        let document = match document {
+            Ok(document) => document,
+            Err(rejection) => return Self::refused_unread(rejection),
+        };
+        let mut trail = Trail::new();
+        let verified = document.verify(&mut Verifier::new(0), &mut trail);
+        let mut failed = verified.as_ref().err().cloned();
+        let mut checks = vec![(FORM, Outcome::Passed)];
+        checks.extend(document.checks().into_iter().enumerate().map(|(number, check)| {
+            let is_passed = number < trail.passed().len();
+            let outcome = if is_passed {
+                Some(Outcome::Passed)
+            } else {
+                failed.take().map(Outcome::Failed)
+            };
+            (check, outcome.unwrap_or(Outcome::NotReached))
+        }));
+        Self {
+            platform: Some(document.platform()),
+            checks,
+            unchecked: document.unchecked(),
+            proven: verified.ok(),
+            policy: None,
+            key: None,
+        }
+    }
+
+    /// Adds the ledgers that have registered the endorsement of the utility VM. Earlier endorsements have no receipt.
+    pub(super) fn add_registration(&mut self, endorsement: &[u8], ledgers: &Ledgers) {
+        let registered = statement::verify(endorsement, ledgers, &mut Trail::new());
+        if let (Some(proven), Ok(registered)) = (&mut self.proven, registered) {
+            add_endorsement_ledgers(&mut proven.claims, &registered);
+        }
+    }
+
+    /// Verifies the signed release of the software, and adds its claims.
+    pub(super) fn add_release(&mut self, message: &[u8], ledgers: &Ledgers) {
+        let mut trail = Trail::new();
+        let verified = statement::verify(message, ledgers, &mut trail);
+        let claims = match (&self.proven, verified) {
+            (None, _) => return,
+            (Some(proven), Ok(release)) => proven.platform.kind().with_release(&proven.claims, &release),
+            (Some(_), Err(why)) => Err(why),
+        };
+        self.checks
+            .extend(trail.passed().iter().map(|check| (*check, Outcome::Passed)));
+        match claims {
+            Ok(claims) => {
+                self.checks.push((Check::StatementSoftware, Outcome::Passed));
+                if let Some(proven) = &mut self.proven {
+                    proven.claims = claims;
+                }
+            }
+            Err(why) => {
+                self.checks.push((why.check, Outcome::Failed(why)));
+                self.proven = None;
+            }
+        }
+    }
+
+    fn refused_unread(rejection: Rejection) -> Self {
+        let checks = vec![(FORM, Outcome::Failed(rejection))];
+        Self {
+            platform: None,
+            checks,
+            unchecked: Vec::new(),
+            proven: None,
+            policy: None,
+            key: None,
+        }
+    }
+
+    /// The failed check, if any.
+    pub(super) fn failed(&self) -> Option<&Rejection> {
+        self.checks.iter().find_map(|(_, outcome)| match outcome {
+            Outcome::Failed(rejection) => Some(rejection),
+            Outcome::Passed | Outcome::NotReached => None,
+        })
+    }
+
+    /// The exit code, unless everything is as required.
+    pub(super) fn exit(&self) -> Option<Exit> {
+        let has_policy = self.policy.as_ref().is_none_or(|explained| explained.met);
+        let has_key = self.key.as_ref().is_none_or(Result::is_ok);
+        match (&self.proven, has_policy && has_key) {
+            (None, _) => Some(Exit::ProofFailed),
+            (Some(_), false) => Some(Exit::NotAsExpected),
+            (Some(_), true) => None,
+        }
+    }
+
+    /// The verdict as JSON.
+    pub(super) fn to_json(&self) -> Value {
+        let mut json = json!({
+            "verified": self.proven.is_some(),
+            "platform": self.platform.map(Platform::name),
+            "checks": self.checks.iter().map(check).collect::<Vec<_>>(),
+            "notChecked": self.unchecked,
+        });
+        let mut put = |name: &str, value: Option<Value>| {
+            if let (Some(object), Some(value)) = (json.as_object_mut(), value) {
+                object.insert(name.to_owned(), value);
+            }
+        };
+        put(
+            "processor",
+            self.proven
+                .as_ref()
+                .and_then(|proven| proven.snp.as_ref())
+                .map(processor_verdict),
+        );
+        put("claims", self.proven.as_ref().map(|proven| json!(proven.claims)));
+        put("policy", self.policy.as_ref().map(|explained| json!(explained)));
+        put(
+            "key",
+            self.key
+                .as_ref()
+                .map(|bound| json!({"bound": bound.is_ok(), "reason": reason(bound)})),
+        );
+        json
+    }
+}
+
+/// The reason why a key is not bound.
+pub(super) fn reason(bound: &Result<(), BindingError>) -> Option<String> {
+    bound.as_ref().err().map(ToString::to_string)
+}
+
+fn check((check, outcome): &(Check, Outcome)) -> Value {
+    let mut json = json!({"check": check.name(), "meaning": check.meaning()});
+    let more = match outcome {
+        Outcome::Passed => json!({"outcome": "passed"}),
+        Outcome::Failed(rejection) => {
+            json!({"outcome": "failed", "expected": rejection.expected, "found": rejection.found, "text": rejection.to_string()})
+        }
+        Outcome::NotReached => json!({"outcome": "not reached"}),
+    };
+    extend(&mut json, "", more);
+    json
+}
+
+fn processor_verdict(snp: &snp::Verified) -> Value {
+    let report = &snp.report;
+    let chain = &snp.chain;
+    let family = chain.family();
+    json!({
+        "family": family.name(),
+        "product": chain.product(),
+        "signedBy": chain.key().name(),
+        "provider": chain.provider(),
+        "root": {"name": format!("ARK-{family}"), "keySha256": family.root()},
+        "certificate": {"subject": chain.chip().subject(), "sha256": chain.chip().id()},
+        "chipId": hex::encode(report.chip_id()),
+        "reportVersion": report.version(),
+        "policy": format!("{:#x}", report.policy().0),
+        "tcb": {
+            "reported": tcb(report.reported_tcb(family)),
+            "current": tcb(report.current_tcb(family)),
+            "committed": tcb(report.committed_tcb(family)),
+            "launch": tcb(report.launch_tcb(family)),
+        },
+    })
+}
+
+fn tcb(tcb: snp::Tcb) -> Value {
+    json!({"hex": tcb.to_hex(), "text": tcb.to_string()})
+}

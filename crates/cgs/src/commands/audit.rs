@@ -1,0 +1,517 @@
+//! `cgs audit`: audits a ledger offline, on the command line and for the page.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ::audit::{
+    Answer, AnsweredRow, Answers, AuditError, AuditInput, Budget, Checklist, CommandNames, Contradiction, DeskRecord,
+    MAX_CHECKLIST_BYTES, Report, Signer, TimeZone, Verdict,
+};
+use crypto::{Certificate, shell_path};
+use sandbox::{Pool, PoolOptions};
+use serde_json::json;
+use web_desk::signatures_in;
+use web_ui::{AuditReport, AuditVerdict, Auditor};
+
+use crate::{
+    commands::ledger::counted,
+    context::Context,
+    error::{CliError, Exit, Result, bail},
+    output::{Line, Table, one_line, visible, visible_in_json},
+    script_hosts,
+    support::{files, key_files},
+};
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum AuditCommand {
+    Report(ReportArgs),
+}
+
+/// Audit a ledger and report the history of a contract
+///
+/// The audit verifies every signature and replays each decision under the constitution that was in
+/// force at the time. It needs only the service certificate and a ledger directory, which can be a
+/// backup or belong to a running node. No network access is required.
+///
+/// The report lists proposals, signed votes, key releases and events, in HTML or JSON. Any
+/// inconsistencies appear at the top, with their transaction IDs. Without --contract, the report covers
+/// the whole consortium. The entire ledger is always checked, but the report lists only the first and
+/// last 250 entries of each kind.
+///
+///   cgs audit report my-service/ledger --service-cert service_cert.pem \
+///       --contract trial -o report.html
+///   cgs audit report my-service/ledger --service-cert service_cert.pem \
+///       --contract trial --output json
+///
+/// You can use a service certificate from before a recovery, provided that the members voted for the
+/// service's current identity.
+///
+/// The ledger stores only digests of the clean rooms' attestation evidence. Use --evidence to verify
+/// the evidence itself against the attestation policy that applied at the time.
+///
+/// Use --for to start the report with a compliance checklist. For each requirement, the checklist
+/// states what the ledger shows, what it does not show, and what a person must confirm. The built-in
+/// checklists are `ehds` (secure processing environments for health data), `c5` (cloud services) and
+/// `part11` (electronic signatures). To write your own, see "File formats" in the manual.
+///
+///   cgs audit report copy --service-cert service_cert.pem --for ehds \
+///       -o report.html -o entries.jsonl
+///
+/// Exit codes:
+///    1  This machine was too busy to replay every decision
+///    2  No verdict was reached, because --service-cert is a member certificate, not the service's
+///   14  No verdict was reached, because --service-cert is the certificate of a different service
+///   15  The ledger is inconsistent
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ReportArgs {
+    /// The ledger directory, or a backup created by `cgs ledger backup`
+    dir: PathBuf,
+    /// The service certificate (PEM). Obtain it from a trusted source, separately from the ledger
+    #[arg(long, value_name = "PEM")]
+    service_cert: PathBuf,
+    /// The contract to report on [default: the whole consortium]
+    #[arg(long, value_name = "ID")]
+    contract: Option<String>,
+    /// Also verify the clean room evidence in this directory, as saved by `cgs contract evidence`
+    #[arg(long, value_name = "DIR")]
+    evidence: Option<PathBuf>,
+    /// Start the report with a checklist: ehds, c5, part11, or the path to your own (can be repeated)
+    #[arg(long = "for", value_name = "LIST", value_parser = checklist)]
+    lists: Vec<Checklist>,
+    /// Use a team portal's audit log to identify the person behind each signature (can be repeated)
+    #[arg(long = "record", value_name = "JSONL")]
+    records: Vec<PathBuf>,
+    /// The time zone for the HTML report, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE", value_parser = TimeZone::named)]
+    time_zone: Option<TimeZone>,
+    /// Write the report to a .html or .json file, or write every entry to a .jsonl file (can be repeated)
+    #[arg(long = "file", short = 'o', value_name = "FILE", value_parser = file)]
+    files: Vec<PathBuf>,
+}
+
+impl ReportArgs {
+    /// Returns the files for the report, without that for all entries.
+    fn reports(&self) -> impl Iterator<Item = &PathBuf> {
+        self.files.iter().filter(|file| !is(file, "jsonl"))
+    }
+}
+
+/// Returns a checklist of this program, or that of a file.
+fn checklist(name: &str) -> Result<Checklist, String> {
+    if let Some(list) = Checklist::named(name) {
+        return Ok(list);
+    }
+    let known = Checklist::names().collect::<Vec<_>>().join(", ");
+    let read = File::open(name).and_then(|file| strict_input::text::read(file, MAX_CHECKLIST_BYTES));
+    let text = read.map_err(|why| format!("expected a built-in checklist ({known}) or a readable file: {why}"))?;
+    Checklist::parse(text.as_bytes()).map_err(|why| why.to_string())
+}
+
+/// Parses the name of a report file, whose extension selects the format.
+fn file(name: &str) -> Result<PathBuf, String> {
+    let path = PathBuf::from(name);
+    if ["html", "json", "jsonl"].iter().any(|ending| is(&path, ending)) {
+        Ok(path)
+    } else {
+        Err("the file name must end in .html or .json for a report, or in .jsonl for a list of all entries".into())
+    }
+}
+
+fn is(path: &Path, ending: &str) -> bool {
+    path.extension()
+        .is_some_and(|extension| extension.eq_ignore_ascii_case(ending))
+}
+
+pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
+    let AuditCommand::Report(args) = verb;
+    let service = key_files::of_service(&args.service_cert)?;
+    if let Some(evidence) = args.evidence.as_deref().filter(|evidence| !evidence.is_dir()) {
+        bail!(
+            "{} is not a directory. --evidence expects the directory created by `cgs contract evidence CONTRACT --to \
+             DIR`",
+            evidence.display()
+        );
+    }
+    let entries = EntriesFile::of(args)?;
+    let records = args.records.iter().map(|record| desk_record(record));
+    let records = records.collect::<Result<Vec<_>>>()?;
+    let pool = script_pool().map_err(CliError::Audit)?;
+    let directory = crate::commands::ledger::in_directory(&args.dir)?;
+    let ledger = shell_path(&args.dir);
+    let service_cert = shell_path(&args.service_cert);
+    let evidence = args.evidence.as_deref().map(shell_path);
+    let names = CommandNames::default();
+    let names = CommandNames {
+        ledger: &ledger,
+        service_cert: &service_cert,
+        evidence: evidence.as_deref().unwrap_or(names.evidence),
+    };
+    let input = AuditInput {
+        contract: args.contract.as_deref(),
+        evidence: args.evidence.as_deref(),
+        checklists: &args.lists,
+        desk_records: &records,
+        entries: entries.as_ref().map(|entries| &*entries.unfinished),
+        names,
+        ..AuditInput::new(&directory, &service)
+    };
+    let mut line = Line::for_directory(&directory);
+    let report = ::audit::audit(&input, &pool, &mut |bytes| {
+        line.show(bytes, "of signatures and decisions checked");
+    });
+    line.end();
+    crate::commands::ledger::note_strays(&directory, context);
+    let report = report.map_err(|why| match why {
+        AuditError::WrongService(wrong) => {
+            crate::commands::ledger::wrong_service(&wrong, &args.service_cert, &service, &directory)
+        }
+        AuditError::Incomplete { .. } => CliError::Argument(format!("{}: {why}", directory.display())),
+        AuditError::OtherDesk { .. } => CliError::Argument(why.to_string()),
+        other => CliError::Audit(other.to_string()),
+    })?;
+    if let Some(entries) = &entries {
+        entries.finish()?;
+    }
+    let zone = args.time_zone.clone().unwrap_or_default();
+    for file in args.reports() {
+        save(file, &report, &zone)?;
+    }
+    if context.output.is_json() && args.reports().next().is_none() {
+        context.output.json(&report)?;
+    } else {
+        context.show(&summary(&report, args), || text(&report, args, context.verbose))?;
+    }
+    match report.verdict {
+        Verdict::Agrees => Ok(()),
+        Verdict::NotFullyChecked => Err(CliError::Verdict(Exit::Failed)),
+        Verdict::Contradicts => Err(CliError::Verdict(Exit::Contradicted)),
+    }
+}
+
+/// The file for all entries. It has its name once it is complete.
+struct EntriesFile<'a> {
+    file: &'a Path,
+    unfinished: PathBuf,
+}
+
+impl<'a> EntriesFile<'a> {
+    /// Returns the file of the arguments; `None` if there is none.
+    fn of(args: &'a ReportArgs) -> Result<Option<Self>> {
+        let mut files = args.files.iter().filter(|file| is(file, "jsonl"));
+        let Some(file) = files.next() else { return Ok(None) };
+        if let Some(other) = files.next() {
+            let why = format!("cannot also write {}: only one .jsonl file is allowed", other.display());
+            return Err(CliError::Argument(why));
+        }
+        files::refuse_key(file)?;
+        let mut unfinished = file.clone().into_os_string();
+        unfinished.push(".part");
+        Ok(Some(Self {
+            file,
+            unfinished: unfinished.into(),
+        }))
+    }
+
+    fn finish(&self) -> Result {
+        fs::rename(&self.unfinished, self.file).map_err(CliError::file(self.file))
+    }
+}
+
+impl Drop for EntriesFile<'_> {
+    fn drop(&mut self) {
+        // It is there after a failure only.
+        let _ = fs::remove_file(&self.unfinished);
+    }
+}
+
+/// Verifies the record of a desk, and returns who has signed what.
+fn desk_record(file: &Path) -> Result<DeskRecord> {
+    let (verified, signatures) = signatures_in(file).map_err(|why| CliError::Argument(why.to_string()))?;
+    let signers = signatures.into_iter().flat_map(|signature| {
+        let signer = Signer {
+            name: signature.name,
+            id: signature.id,
+            asked_by: signature.asked_by,
+            proven: signature.proven,
+        };
+        let transactions = signature.transactions.into_iter();
+        transactions.map(move |transaction| (transaction, signer.clone()))
+    });
+    Ok(DeskRecord {
+        members: verified.members,
+        from: verified.from,
+        until: verified.until,
+        signers: signers.collect(),
+    })
+}
+
+/// Starts the processes for scripts, one for each processor.
+fn script_pool() -> Result<Pool, String> {
+    let options = script_hosts();
+    let size = std::thread::available_parallelism().map_or(options.size, usize::from);
+    // Nobody waits for a single script here, and a decision that could not be repeated spoils the report.
+    let patience = Duration::from_secs(60);
+    Pool::new(PoolOptions {
+        size,
+        patience,
+        ..options
+    })
+    .map_err(|why| why.to_string())
+}
+
+/// Writes the report as HTML or JSON, as the file name says.
+fn save(file: &Path, report: &Report, zone: &TimeZone) -> Result {
+    let text = if is(file, "json") {
+        json(report)?
+    } else {
+        html(report, zone)?
+    };
+    files::save(file, &text)
+}
+
+fn json(report: &Report) -> Result<String> {
+    Ok(visible_in_json(&serde_json::to_string_pretty(report).map_err(std::io::Error::from)?).into_owned())
+}
+
+fn html(report: &Report, zone: &TimeZone) -> Result<String> {
+    let now = format!("{} UTC", crate::output::moment());
+    let made = format!(
+        "generated {} by cgs {}",
+        zone.shown(&now).unwrap_or(now),
+        env!("CARGO_PKG_VERSION")
+    );
+    let page = ::audit::page(report, &made, zone).map_err(|why| CliError::Audit(why.to_string()))?;
+    Ok(visible(&page).into_owned())
+}
+
+fn summary(report: &Report, args: &ReportArgs) -> serde_json::Value {
+    json!({
+        "verdict": report.verdict, "agrees": report.agrees, "contradictions": report.contradictions,
+        "recomputed": report.recomputed, "ledger": report.ledger, "budgets": report.budgets,
+        "vouched": report.vouched(), "file": args.files.first(), "files": args.files,
+        "checklists": report.checklists,
+    })
+}
+
+/// Most contradictions that are printed; the report has more.
+const MAX_SHOWN: usize = 10;
+
+fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
+    let mut table = Table::pairs();
+    table.pair("verdict", verdict(report));
+    add_problems(report, &mut table);
+    match &report.contract {
+        Some(contract) => table.pair("contract", format!("{}, {}", contract.id, contract.state)),
+        None => table.pair("contract", "all (whole consortium)"),
+    }
+    let covered = report.ledger.covered.as_deref().unwrap_or("none");
+    table.pair(
+        "ledger",
+        format!("covered by valid signatures up to transaction {covered}"),
+    );
+    table.pair("signed by members", vouched(report.vouched(), report.transactions()));
+    for budget in &report.budgets {
+        table.pair("budget", spent(budget, report.contract.is_none()));
+    }
+    if let Some(evidence) = &report.evidence {
+        let text = format!(
+            "{} verified (key releases and charges: {} with evidence, {} without)",
+            counted(evidence.verified, "document"),
+            evidence.records,
+            evidence.without
+        );
+        table.pair("evidence", text);
+    }
+    let again = &report.recomputed;
+    table.pair(
+        "replayed",
+        format!(
+            "{}, {}",
+            counted(again.proposals, "proposal"),
+            counted(again.ballots, "vote")
+        ),
+    );
+    if verbose || report.left_out > 0 {
+        let listed = counted(report.timeline.len() as u64, "transaction");
+        let omitted = match report.left_out {
+            0 => String::new(),
+            omitted => format!(" ({omitted} more checked but not listed)"),
+        };
+        table.pair("listed", format!("{listed} in the report{omitted}"));
+    }
+    for list in &report.checklists {
+        table.pair("checklist", answers(list));
+    }
+    for file in &args.files {
+        let name = if is(file, "jsonl") { "entries" } else { "report" };
+        table.pair(name, file.display());
+    }
+    table.to_string()
+}
+
+/// Says which part of a ledger is covered by the acknowledgements, votes and restart confirmations of members.
+fn vouched(signed: u64, last: u64) -> String {
+    match signed {
+        0 => "none, so only the service vouches for this ledger".into(),
+        _ => format!(
+            "transactions 1 to {signed} of {last}, counting votes and acknowledgements. Only the service vouches for \
+             the rest"
+        ),
+    }
+}
+
+/// Adds the inconsistencies and warnings of a report to a table.
+fn add_problems(report: &Report, table: &mut Table) {
+    for contradiction in report.contradictions.iter().take(MAX_SHOWN) {
+        table.pair("INCONSISTENCY", describe(contradiction));
+    }
+    let more = report.more_contradictions + report.contradictions.len().saturating_sub(MAX_SHOWN) as u64;
+    if more > 0 {
+        table.pair(
+            "INCONSISTENCIES",
+            format!("{more} more, which may be caused by the first"),
+        );
+    }
+    if report.ledger.uncovered > 0 {
+        let tail = counted(report.ledger.uncovered, "transaction");
+        table.pair("WARNING", format!("no valid signature covers the last {tail}"));
+    }
+    let again = &report.recomputed;
+    if again.limited > 0 {
+        let decisions = counted(again.limited, "decision");
+        table.pair(
+            "WARNING",
+            format!("for {decisions}, the audit relies on the ledger's claim that a script hit a resource limit"),
+        );
+    }
+    if again.failed > 0 {
+        let decisions = counted(again.failed, "decision");
+        table.pair(
+            "WARNING",
+            format!("{decisions} could not be replayed. Try again when this machine is less busy"),
+        );
+    }
+}
+
+/// Describes a budget: `privacy: 3.345 of 9.000 spent, 5.655 left (2 charges)`.
+fn spent(budget: &Budget, has_others: bool) -> String {
+    let Budget {
+        contract,
+        name,
+        agreed,
+        spent,
+        left,
+        charges,
+        ..
+    } = budget;
+    let of = if has_others {
+        format!(" of {contract}")
+    } else {
+        String::new()
+    };
+    format!(
+        "{name}{of}: {spent} of {agreed} spent, {left} left ({})",
+        counted(*charges, "charge")
+    )
+}
+
+/// Lists the answers to a checklist, and counts them. The report has their evidence.
+fn answers(list: &Answers) -> String {
+    let rows = list.rows.iter();
+    let row = |row: &AnsweredRow| format!("{:9}  {}: {}", row.answer.words(), row.number, row.asks);
+    let rows = rows.map(|answered| one_line(&row(answered)).into_owned() + "\n");
+    let counts = [Answer::Shown, Answer::NotShown, Answer::NoCase, Answer::ByHand];
+    let counts = counts.map(|answer| format!("{} {}", list.count(&answer), answer.words()));
+    format!(
+        "{}\n{}{}",
+        one_line(&list.title),
+        rows.collect::<String>(),
+        counts.join(", ")
+    )
+}
+
+fn verdict(report: &Report) -> &'static str {
+    match report.verdict {
+        Verdict::Agrees if report.recomputed.limited > 0 => {
+            "no inconsistencies found, but some decisions could not be fully checked"
+        }
+        Verdict::Agrees => "no inconsistencies found",
+        Verdict::NotFullyChecked => "NOT FULLY CHECKED: no inconsistencies found in the part that was checked",
+        Verdict::Contradicts => "THE LEDGER CONTAINS INCONSISTENCIES",
+    }
+}
+
+fn describe(
+    Contradiction {
+        transaction,
+        what,
+        expected,
+        found,
+        ..
+    }: &Contradiction,
+) -> String {
+    let at = transaction
+        .as_ref()
+        .map(|transaction| format!("at {transaction}: "))
+        .unwrap_or_default();
+    format!("{at}{what}\nexpected: {expected}\nfound:    {found}")
+}
+
+// Audit reports for the pages of the agent.
+
+/// Audits in this process; scripts run in others.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PageAudits;
+
+impl Auditor for PageAudits {
+    fn audit(
+        &self,
+        ledger: &Path,
+        service: &Certificate,
+        contract: &str,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<AuditReport, String> {
+        let pool = script_pool()?;
+        let input = AuditInput {
+            contract: Some(contract),
+            ..AuditInput::new(ledger, service)
+        };
+        let report = ::audit::audit(&input, &pool, progress).map_err(|why| why.to_string())?;
+        let html = html(&report, &TimeZone::default());
+        let json = json(&report);
+        let html = html.map_err(|why| why.to_string())?;
+        let json = json.map_err(|why| why.to_string())?;
+        Ok(shown(&report, html, json))
+    }
+}
+
+fn shown(report: &Report, html: String, json: String) -> AuditReport {
+    AuditReport {
+        verdict: match report.verdict {
+            Verdict::Agrees => AuditVerdict::Agrees,
+            Verdict::NotFullyChecked => AuditVerdict::NotFullyChecked,
+            Verdict::Contradicts => AuditVerdict::Contradicts,
+        },
+        contradictions: report.more_contradictions + report.contradictions.len() as u64,
+        covered: report.ledger.covered.clone(),
+        proposals: report.recomputed.proposals,
+        ballots: report.recomputed.ballots,
+        limited: report.recomputed.limited,
+        html,
+        json,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_name_selects_the_report_format() {
+        assert!(file("a/report.html").is_ok() && file("report.JSON").is_ok() && file("entries.jsonl").is_ok());
+        assert!(file("report.pdf").is_err() && file("report").is_err());
+    }
+}

@@ -1,0 +1,516 @@
+//! Shell completion: the scripts for the shells, and the words that they ask for.
+
+use std::time::Duration;
+
+use clap::{Arg, ArgAction, Command, ValueHint};
+use clap_complete::Shell;
+use client::{Profile, Profiles, Service};
+
+use crate::{
+    context::Context,
+    error::{CliError, Exit, Result},
+    output::{one_line, short, visible},
+    support::known_names::{Known, KnownNames},
+};
+
+/// How long the known names are used without asking the service.
+const RECENT: Duration = Duration::from_secs(10);
+
+/// Time limit for asking the service: the user waits.
+const TIMEOUT: Duration = Duration::from_millis(700);
+
+/// Time limit for the descriptions of new proposals.
+const DESCRIPTIONS_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// Generate a shell completion script
+///
+/// In bash, zsh and fish, the script also completes contract, member, proposal and profile names. If
+/// the service is slow to respond, the script uses the names cached in your profile.
+///
+///   cgs completions bash > ~/.local/share/bash-completion/completions/cgs
+///   cgs completions zsh > ~/.zfunc/_cgs
+///   cgs completions fish > ~/.config/fish/completions/cgs.fish
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct CompletionsArgs {
+    /// Shell to generate the script for
+    shell: Shell,
+}
+
+/// Arguments of the request of a completion script.
+#[derive(Debug, clap::Args)]
+pub(crate) struct CompleteArgs {
+    /// Words typed after the program name, ending with the word to complete
+    #[arg(last = true, allow_hyphen_values = true)]
+    words: Vec<std::ffi::OsString>,
+}
+
+/// `command` is the definition of the whole command line.
+pub(crate) fn run(args: &CompletionsArgs, mut command: clap::Command, context: &Context) -> Result {
+    let script = match args.shell {
+        Shell::Bash => include_str!("completions/cgs.bash"),
+        Shell::Zsh => include_str!("completions/cgs.zsh"),
+        Shell::Fish => include_str!("completions/cgs.fish"),
+        other => {
+            let mut text = Vec::new();
+            clap_complete::generate(other, &mut command, "cgs", &mut text);
+            return Ok(context.output.line(String::from_utf8_lossy(&text).trim_end())?);
+        }
+    };
+    Ok(context.output.line(script.trim_end())?)
+}
+
+/// Prints the candidates for the unfinished word: one in a line, with a description after a tab. The exit code
+/// [`Exit::Failed`] asks the shell to complete the name of a file. Nothing else is ever printed, since the user is typing.
+pub(crate) async fn complete(args: &CompleteArgs, mut command: clap::Command, context: &Context) -> Result {
+    command.build();
+    let words: Vec<String> = args
+        .words
+        .iter()
+        .map(|word| word.to_string_lossy().into_owned())
+        .collect();
+    let cursor = Cursor::at(&command, &words);
+    let candidates = match cursor.expected() {
+        Expected::Words(candidates) => candidates,
+        Expected::Names(kind) => candidates(kind, &cursor, context).await,
+        Expected::File => return Err(CliError::Verdict(Exit::Failed)),
+    };
+    for candidate in candidates
+        .iter()
+        .filter(|candidate| candidate.word.starts_with(cursor.typed()))
+    {
+        context.output.line(candidate.line(cursor.before()))?;
+    }
+    Ok(())
+}
+
+// Names that complete a word, from the profile and its service.
+
+/// Kinds of names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum NameKind {
+    Contracts,
+    Members,
+    Proposals,
+    Profiles,
+}
+
+impl NameKind {
+    /// The kind of the names that an argument takes. `path` are the names of its subcommand.
+    fn of(path: &[&str], argument: &str) -> Option<Self> {
+        match (path, argument) {
+            (["contract", "create"], "id") => None,
+            (_, "profile") | (["profile", _] | ["login"], "name") => Some(Self::Profiles),
+            (["contract", ..], "id") | (_, "contract" | "replaces") => Some(Self::Contracts),
+            (["proposal", ..], "id") | (_, "proposal") => Some(Self::Proposals),
+            (_, "who" | "party" | "parties" | "reviewer" | "reviewers" | "recipient" | "recipients" | "first") => {
+                Some(Self::Members)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The names of a kind, from the service if it answers in time, or else as they were known last.
+async fn candidates(kind: NameKind, cursor: &Cursor<'_>, context: &Context) -> Vec<Candidate> {
+    let given = cursor
+        .value_of("profile-dir")
+        .map(|directory| Profiles::in_directory(directory.into()));
+    let Some(profiles) = given.as_ref().or(context.profiles().ok()) else {
+        return Vec::new();
+    };
+    if kind == NameKind::Profiles {
+        return profiles
+            .names()
+            .unwrap_or_default()
+            .into_iter()
+            .map(|name| profile_candidate(profiles, name))
+            .collect();
+    }
+    let selected = cursor.value_of("profile").map(str::to_owned);
+    let Some(name) = selected.or_else(|| context.profile().ok()) else {
+        return Vec::new();
+    };
+    let Ok(profile) = profiles.load(&name) else {
+        return Vec::new();
+    };
+    let mut names = KnownNames::read(profiles, &name, &profile);
+    if !names.is_recent(RECENT) {
+        refresh(&mut names, &profile).await;
+        names.keep(profiles, &name);
+    }
+    match kind {
+        NameKind::Contracts => names
+            .contracts
+            .iter()
+            .map(|known| Candidate::new(&known.id, &known.name))
+            .collect(),
+        NameKind::Proposals => names
+            .proposals
+            .iter()
+            .map(|known| Candidate::new(short(&known.id), &known.name))
+            .collect(),
+        NameKind::Members => names.members.iter().map(member_candidate).collect(),
+        NameKind::Profiles => Vec::new(),
+    }
+}
+
+fn profile_candidate(profiles: &Profiles, name: String) -> Candidate {
+    let url = profiles.load(&name).map(|profile| profile.url).unwrap_or_default();
+    Candidate::new(name, url)
+}
+
+/// Requests the current names. They stay as they are if the service does not answer in time; it is asked again after [`RECENT`].
+async fn refresh(names: &mut KnownNames, profile: &Profile) {
+    names.note_attempt();
+    let anonymous = || {
+        Profile {
+            member_certificate_file: None,
+            member_key_file: None,
+            ..profile.clone()
+        }
+        .connection()
+    };
+    // Nobody can enter a passphrase here, and a key in a token or vault is not used for a completion. Members and proposals are
+    // public.
+    let has_file = profile.member_key_file.as_ref().is_none_or(|key| key.is_file());
+    let own = if has_file { profile.connection().ok() } else { None };
+    let Some(connection) = own.or_else(|| anonymous().ok()) else {
+        return;
+    };
+    let service = Service::without_pin(connection);
+    let mut fresh = names.clone();
+    let is_answered = tokio::time::timeout(TIMEOUT, fresh.refresh(&service)).await.is_ok();
+    if is_answered && service.connection().highest_seen().is_some() {
+        *names = fresh;
+        // The descriptions that come in time are kept.
+        let _ = tokio::time::timeout(DESCRIPTIONS_TIMEOUT, names.describe_proposals(&service)).await;
+    }
+}
+
+/// A member by name, or by id if the name could be anything but a word in a shell.
+fn member_candidate(known: &Known) -> Candidate {
+    let is_word = known
+        .name
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "._@+-".contains(c));
+    if is_word && !known.name.is_empty() && !known.name.starts_with('-') {
+        Candidate::new(&known.name, short(&known.id))
+    } else {
+        Candidate::new(short(&known.id), &known.name)
+    }
+}
+
+// The place of the unfinished word in a command line.
+
+/// A word that completes the unfinished one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Candidate {
+    word: String,
+    description: String,
+}
+
+impl Candidate {
+    fn new(word: impl Into<String>, description: impl Into<String>) -> Self {
+        Self {
+            word: word.into(),
+            description: description.into(),
+        }
+    }
+
+    /// The line for the shell. Descriptions can be texts of other members.
+    fn line(&self, before: &str) -> String {
+        let description = self.description.lines().next().unwrap_or_default();
+        match visible(&one_line(description)).trim() {
+            "" => format!("{before}{}", self.word),
+            description => format!("{before}{}\t{description}", self.word),
+        }
+    }
+}
+
+/// Words that can complete the unfinished one.
+#[derive(Debug, PartialEq, Eq)]
+enum Expected {
+    /// One of these words.
+    Words(Vec<Candidate>),
+    /// A name of this kind.
+    Names(NameKind),
+    /// A file.
+    File,
+}
+
+/// The unfinished word, and what was typed before it.
+#[derive(Debug)]
+struct Cursor<'a> {
+    /// The innermost subcommand, with the names that lead to it.
+    command: &'a Command,
+    path: Vec<&'a str>,
+    /// Number of positional arguments before the word.
+    position: usize,
+    /// The option whose value is expected.
+    option: Option<&'a Arg>,
+    /// Whether only positional arguments can follow: after `--`.
+    is_escaped: bool,
+    /// Global options that select the profile, with their values.
+    selected: Vec<(&'a str, &'a str)>,
+    word: &'a str,
+}
+
+impl<'a> Cursor<'a> {
+    /// Finds the place of the last word. `command` must be built, so that subcommands have the global options.
+    fn at(command: &'a Command, words: &'a [String]) -> Self {
+        let (word, before) = words
+            .split_last()
+            .map_or(("", words), |(word, before)| (word.as_str(), before));
+        let mut cursor = Self {
+            command,
+            path: Vec::new(),
+            position: 0,
+            option: None,
+            is_escaped: false,
+            selected: Vec::new(),
+            word: "",
+        };
+        for word in before {
+            cursor.pass(word);
+        }
+        // Shells pass an unfinished quotation as it is typed.
+        cursor.word = word.trim_start_matches(['"', '\'']);
+        if let Some((flag, _)) = cursor
+            .word
+            .split_once('=')
+            .filter(|_| !cursor.is_escaped && cursor.option.is_none())
+        {
+            cursor.option = cursor.long(flag);
+        }
+        cursor
+    }
+
+    /// Moves over a complete word.
+    fn pass(&mut self, word: &'a str) {
+        if let Some(option) = self.option {
+            // bash splits `--option=value` into three words.
+            if word != "=" {
+                self.option = None;
+                self.select(option, word);
+            }
+        } else if self.is_escaped {
+            self.position += 1;
+        } else if word == "--" {
+            self.is_escaped = true;
+        } else if word.starts_with("--") {
+            match word.split_once('=') {
+                Some((flag, value)) => {
+                    if let Some(option) = self.long(flag) {
+                        self.select(option, value);
+                    }
+                }
+                None => self.option = self.long(word),
+            }
+        } else if let Some(letters) = word.strip_prefix('-').filter(|letters| !letters.is_empty()) {
+            let last = letters.chars().last();
+            self.option = self
+                .command
+                .get_arguments()
+                .find(|arg| arg.get_short() == last && takes_value(arg));
+        } else if let Some(inner) = self.command.find_subcommand(word).filter(|_| self.position == 0) {
+            self.command = inner;
+            self.path.push(inner.get_name());
+        } else {
+            self.position += 1;
+        }
+    }
+
+    fn select(&mut self, option: &'a Arg, value: &'a str) {
+        self.selected.extend(option.get_long().map(|name| (name, value)));
+    }
+
+    /// The option of this name, if it takes a value.
+    fn long(&self, flag: &str) -> Option<&'a Arg> {
+        let name = flag.strip_prefix("--")?;
+        self.command
+            .get_arguments()
+            .find(|arg| arg.get_long() == Some(name) && takes_value(arg))
+    }
+
+    /// The value of an option that was typed before.
+    fn value_of(&self, option: &str) -> Option<&'a str> {
+        self.selected
+            .iter()
+            .rev()
+            .find(|(name, _)| *name == option)
+            .map(|(_, value)| *value)
+    }
+
+    /// The part of the unfinished word that stays, as `--option=`.
+    fn before(&self) -> &'a str {
+        let end = self
+            .word
+            .find('=')
+            .filter(|_| self.option.is_some() && self.word.starts_with("--"));
+        end.and_then(|end| self.word.get(..=end)).unwrap_or_default()
+    }
+
+    /// The part of the unfinished word that is completed.
+    fn typed(&self) -> &'a str {
+        self.word.strip_prefix(self.before()).unwrap_or(self.word)
+    }
+
+    fn expected(&self) -> Expected {
+        if let Some(option) = self.option {
+            return self.value(option);
+        }
+        if !self.is_escaped && self.word.starts_with('-') {
+            return Expected::Words(self.options());
+        }
+        let inner = self
+            .command
+            .get_subcommands()
+            .filter(|inner| self.position == 0 && !inner.is_hide_set());
+        let inner: Vec<_> = inner
+            .map(|inner| Candidate::new(inner.get_name(), styled(inner.get_about())))
+            .collect();
+        if !inner.is_empty() {
+            return Expected::Words(inner);
+        }
+        let mut positionals = self.command.get_positionals();
+        let last = self
+            .command
+            .get_positionals()
+            .last()
+            .filter(|last| matches!(last.get_action(), ArgAction::Append));
+        match positionals.nth(self.position).or(last) {
+            Some(positional) => self.value(positional),
+            None => Expected::Words(self.options()),
+        }
+    }
+
+    fn value(&self, arg: &Arg) -> Expected {
+        let possible = arg.get_possible_values();
+        if !possible.is_empty() {
+            let shown = possible.iter().filter(|value| !value.is_hide_set());
+            return Expected::Words(
+                shown
+                    .map(|value| Candidate::new(value.get_name(), styled(value.get_help())))
+                    .collect(),
+            );
+        }
+        if let Some(kind) = NameKind::of(&self.path, arg.get_id().as_str()) {
+            return Expected::Names(kind);
+        }
+        match arg.get_value_hint() {
+            ValueHint::AnyPath | ValueHint::FilePath | ValueHint::DirPath => Expected::File,
+            _ => Expected::Words(Vec::new()),
+        }
+    }
+
+    fn options(&self) -> Vec<Candidate> {
+        let shown = self.command.get_arguments().filter(|arg| !arg.is_hide_set());
+        shown
+            .filter_map(|arg| Some(Candidate::new(format!("--{}", arg.get_long()?), styled(arg.get_help()))))
+            .collect()
+    }
+}
+
+fn takes_value(arg: &Arg) -> bool {
+    arg.get_action().takes_values()
+}
+
+fn styled(text: Option<&clap::builder::StyledStr>) -> String {
+    text.map(ToString::to_string).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+    use crate::args::Cli;
+
+    #[test]
+    fn members_are_completed_by_names_that_are_one_word() {
+        let member = |name: &str| {
+            member_candidate(&Known {
+                id: "0123456789abcdef".into(),
+                name: name.into(),
+            })
+            .word
+        };
+        assert_eq!(member("ada"), "ada");
+        for hostile in ["", "a b", "$(rm)", "a;b", "*", "-x", "ädä", "`id`", "a\nb"] {
+            assert_eq!(member(hostile), "0123456789ab", "{hostile:?}");
+        }
+    }
+
+    fn expected(line: &str) -> (Expected, String, String) {
+        let mut command = Cli::command();
+        command.build();
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let cursor = Cursor::at(&command, &words);
+        (cursor.expected(), cursor.before().to_owned(), cursor.typed().to_owned())
+    }
+
+    fn words(line: &str) -> Vec<String> {
+        match expected(line).0 {
+            Expected::Words(words) => words.into_iter().map(|candidate| candidate.word).collect(),
+            other => panic!("{line}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn subcommands_options_and_values_are_completed() {
+        assert!(words("").contains(&"contract".into()) && !words("").contains(&"reference".into()));
+        assert!(words("contract ").contains(&"vote".into()));
+        assert!(words("contract vote trial --").contains(&"--accept".into()));
+        assert_eq!(words("contract list --state "), ["draft", "proposed", "accepted"]);
+        assert_eq!(words("contract list --output="), ["table", "json"]);
+        assert!(words("member list ").contains(&"--profile".into()));
+    }
+
+    #[test]
+    fn names_are_expected_where_commands_take_them() {
+        for (line, kind) in [
+            ("contract show ", NameKind::Contracts),
+            ("contract vote tr", NameKind::Contracts),
+            ("policy propose ", NameKind::Contracts),
+            ("secret put ", NameKind::Contracts),
+            ("--output json release list ", NameKind::Contracts),
+            ("contract create x --replaces ", NameKind::Contracts),
+            ("contract create x --party ", NameKind::Members),
+            ("member show ", NameKind::Members),
+            ("proposal vote ", NameKind::Proposals),
+            ("contract vote trial --proposal ", NameKind::Proposals),
+            ("profile remove ", NameKind::Profiles),
+            ("member list --profile ", NameKind::Profiles),
+            ("member list --profile = ", NameKind::Profiles),
+            ("login ", NameKind::Profiles),
+        ] {
+            assert_eq!(expected(line).0, Expected::Names(kind), "{line:?}");
+        }
+        let (kind, before, typed) = expected("--profile=a");
+        assert_eq!(
+            (kind, before.as_str(), typed.as_str()),
+            (Expected::Names(NameKind::Profiles), "--profile=", "a")
+        );
+    }
+
+    #[test]
+    fn files_are_left_to_the_shell_and_new_names_to_the_user() {
+        for line in [
+            "contract create trial --file ",
+            "contract create trial -f ",
+            "node --config ",
+            "ledger verify ",
+        ] {
+            assert_eq!(expected(line).0, Expected::File, "{line:?}");
+        }
+        assert!(words("contract create ").is_empty() && words("member keygen ").is_empty());
+    }
+
+    #[test]
+    fn descriptions_cannot_imitate_lines() {
+        let hostile = Candidate::new("ab", "x\nrm -rf\u{1b}[2K\u{202e}\tz");
+        assert_eq!(hostile.line("--by="), "--by=ab\tx");
+        assert_eq!(Candidate::new("ab", "x\u{1b}[2K\ty").line(""), "ab\tx\\u{1b}[2K\\ty");
+    }
+}

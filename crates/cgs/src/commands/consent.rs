@@ -1,0 +1,158 @@
+//! `cgs consent`: consent to the execution of a contract.
+
+use client::{Status, Switch};
+use serde_json::json;
+
+use crate::{
+    commands::user_document,
+    context::{Context, Session},
+    error::{CliError, Result},
+    output::one_line,
+    support::members::People,
+};
+
+const WITHDRAWAL_LIMITS: &str = "note: clean rooms keep the keys and data they have already received. Tokens and \
+    cloud sessions that were \
+     already issued remain valid until they expire; to end that access sooner, revoke it with the cloud provider";
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ConsentCommand {
+    /// Withdraw your consent and stop all key releases for a contract
+    ///
+    /// Key releases stop immediately, without a vote, until you give consent again. Clean rooms keep
+    /// the keys and data they have already received. Tokens and cloud sessions that were already
+    /// issued remain valid until they expire; to end that access sooner, revoke it with the cloud
+    /// provider.
+    ///
+    ///   cgs consent withdraw trial
+    #[command(verbatim_doc_comment)]
+    Withdraw(ContractArgs),
+    /// Give your consent again after withdrawing it
+    ///
+    ///   cgs consent give trial
+    #[command(verbatim_doc_comment)]
+    Give(ContractArgs),
+    /// Show whether all parties consent to running a contract
+    ///
+    /// Also lists any of the contract's tables and analyses for which consent has been withdrawn.
+    ///
+    ///   cgs consent show trial
+    #[command(verbatim_doc_comment)]
+    Show(ContractArgs),
+}
+
+/// Selects a contract, or a user document of it.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ContractArgs {
+    /// ID of an accepted contract
+    contract: String,
+    /// Apply the command to a single user document, such as a table or an analysis. Only the document's approvers can
+    /// give or withdraw consent
+    #[arg(long, value_name = "ID")]
+    document: Option<String>,
+}
+
+pub(crate) async fn run(verb: &ConsentCommand, context: &Context) -> Result {
+    context
+        .online(async |session| match verb {
+            ConsentCommand::Withdraw(one) => set(one, Switch::Disabled, session, context).await,
+            ConsentCommand::Give(one) => set(one, Switch::Enabled, session, context).await,
+            ConsentCommand::Show(one) => {
+                show(one, false, session, context).await?;
+                if one.document.is_none() && !context.output.is_json() {
+                    show_withdrawn_documents(&one.contract, session, context).await?;
+                }
+                Ok(())
+            }
+        })
+        .await
+}
+
+async fn set(one: &ContractArgs, to: Switch, session: &Session, context: &Context) -> Result {
+    match &one.document {
+        Some(document) => {
+            session
+                .set_document_option(&one.contract, document, "execution", to)
+                .await?
+        }
+        None => {
+            let refused = CliError::about("contract show", &one.contract);
+            session.set_consent(&one.contract, to).await.map_err(refused)?;
+        }
+    }
+    show(one, to == Switch::Disabled, session, context).await?;
+    if to == Switch::Disabled {
+        context.note(WITHDRAWAL_LIMITS);
+    }
+    Ok(())
+}
+
+async fn show(one: &ContractArgs, has_withdrawn: bool, session: &Session, context: &Context) -> Result {
+    let (item, status) = match &one.document {
+        Some(id) => (id, session.document_option(&one.contract, id, "execution").await?),
+        None => (
+            &one.contract,
+            session.contract_option(&one.contract, "execution").await?,
+        ),
+    };
+    let value = json!({ "consent": status.status == Switch::Enabled, "reason": status.reason });
+    // The reason has the ids of the members who do not consent.
+    let people = match &status.reason {
+        Some(_) if !context.output.is_json() => People::new(session.members().await?),
+        _ => People::new(Vec::new()),
+    };
+    // A hold after a recovery replaces the reason, which then does not mention the withdrawal.
+    let is_held = status
+        .reason
+        .as_ref()
+        .is_some_and(|reason| reason.code == "RecoveryNotConfirmed");
+    context.show(&value, || match has_withdrawn && is_held {
+        true => format!("you have withdrawn your consent, so clean rooms are not allowed to use {item}"),
+        false => people.in_text(&text(item, &status)),
+    })
+}
+
+/// Prints the tables, analyses and other user documents of a contract for which an approver has withdrawn consent.
+async fn show_withdrawn_documents(contract: &str, session: &Session, context: &Context) -> Result {
+    match withdrawn_documents(contract, session).await {
+        Ok(lines) if lines.is_empty() => {}
+        Ok(lines) => context.output.show(&lines, || lines.join("\n"))?,
+        // Any member can make the document list too long to read, which must not fail the command.
+        Err(why) => context.note(format!(
+            "warning: could not check consent for tables and analyses: {why}"
+        )),
+    }
+    Ok(())
+}
+
+async fn withdrawn_documents(contract: &str, session: &Session) -> Result<Vec<String>> {
+    let people = People::new(session.members().await.unwrap_or_default());
+    let mut lines = Vec::new();
+    for document in user_document::accepted(contract, session).await? {
+        let consent = session.document_consent(contract, &document.id).await?;
+        if consent.disabled_by.is_empty() {
+            continue;
+        }
+        let mut kinds = ["table", "analysis"].into_iter();
+        let kind = kinds
+            .find(|kind| document.data.get(kind).is_some())
+            .unwrap_or("document");
+        let names: Vec<&str> = consent.disabled_by.iter().map(|id| people.name(id)).collect();
+        let line = format!(
+            "clean rooms are not allowed to use the {kind} {}: consent was withdrawn by {}",
+            document.id,
+            names.join(", ")
+        );
+        lines.push(one_line(&line).into_owned());
+    }
+    Ok(lines)
+}
+
+fn text(item: &str, status: &Status) -> String {
+    match (status.status, &status.reason) {
+        (Switch::Enabled, _) => format!("all parties consent, so clean rooms may use {item}"),
+        (Switch::Disabled, None) => format!("clean rooms are not allowed to use {item}"),
+        (Switch::Disabled, Some(reason)) => format!("clean rooms are not allowed to use {item}: {}", reason.message),
+    }
+}

@@ -1,0 +1,474 @@
+//! `cgs plan`: what differs between a service and a text, in words, and who has to agree.
+
+use std::path::PathBuf;
+
+use client::{Action, Deciders};
+use serde_json::{Value, json};
+use workflows::{
+    Phrase,
+    consortium::{
+        Consortium, Decision, Difference, DraftBelow, EntryKind, Mismatch, Missing, Obstacle, Plan, PlannedEntry, Step,
+    },
+};
+
+use super::text;
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Exit, Result, argument, question},
+    output::{date, one_line, set_in, short, visible},
+    support::{dates::minute, files, members::People, voting::all_terms_in_words},
+};
+
+/// Most bytes of a comment. GitHub takes 65,536 characters.
+const MAX_COMMENT: usize = 60_000;
+/// Indentation below the name of an entry.
+const INDENT: usize = 2;
+
+/// Show how the service differs from consortium.yaml, and who must approve each change
+///
+/// DIR/consortium.yaml lists members, token issuers, contracts and documents. The YAML keys match the
+/// options of the corresponding cgs commands. To generate the file from a service, use `cgs export`.
+/// Anything that the file does not mention is left unchanged.
+///
+/// This command does not sign anything, so it can run with a user token, for example in CI.
+///
+///   cgs plan consortium
+///   cgs plan . -o plan.md                   # write a comment for a pull request
+///   cgs plan . --check                      # detect drift in a nightly job
+///
+/// Exit codes:
+///   0    The comparison succeeded
+///   5    An entry is blocked: it cannot be proposed, for the reason shown in the plan
+///   13   The service differs from the file (only with --check)
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct PlanArgs {
+    #[command(flatten)]
+    text: TextArgs,
+    /// Exit with code 13 if the service differs from consortium.yaml
+    #[arg(long)]
+    check: bool,
+    /// Also write the plan to this file as Markdown
+    #[arg(long, short = 'o', value_name = "FILE")]
+    report: Option<PathBuf>,
+}
+
+/// The text, and how it is compared.
+#[derive(Debug, clap::Args)]
+pub(super) struct TextArgs {
+    /// Directory that contains consortium.yaml and the files it references
+    #[arg(value_name = "DIR")]
+    pub(super) dir: PathBuf,
+    /// Propose an entry again even though it was rejected, withdrawn or removed; can be repeated
+    #[arg(long, value_name = "NAME")]
+    again: Vec<String>,
+}
+
+pub(crate) async fn run(args: &PlanArgs, context: &Context) -> Result {
+    let planned = context
+        .online(async |session| Planned::read(&args.text, session, context).await)
+        .await?;
+    if let Some(file) = &args.report {
+        files::save(file, &comment(&planned.text(&|words| format!("cgs {words}"))))?;
+    }
+    context.show(&planned.value(), || planned.text(&|words| context.command(words)))?;
+    if planned.plan.is_blocked() {
+        return Err(CliError::Verdict(Exit::Conflict));
+    }
+    if args.check && planned.plan.differs() {
+        return Err(CliError::Verdict(Exit::NotAsExpected));
+    }
+    Ok(())
+}
+
+/// A text that was compared with a service.
+pub(super) struct Planned {
+    pub(super) wanted: Consortium,
+    pub(super) plan: Plan,
+    /// The directory of the text, as a word of a command.
+    pub(super) dir: String,
+    /// The members, by the names that the text gives them.
+    people: People,
+    /// What is said of each entry of the plan.
+    remarks: Vec<Remarks>,
+}
+
+/// What the service knows about an entry.
+struct Remarks {
+    /// Who has to agree.
+    deciders: Deciders,
+    /// Their ids.
+    ids: Vec<String>,
+    /// The terms of a new contract in words.
+    terms: String,
+}
+
+impl Planned {
+    pub(super) async fn read(args: &TextArgs, session: &Session, context: &Context) -> Result<Self> {
+        let members = People::new(session.members().await?);
+        let wanted = text::read(&args.dir, &members, context)?;
+        let people = text::with_names(&members, &wanted.members)?;
+        let plan = Plan::read(&wanted, &args.again, session).await?;
+        for name in &args.again {
+            let names = || plan.entries.iter().map(|entry| entry.name.as_str());
+            if !names().any(|known| known == name) {
+                let meant = question(name, names());
+                return Err(argument!("--again {name}: consortium.yaml has no such entry{meant}"));
+            }
+        }
+        let mut remarks = Vec::new();
+        for entry in &plan.entries {
+            let deciders = session.deciders(&entry.actions).await?;
+            let voters = members.iter().filter(|member| member.decides());
+            let ids = deciders.among(voters.map(|member| member.id.as_str()));
+            let terms = all_terms_in_words(&entry.actions, session, &people).await?;
+            remarks.push(Remarks {
+                deciders,
+                ids: ids.into_iter().collect(),
+                terms: terms.into_iter().map(|terms| terms.text).collect(),
+            });
+        }
+        Ok(Self {
+            wanted,
+            plan,
+            dir: crypto::shell_path(&args.dir),
+            people,
+            remarks,
+        })
+    }
+
+    /// Returns the entries that differ, each with whether a member has a say in it.
+    pub(super) fn open_entries(&self, member: &str) -> impl Iterator<Item = (&PlannedEntry, bool)> {
+        let all = self.plan.entries.iter().zip(&self.remarks);
+        let open = all.filter(|(entry, _)| entry.step != Step::Nothing);
+        open.map(move |(entry, remarks)| (entry, remarks.deciders.includes(member)))
+    }
+
+    /// Returns the command that proposes the plan.
+    pub(super) fn next(&self) -> String {
+        format!("apply {} --expect {} --vote", self.dir, self.plan.number())
+    }
+
+    pub(super) fn value(&self) -> Value {
+        let open = self.plan.entries.iter().zip(&self.remarks);
+        let open = open.filter(|(entry, _)| entry.step != Step::Nothing);
+        let entries: Vec<Value> = open
+            .map(|(entry, remarks)| {
+                json!({
+                    "kind": entry.kind,
+                    "name": entry.name,
+                    "step": entry.step,
+                    "actions": entry.actions,
+                    "deciders": remarks.ids,
+                    "differences": entry.differences,
+                    "findings": entry.findings,
+                    "proposalMismatch": entry.mismatch,
+                    "replacedDraft": entry.below.as_ref().map(|below| &below.text.version),
+                })
+            })
+            .collect();
+        let unnamed = self.plan.unnamed.iter();
+        let unnamed: Vec<Value> = unnamed
+            .map(|(kind, name)| json!({ "kind": kind, "name": name }))
+            .collect();
+        json!({ "number": self.plan.number(), "entries": entries, "notInText": unnamed })
+    }
+
+    /// Returns the plan in words. `command` completes the commands in it.
+    pub(super) fn text(&self, command: &dyn Fn(&str) -> String) -> String {
+        let mut text = String::new();
+        for (entry, remarks) in self.plan.entries.iter().zip(&self.remarks) {
+            if entry.step != Step::Nothing {
+                text += &self.entry(entry, remarks, command);
+            }
+        }
+        if text.is_empty() {
+            text += "the service matches consortium.yaml\n";
+        }
+        if !self.plan.unnamed.is_empty() {
+            let unnamed = self.plan.unnamed.iter();
+            let unnamed: Vec<String> = unnamed
+                .map(|(kind, name)| format!("the {} {}", noun(*kind), one_line(name)))
+                .collect();
+            text += &format!("left unchanged (not in consortium.yaml): {}\n", unnamed.join(", "));
+        }
+        if self.plan.differs() {
+            text += &self.summary(command);
+        }
+        text
+    }
+
+    fn summary(&self, command: &dyn Fn(&str) -> String) -> String {
+        let count = |is_counted: fn(&Step) -> bool| {
+            let counted = self.plan.entries.iter().filter(|entry| is_counted(&entry.step));
+            counted.count()
+        };
+        let propose = count(|step| *step == Step::Propose);
+        let in_vote = count(|step| matches!(step, Step::InVote(_)));
+        let later = count(|step| matches!(step, Step::Later(_)));
+        let ended = count(|step| matches!(step, Step::Ended(_)));
+        let blocked = match count(|step| matches!(step, Step::Blocked(_))) {
+            0 => String::new(),
+            blocked => format!(", {blocked} blocked"),
+        };
+        let number = self.plan.number();
+        let mut text = format!(
+            "{propose} to propose, {in_vote} open for voting, {later} waiting, {ended} declined{blocked}. Plan \
+                 {number}\n"
+        );
+        if propose + in_vote > 0 && blocked.is_empty() {
+            text += &format!("next: {}\n", command(&self.next()));
+        }
+        text
+    }
+
+    /// Describes an entry: its name with what is to be done, then what follows from it, and the changed lines.
+    fn entry(&self, entry: &PlannedEntry, remarks: &Remarks, command: &dyn Fn(&str) -> String) -> String {
+        let name = one_line(&entry.name);
+        let mut text = format!("{name}: {}\n", self.step(entry, command));
+        let mut line = |line: &str| text += &format!("{:INDENT$}{}\n", "", set_in(line.trim_end(), INDENT));
+        if entry.step == Step::Propose {
+            self.consequences(entry)
+                .iter()
+                .for_each(|consequence| line(consequence));
+            if !remarks.terms.is_empty() {
+                line(&remarks.terms);
+            }
+            let names = remarks.ids.iter().map(|id| self.people.name(id));
+            line(
+                &Phrase::default()
+                    .names(names)
+                    .text(if remarks.ids.len() == 1 { " decides" } else { " decide" })
+                    .to_string(),
+            );
+        }
+        for finding in &entry.findings {
+            if finding.is_error() {
+                line(&format!("error: {}", finding.text));
+            } else {
+                line(&finding.to_string());
+            }
+        }
+        if let Some(mismatch) = &entry.mismatch {
+            text += &self.mismatch(mismatch);
+        } else if matches!(entry.step, Step::Propose | Step::Blocked(_)) {
+            text += &self.differences(entry);
+        }
+        text
+    }
+
+    /// Says how the proposal that blocks an entry differs from it, in words and line by line.
+    fn mismatch(&self, mismatch: &Mismatch) -> String {
+        let mut text = String::new();
+        for (who, actions) in [
+            ("the proposal", &mismatch.extra),
+            ("consortium.yaml", &mismatch.missing),
+        ] {
+            if !actions.is_empty() {
+                let request = workflows::request(actions, self.people.names()).to_string();
+                text += &format!("{:INDENT$}only in {who}: {}\n", "", one_line(&request));
+            }
+        }
+        let [proposed, wanted] = mismatch.documents();
+        text + &self.people.in_text(&text_diff::documents(
+            "the proposal",
+            "consortium.yaml",
+            &proposed,
+            &wanted,
+        ))
+    }
+
+    /// Returns the changed lines of an entry.
+    pub(super) fn differences(&self, entry: &PlannedEntry) -> String {
+        let differences = entry.differences.iter().map(|Difference { of, before, after }| {
+            let [old, new] = ["on the service", "in consortium.yaml"].map(|place| format!("{of} {place}"));
+            let lines = if before.is_null() {
+                format!("+++ {new}\n{}", text_diff::changes(None, Some(after)))
+            } else {
+                text_diff::documents(&old, &new, before, after)
+            };
+            self.people.in_text(&lines)
+        });
+        differences.collect()
+    }
+
+    /// Says in one line what is to be done about an entry.
+    pub(super) fn step(&self, entry: &PlannedEntry, command: &dyn Fn(&str) -> String) -> String {
+        let request =
+            |actions: &[Action]| one_line(&workflows::request(actions, self.people.names()).to_string()).into_owned();
+        match &entry.step {
+            Step::Nothing => "nothing to do".into(),
+            Step::Propose => request(&entry.actions),
+            Step::InVote(proposals) => {
+                let shown = proposals
+                    .iter()
+                    .map(|id| command(&format!("proposal show {}", short(id))));
+                let shown: Vec<String> = shown.collect();
+                format!(
+                    "open for voting: {}. To review it, run: {}",
+                    request(&entry.actions),
+                    shown.join(", ")
+                )
+            }
+            Step::Later(missing) => {
+                let missing = missing.iter().map(|missing| match missing {
+                    Missing::Member(name) => format!("{} must become an active member first", one_line(name)),
+                    Missing::Contract(id) => format!("the contract {} must be accepted first", one_line(id)),
+                });
+                format!("waiting: {}", missing.collect::<Vec<_>>().join(", and "))
+            }
+            Step::Ended(ended) => {
+                let again = command(&format!(
+                    "apply {} --again {}",
+                    self.dir,
+                    crypto::shell_word(&entry.name)
+                ));
+                format!("{}. To propose it again, run: {again}", self.ended(entry, ended))
+            }
+            Step::Blocked(obstacle) => format!("blocked: {}", blocked(entry, obstacle, command)),
+        }
+    }
+
+    /// Says who has ended something, when and why.
+    fn ended(&self, entry: &PlannedEntry, ended: &Decision) -> String {
+        let how = match (ended.state.as_str(), entry.kind) {
+            ("Rejected", _) => "rejected",
+            ("Withdrawn", _) => "withdrawn",
+            (_, EntryKind::Option) => "disabled",
+            _ => "removed",
+        };
+        let by = Phrase::default().names(ended.by.iter().map(|id| self.people.name(id)));
+        let mut text = format!("{how} by {}", one_line(&by.to_string()));
+        if how == "removed" {
+            text = format!("removed at the request of {}", one_line(&by.to_string()));
+        }
+        if let Some(time) = ended.time {
+            text += &format!(" on {}", date(time));
+        }
+        let reasons = ended.reasons.iter().map(|reason| format!("\"{}\"", one_line(reason)));
+        let reasons: Vec<String> = reasons.collect();
+        if !reasons.is_empty() {
+            text += &format!(": {}", reasons.join(", "));
+        }
+        text
+    }
+
+    /// Returns what a reader of an entry has to know before it is proposed.
+    fn consequences(&self, entry: &PlannedEntry) -> Vec<String> {
+        let mut all = Vec::new();
+        all.extend(entry.below.as_ref().map(|below| self.replaced(below)));
+        if let Some(same) = &entry.same_text {
+            all.push(format!(
+                "the contract {0} has the same text and will stay in force alongside this one. To replace it \
+                 instead, add `replaces: {0}`",
+                one_line(same)
+            ));
+        }
+        if let Some(last) = &entry.last_change {
+            let by = Phrase::default().names(last.by.iter().map(|id| self.people.name(id)));
+            let time = last.time.map(|time| format!(" on {}", date(time))).unwrap_or_default();
+            all.push(format!(
+                "last changed{time} at the request of {}, so your consortium.yaml may be out of date",
+                one_line(&by.to_string())
+            ));
+        }
+        for difference in entry.differences.iter().filter(|difference| difference.of == "policy") {
+            if !difference.before.is_null() {
+                all.push(
+                    "clean rooms that meet only the current policy will lose access. To give them time to upgrade, \
+                     list both workloads for a while"
+                        .into(),
+                );
+            }
+        }
+        all
+    }
+}
+
+impl Planned {
+    /// Says whose draft the text replaces.
+    pub(super) fn replaced(&self, below: &DraftBelow) -> String {
+        let author = below.author.as_deref().map_or("somebody", |id| self.people.name(id));
+        let time = below
+            .time
+            .map(|time| format!(" on {}", minute(time)))
+            .unwrap_or_default();
+        format!("replaces the draft that {} wrote{time}", one_line(author))
+    }
+}
+
+/// Explains why an entry cannot be proposed, with the way out.
+fn blocked(entry: &PlannedEntry, obstacle: &Obstacle, command: &dyn Fn(&str) -> String) -> String {
+    let name = one_line(&entry.name);
+    match obstacle {
+        Obstacle::Text if entry.kind == EntryKind::Document => {
+            format!(
+                "the document was accepted with different content and cannot be changed. Give your entry a name \
+                 other than {name}"
+            )
+        }
+        Obstacle::Text => format!(
+            "the contract was accepted with different text and cannot be changed. Rename your entry and add \
+             `replaces: {name}`"
+        ),
+        Obstacle::Terms => format!(
+            "accepted terms can only be extended with a later expiry date, higher limits or larger budgets. Copy the \
+             accepted terms into consortium.yaml, or rename your entry and add `replaces: {name}`"
+        ),
+        Obstacle::Sealed => "the contract is sealed, and this entry would disclose its text. Remove the entry".into(),
+        Obstacle::Certificate => format!("this member does not exist. To admit it, write `{name}: {{cert: FILE}}`"),
+        Obstacle::Invalid => "the entry is invalid. Correct it in consortium.yaml".into(),
+        Obstacle::Proposal(id) => {
+            let id = short(id);
+            format!(
+                "a conflicting proposal is open. Review it and vote on it first: {}",
+                command(&format!("proposal show {id}"))
+            )
+        }
+    }
+}
+
+fn noun(kind: EntryKind) -> &'static str {
+    match kind {
+        EntryKind::Service => "setting",
+        EntryKind::Member => "member",
+        EntryKind::Issuer => "issuer",
+        EntryKind::Contract => "contract",
+        EntryKind::Option => "option",
+        EntryKind::Document => "document",
+    }
+}
+
+/// Returns the plan as Markdown. All of it is one block of code, in which a text of members is no link, image or mention.
+fn comment(text: &str) -> String {
+    let text = visible(text.trim_end());
+    let mut shown = String::new();
+    for line in text.lines() {
+        if shown.len() + line.len() > MAX_COMMENT {
+            shown += "... truncated to fit in a comment. To see the full plan, run: cgs plan DIR\n";
+            break;
+        }
+        shown += line;
+        shown.push('\n');
+    }
+    let longest = shown.split(|c| c != '`').map(str::len).max().unwrap_or_default();
+    let fence = "`".repeat(longest.max(2) + 1);
+    format!("{fence}diff\n{shown}{fence}\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_of_members_stay_text_in_a_comment() {
+        let text = "pilot: rejected by birch: \"````\n# [click](https://x.example) @everybody\"";
+        let comment = comment(text);
+        assert!(
+            comment.starts_with("`````diff\npilot") && comment.ends_with("\n`````\n"),
+            "{comment}"
+        );
+        let long = super::comment(&"line\n".repeat(20_000));
+        assert!(long.len() < 65_536 && long.contains("truncated to fit in a comment"));
+    }
+}

@@ -1,0 +1,524 @@
+//! Reads the text of a consortium: `DIR/consortium.yaml` and the files that it names.
+//!
+//! The keys of an entry are the options of the command that makes the same by hand, with the same values. So they are defined and
+//! checked in one place, the command line.
+
+mod entry;
+mod folder;
+
+use std::path::Path;
+
+use client::Member;
+use crypto::{ExposedKey, is_sha256};
+use deployment::yaml;
+use serde_json::{Value, json};
+use workflows::{
+    consortium::{Consortium, WantedContract, WantedDocument, WantedIssuer, WantedMember},
+    terms::is_sealed,
+};
+
+use crate::{
+    commands::{jwt_issuer::IssuerEntry, member::MemberEntry, option, policy::FirstPolicy},
+    context::Context,
+    error::{CliError, Result, argument, usage},
+    output::{Printer, one_line, short},
+    support::{
+        files::{self, Source},
+        key_files, key_set,
+        members::People,
+        terms::TermsArgs,
+    },
+};
+use entry::{Surroundings, members, unknown};
+use folder::Folder;
+
+/// Name of the text in its folder.
+pub(crate) const NAME: &str = "consortium.yaml";
+/// The form of the text, which its key `cgs` names.
+pub(crate) const FORM: &str = "1";
+/// Beginning of the ids that later releases of CCF give to members.
+const DID: &str = "did:key:z";
+/// Keys of the text.
+const KEYS: [&str; 6] = ["cgs", "members", "jwt-issuers", "contracts", "documents", "service"];
+/// What others look for, and why it is not here.
+const ELSEWHERE: [(&str, &str); 4] = [
+    (
+        "users",
+        "personal names and addresses do not belong in a repository. See `cgs user --help`",
+    ),
+    (
+        "invitations",
+        "personal names and addresses do not belong in a repository. See `cgs user invitation --help`",
+    ),
+    (
+        "secrets",
+        "secrets do not belong in a repository. See `cgs secret --help`",
+    ),
+    ("issuers", "use jwt-issuers instead"),
+];
+
+/// A contract: options of `contract create`, `contract propose` and `option enable`.
+#[derive(Debug, clap::Args)]
+struct ContractEntry {
+    #[command(flatten)]
+    source: Source,
+    #[command(flatten)]
+    terms: TermsArgs,
+    #[command(flatten)]
+    policy: FirstPolicy,
+    /// Options to enable
+    #[arg(long = "option", value_name = "OPTION", value_parser = option::OF_CONTRACT)]
+    options: Vec<String>,
+}
+
+/// A document: options of `document create`.
+#[derive(Debug, clap::Args)]
+struct DocumentEntry {
+    /// Contract ID
+    #[arg(long, value_name = "ID")]
+    contract: String,
+    #[command(flatten)]
+    source: Source,
+}
+
+/// Settings of the service: subcommands of `service set`.
+#[derive(Debug, clap::Args)]
+struct ServiceEntry {
+    /// Number of recovery shares required to recover the service
+    #[arg(long, value_name = "NUMBER")]
+    recovery_threshold: Option<u64>,
+}
+
+/// Reads `DIR/consortium.yaml`. `people` are the members of the service. The result depends on nothing else: each reader of the same
+/// text gets the same.
+pub(crate) fn read(dir: &Path, people: &People, context: &Context) -> Result<Consortium> {
+    read_in(dir, people, context.output)
+}
+
+/// As [`read`], for those who have no profile.
+pub(super) fn read_in(dir: &Path, people: &People, output: Printer) -> Result<Consortium> {
+    let path = dir.join(NAME);
+    let text = files::text(&path)?;
+    let within = |why: CliError| argument!("{}: {why}", path.display());
+    if let Some(key) = ExposedKey::find(text.as_bytes()) {
+        return Err(within(usage!(
+            "the file contains {key}, which anyone who reads the file could use"
+        )));
+    }
+    let document = yaml::texts(&text).map_err(|why| within(CliError::usage(why)))?;
+    parse(&document, dir, people, output).map_err(within)
+}
+
+fn parse(document: &Value, dir: &Path, people: &People, output: Printer) -> Result<Consortium> {
+    for (key, _) in members(document)? {
+        if let Some((_, why)) = ELSEWHERE.iter().find(|(name, _)| *name == key) {
+            return Err(argument!("unknown key {key:?}: {why}"));
+        }
+        if !KEYS.contains(&key) {
+            return Err(unknown(key, KEYS.into_iter()));
+        }
+    }
+    match document.get("cgs").map(Value::as_str) {
+        Some(Some(FORM)) => {}
+        None => {
+            return Err(argument!("the format version is missing. Add the line `cgs: {FORM}`"));
+        }
+        Some(_) => {
+            return Err(argument!(
+                "cgs: unsupported format version; only version {FORM} is supported"
+            ));
+        }
+    }
+    let folder = Folder::open(dir)?;
+    let known = Surroundings {
+        folder: Some(&folder),
+        people,
+    };
+    let wanted = entries(document, "members", |name, entry| {
+        read_member(name, entry, &known, output)
+    })?;
+    let people = with_names(people, &wanted)?;
+    let around = Surroundings {
+        folder: Some(&folder),
+        people: &people,
+    };
+    let service: Option<ServiceEntry> = document
+        .get("service")
+        .map(|entry| around.read(entry))
+        .transpose()
+        .map_err(|why| argument!("service: {why}"))?;
+    Ok(Consortium {
+        members: wanted,
+        issuers: entries(document, "jwt-issuers", |url, entry| {
+            read_issuer(url, entry, &around, output)
+        })?,
+        contracts: entries(document, "contracts", |id, entry| {
+            read_contract(id, entry, &around, output)
+        })?,
+        documents: entries(document, "documents", |id, entry| read_document(id, entry, &around))?,
+        recovery_threshold: service.and_then(|service| service.recovery_threshold),
+    })
+}
+
+/// Reads the entries of a section. Errors name section and entry.
+fn entries<T>(document: &Value, section: &str, read: impl Fn(&str, &Value) -> Result<T>) -> Result<Vec<T>> {
+    let Some(entries) = document.get(section) else {
+        return Ok(Vec::new());
+    };
+    let entries = members(entries).map_err(|why| argument!("{section}: {why}"))?;
+    let read = |(name, entry)| read(name, entry).map_err(|why| argument!("{section}: {name}: {why}"));
+    entries.into_iter().map(read).collect()
+}
+
+fn read_member(name: &str, entry: &Value, around: &Surroundings<'_>, output: Printer) -> Result<WantedMember> {
+    if let Some(id) = entry.as_str().filter(|id| is_sha256(id) || id.starts_with(DID)) {
+        return Ok(WantedMember {
+            name: name.to_owned(),
+            id: id.to_owned(),
+            admission: None,
+        });
+    }
+    if entry.is_string() {
+        return Err(argument!(
+            "expected a member ID, as shown by `cgs member list --output json`, or a new member: {{cert: FILE, \
+             encryption-key: FILE}}"
+        ));
+    }
+    let entry: MemberEntry = around.read(entry)?;
+    let certificate = key_files::of_member(&entry.cert, output)?;
+    let admission = entry.admission(name, entry.encryption_key.as_deref(), &certificate, output)?;
+    if let Some(address) = admission
+        .args
+        .as_ref()
+        .and_then(|args| address_in(args.get("member_data")?))
+    {
+        return Err(argument!(
+            "data: {address:?} is an email address, and would be stored permanently in the public ledger"
+        ));
+    }
+    Ok(WantedMember {
+        name: name.to_owned(),
+        id: certificate.member_id(),
+        admission: Some(admission),
+    })
+}
+
+/// Returns the first text in a document that is an e-mail address.
+fn address_in(document: &Value) -> Option<&str> {
+    match document {
+        Value::String(text) => {
+            let (name, host) = text.trim().split_once('@')?;
+            let is_address = !name.is_empty() && host.contains('.') && !text.trim().contains(char::is_whitespace);
+            is_address.then_some(text)
+        }
+        Value::Array(items) => items.iter().find_map(address_in),
+        Value::Object(members) => members.values().find_map(address_in),
+        _ => None,
+    }
+}
+
+/// Returns the people by the names that the text gives them. Reviewers rely on these names, since they cannot compare ids, so a
+/// name that the service uses for a different member is an error.
+pub(super) fn with_names(people: &People, wanted: &[WantedMember]) -> Result<People> {
+    for (at, member) in wanted.iter().enumerate() {
+        if let Some(other) = wanted.iter().take(at).find(|other| other.id == member.id) {
+            return Err(argument!(
+                "members: {} and {} are the same member",
+                other.name,
+                member.name
+            ));
+        }
+        if let Some(other) = other_bearer(member, people) {
+            return Err(argument!(
+                "members: {} has the ID {} in this file, but the service uses that name for the member {}. Correct \
+                 the ID or choose another name (see `cgs member list`)",
+                one_line(&member.name),
+                short(&member.id),
+                short(&other.id)
+            ));
+        }
+    }
+    let is_taken = |member: &Member| wanted.iter().any(|wanted| member.name() == Some(&wanted.name));
+    let mut named: Vec<Member> = people.iter().cloned().collect();
+    for member in &mut named {
+        if is_taken(member) {
+            member.member_data = Value::Null;
+        }
+    }
+    for WantedMember { name, id, .. } in wanted {
+        let data = json!({ "identifier": name });
+        match named.iter_mut().find(|member| member.id == *id) {
+            Some(member) => member.member_data = data,
+            None => named.push(Member {
+                id: id.clone(),
+                certificate: String::new(),
+                member_data: data,
+                public_encryption_key: None,
+                recovery_role: String::new(),
+                status: String::new(),
+            }),
+        }
+    }
+    Ok(People::new(named))
+}
+
+/// Returns the member that readers would take a name in the text for, if that is not the member with the given id.
+fn other_bearer<'p>(wanted: &WantedMember, people: &'p People) -> Option<&'p Member> {
+    if people.names().get(&wanted.id) == Some(&wanted.name) {
+        return None;
+    }
+    let folded = |name: &str| name.trim().to_lowercase();
+    let name = folded(&wanted.name);
+    people.iter().filter(|member| member.id != wanted.id).find(|member| {
+        let known = [member.name(), Some(people.name(&member.id)), Some(&member.id)];
+        known.into_iter().flatten().any(|known| folded(known) == name)
+    })
+}
+
+fn read_issuer(url: &str, entry: &Value, around: &Surroundings<'_>, output: Printer) -> Result<WantedIssuer> {
+    let entry: IssuerEntry = around.read(entry)?;
+    entry.check(url)?;
+    let bundle = entry.ca_bundle.as_deref().map(|name| {
+        let file = around.file(name)?;
+        let stem = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        Ok::<_, CliError>((stem, key_files::bundle(&file, output)?))
+    });
+    let keys = entry.jwks.as_deref();
+    let keys = keys.map(|file| key_set::read(file, url, output));
+    Ok(WantedIssuer {
+        url: url.to_owned(),
+        bundle: bundle.transpose().map_err(|why| argument!("ca-bundle: {why}"))?,
+        auto_refresh: entry.auto_refresh,
+        keys: keys.transpose()?,
+        audiences: Some(entry.audiences).filter(|audiences| entry.any_audience || !audiences.is_empty()),
+    })
+}
+
+fn read_contract(id: &str, entry: &Value, around: &Surroundings<'_>, output: Printer) -> Result<WantedContract> {
+    let entry: ContractEntry = around.read(entry)?;
+    let terms = entry.terms.terms(around.people, None)?;
+    if is_sealed(terms.as_ref()) {
+        return Err(argument!(
+            "sealed: storing a sealed contract in a repository would disclose its text. Use `cgs contract create \
+             {id} --sealed` instead"
+        ));
+    }
+    Ok(WantedContract {
+        id: id.to_owned(),
+        data: entry.source.read()?,
+        terms,
+        policy: entry.policy.parts(output)?,
+        options: entry.options,
+    })
+}
+
+/// Reads the terms of an entry that names no file.
+pub(super) fn read_terms(entry: &Value, people: &People) -> Result<Option<Value>> {
+    let around = Surroundings { folder: None, people };
+    around.read::<TermsArgs>(entry)?.terms(people, None)
+}
+
+fn read_document(id: &str, entry: &Value, around: &Surroundings<'_>) -> Result<WantedDocument> {
+    let entry: DocumentEntry = around.read(entry)?;
+    Ok(WantedDocument {
+        id: id.to_owned(),
+        contract: entry.contract,
+        data: entry.source.read()?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use client::Action;
+    use crypto::{
+        Curve, SigningKey,
+        issue::{Validity, self_signed},
+    };
+    use workflows::{
+        consortium::{Plan, Present},
+        policy_change::Operation,
+    };
+
+    use super::*;
+    use crate::{output::Format, support::members::tests::people};
+
+    const ADA: &str = "aaaa1111";
+
+    /// Reads a text whose member `Ada Hospital` is called `ada` at the service.
+    fn read_text(text: &str) -> Result<Consortium, String> {
+        let folder = tempfile::tempdir().unwrap();
+        let key = SigningKey::generate(Curve::P256).unwrap();
+        let certificate = self_signed(&key, "helio", &[], Validity { from: 0, days: 1 }).unwrap();
+        for (name, content) in [
+            ("a.md", "# Sepsis\n"),
+            ("a.json", "{\"price\": 1.5}"),
+            (
+                "policy.json",
+                "{\"pcr4\": [\"ab\"], \"x-ms-sevsnpvm-hostdata\": [\"cd\"]}",
+            ),
+            ("sealed.json", "{\"sealed\": true}"),
+            ("people.json", "{\"contact\": [\"jo@helio.example\"]}"),
+            ("helio_cert.pem", &certificate.to_pem()),
+        ] {
+            fs::write(folder.path().join(name), content).unwrap();
+        }
+        let text = text.replace("HELIO", &certificate.member_id());
+        fs::write(folder.path().join(NAME), text).unwrap();
+        let read = read_in(folder.path(), &people(), Printer::new(Format::Table));
+        read.map_err(|why| why.to_string())
+    }
+
+    #[test]
+    fn an_entry_has_the_options_of_the_commands() {
+        let text = "
+cgs: 1
+members:
+  Helio Labs: {cert: helio_cert.pem}
+contracts:
+  no:
+    file: a.md
+    party: [ada, Helio Labs]
+    until: 2099-06-30
+    limit: [\"secret Helio Labs/vitals: 20\", \"tokens: 1 an hour\"]
+    budget: \"privacy: 8.000; warning at 80%; protects Helio Labs\"
+    reviewer: ada
+    recipient: [Helio Labs, user:4711]
+    policy: policy.json
+    option: logging
+documents:
+  vitals-1.20: {contract: no, file: a.json}
+service: {recovery-threshold: 2}
+";
+        let read = read_text(text).unwrap();
+        let helio = &read.members[0];
+        let admission: &Action = helio.admission.as_ref().unwrap();
+        assert_eq!(
+            admission.args.as_ref().unwrap()["member_data"],
+            json!({"identifier": "Helio Labs"})
+        );
+        let [contract] = read.contracts.as_slice() else {
+            panic!("{read:#?}")
+        };
+        assert_eq!((contract.id.as_str(), &contract.data), ("no", &json!("# Sepsis\n")));
+        let terms = json!({
+            "parties": [ADA, helio.id],
+            "validUntil": "2099-06-30T00:00:00Z",
+            "limits": [{"kind": "secret", "item": format!("{}_vitals", helio.id), "most": 20}, {"kind": "token", "most": 1, "perSeconds": 3600}],
+            "budgets": [{"name": "privacy", "most": 8000, "warnAt": 80, "owners": [helio.id]}],
+            "results": {"reviewers": [ADA], "needs": 1, "recipients": [
+                {"id": helio.id, "idType": "member"}, {"id": "4711", "idType": "user"},
+            ]},
+        });
+        assert_eq!(contract.terms.as_ref(), Some(&terms));
+        let kinds: Vec<(&str, Operation)> = contract
+            .policy
+            .iter()
+            .map(|part| (part.kind.as_str(), part.operation))
+            .collect();
+        assert_eq!(kinds, [("snp-cvm", Operation::Add), ("snp-caci", Operation::Add)]);
+        assert_eq!(contract.options, ["logging"]);
+        assert_eq!(
+            (read.documents[0].id.as_str(), read.recovery_threshold),
+            ("vitals-1.20", Some(2))
+        );
+    }
+
+    #[test]
+    fn the_example_is_valid() {
+        let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/consortium");
+        let read = read_in(&example, &People::new(Vec::new()), Printer::new(Format::Table)).unwrap();
+        let [contract] = read.contracts.as_slice() else {
+            panic!("{read:#?}")
+        };
+        let ids: Vec<&str> = read.members.iter().map(|member| member.id.as_str()).collect();
+        assert_eq!(contract.terms.as_ref().unwrap()["parties"], json!(ids));
+        assert_eq!((contract.policy.len(), read.documents.len()), (1, 1));
+        let plan = Plan::new(&read, &[], &Present::default());
+        let findings: Vec<_> = plan.entries.iter().flat_map(|entry| &entry.findings).collect();
+        assert!(findings.is_empty(), "{findings:?}");
+    }
+
+    #[test]
+    fn a_name_that_the_service_uses_for_another_member_is_refused() {
+        let id = "ab".repeat(32);
+        let text = |name: &str, entry: &str| {
+            format!("cgs: 1\nmembers: {{{name}: {entry}}}\ncontracts: {{a: {{file: a.md, party: [{name}, bbbb]}}}}\n")
+        };
+        for (name, entry) in [("ada", id.as_str()), ("Ada", &id), ("birch", "{cert: helio_cert.pem}")] {
+            let error = read_text(&text(name, entry)).unwrap_err();
+            assert!(error.contains("the service uses that name"), "{error}");
+        }
+        let read = read_text(&text("helio", &id)).unwrap();
+        assert_eq!(read.contracts[0].terms, Some(json!({"parties": [id, "bbbb"]})));
+    }
+
+    #[test]
+    fn errors_name_entry_and_key() {
+        let contract = |keys: &str| format!("cgs: 1\ncontracts: {{trial: {{file: a.md, {keys}}}}}");
+        let member = |entry: &str| format!("cgs: 1\nmembers: {{helio: {entry}}}");
+        for (text, says) in [
+            ("members: {}".to_owned(), "the format version is missing"),
+            ("cgs: 2".to_owned(), "only version 1 is supported"),
+            (
+                "cgs: 1\ncontract: {}".to_owned(),
+                "unknown key \"contract\". Valid keys are cgs, members, ",
+            ),
+            ("cgs: 1\nusers: {}".to_owned(), "names and addresses do not belong"),
+            ("cgs: 1\ncontracts: [a]".to_owned(), "contracts: expected a mapping"),
+            (
+                "cgs: 1\nservice: {recovery-threshold: two}".to_owned(),
+                "service: recovery-threshold: invalid value \"two\"",
+            ),
+            (
+                contract("untill: x"),
+                "contracts: trial: unknown key \"untill\". Valid keys are file, text, party, ",
+            ),
+            (contract("untill: x"), "Did you mean until?"),
+            (contract("until: soon"), "contracts: trial: invalid date \"soon\""),
+            (
+                contract("until: [a, b]"),
+                "until: expected a single string, but found a list",
+            ),
+            (contract("limit: \"moons: 5\""), "invalid limit \"moons: 5\""),
+            (
+                contract("limit: \"secret key: 5\""),
+                "secret \"key\" is unknown. Specify it as OWNER/key",
+            ),
+            (contract("party: adda"), "trial: party: member \"adda\" not found"),
+            (contract("reviewer: ada"), "trial: missing: party, recipient"),
+            (
+                contract("policy: policy.json, host-data: ab"),
+                "policy cannot be used with host-data",
+            ),
+            (
+                contract("policy: ../policy.json"),
+                "trial: policy: \"../policy.json\" is outside",
+            ),
+            (
+                contract("text: maybe"),
+                "text: expected true or false, but found \"maybe\"",
+            ),
+            (
+                contract("option: execution"),
+                "option: invalid value \"execution\". Possible values are logging, telemetry",
+            ),
+            (contract("party: ada, sealed: true"), "would disclose its text"),
+            (contract("terms: sealed.json"), "would disclose its text"),
+            (member("ada"), "members: helio: expected a member ID"),
+            (member("{data: people.json}"), "helio: missing: cert"),
+            (
+                member("{cert: helio_cert.pem, data: people.json}"),
+                "\"jo@helio.example\" is an email address",
+            ),
+            (
+                member("{cert: helio_cert.pem}, h: HELIO"),
+                "members: helio and h are the same member",
+            ),
+        ] {
+            let error = read_text(&text).unwrap_err();
+            assert!(error.contains(says), "{text}\n{error}");
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The entries of a text as the options of commands: the definitions of the command line check names and values here, too.
+
+use std::{ffi::OsString, path::PathBuf};
+
+use clap::{
+    Arg, ArgAction, Args, Command,
+    error::{ContextKind, ContextValue, ErrorKind},
+};
+use serde_json::Value;
+
+use super::folder::Folder;
+use crate::{
+    error::{CliError, Result, argument, question},
+    support::{files::kind_of, members::People},
+};
+
+/// Names of values, by which options say what they take.
+const FILE: &str = "FILE";
+const MEMBER: &str = "MEMBER";
+
+/// Where the values of an entry point to.
+pub(super) struct Surroundings<'a> {
+    /// `None` where no entry names a file.
+    pub(super) folder: Option<&'a Folder>,
+    pub(super) people: &'a People,
+}
+
+impl Surroundings<'_> {
+    /// Reads an entry, whose keys are the long options of `T`. Files that it names are below the folder, and members exist.
+    pub(super) fn read<T: Args>(&self, entry: &Value) -> Result<T> {
+        let command = T::augment_args(Command::new("entry"))
+            .no_binary_name(true)
+            .disable_help_flag(true);
+        let mut words = Vec::new();
+        for (key, value) in members(entry)? {
+            let option = command.get_arguments().find(|option| option.get_long() == Some(key));
+            let option = option.ok_or_else(|| unknown(key, command.get_arguments().filter_map(Arg::get_long)))?;
+            self.add(key, value, option, &mut words)
+                .map_err(|why| argument!("{key}: {why}"))?;
+        }
+        let matches = command.try_get_matches_from(words);
+        matches
+            .and_then(|matches| T::from_arg_matches(&matches))
+            .map_err(|why| argument!("{}", explain(&why)))
+    }
+
+    /// Returns the path of a file that an entry names.
+    pub(super) fn file(&self, name: &str) -> Result<PathBuf> {
+        let folder = self.folder.ok_or_else(|| argument!("a file is not allowed here"))?;
+        folder.file(name)
+    }
+
+    /// Adds an option with its values to the words of a command line.
+    fn add(&self, key: &str, value: &Value, option: &Arg, words: &mut Vec<OsString>) -> Result {
+        let values = match value {
+            Value::Array(values) if matches!(option.get_action(), ArgAction::Append) => values.as_slice(),
+            value => std::slice::from_ref(value),
+        };
+        for value in values {
+            let text = value
+                .as_str()
+                .ok_or_else(|| argument!("expected a single string, but found {}", kind_of(value)))?;
+            if matches!(option.get_action(), ArgAction::SetTrue) {
+                match text {
+                    "true" => words.push(format!("--{key}").into()),
+                    "false" => {}
+                    _ => return Err(argument!("expected true or false, but found {text:?}")),
+                }
+                continue;
+            }
+            let kind = option.get_value_names().and_then(<[_]>::first);
+            let value = match kind.map(|name| name.as_str()) {
+                Some(FILE) => self.file(text)?.into_os_string(),
+                Some(MEMBER) => self.people.id(text)?.into(),
+                _ => text.into(),
+            };
+            let mut word = OsString::from(format!("--{key}="));
+            word.push(value);
+            words.push(word);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the members of a mapping. An empty one is a text without characters.
+pub(super) fn members(value: &Value) -> Result<Vec<(&str, &Value)>> {
+    match value {
+        Value::Object(members) => Ok(members.iter().map(|(name, value)| (name.as_str(), value)).collect()),
+        Value::String(text) if text.is_empty() => Ok(Vec::new()),
+        other => Err(argument!(
+            "expected a mapping (KEY: VALUE), but found {}",
+            kind_of(other)
+        )),
+    }
+}
+
+/// The error about a key that does not exist.
+pub(super) fn unknown<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> CliError {
+    let known: Vec<&str> = known.collect();
+    let question = question(key, known.iter().copied());
+    argument!("unknown key {key:?}. Valid keys are {}{question}", known.join(", "))
+}
+
+/// Says what an error about a command line means for the keys of an entry.
+fn explain(error: &clap::Error) -> String {
+    let keys = |kind: ContextKind| match error.get(kind) {
+        Some(ContextValue::String(option)) => vec![key_of(option)],
+        Some(ContextValue::Strings(options)) => options.iter().map(|option| key_of(option)).collect(),
+        _ => Vec::new(),
+    };
+    let about = keys(ContextKind::InvalidArg).join(" and ");
+    match error.kind() {
+        ErrorKind::MissingRequiredArgument => format!("missing: {}", keys(ContextKind::InvalidArg).join(", ")),
+        ErrorKind::ArgumentConflict => {
+            format!(
+                "{about} cannot be used with {}",
+                keys(ContextKind::PriorArg).join(" and ")
+            )
+        }
+        _ => {
+            let value = error.get(ContextKind::InvalidValue).map(ToString::to_string);
+            let value = value.unwrap_or_default();
+            let valid = match error.get(ContextKind::ValidValue) {
+                Some(ContextValue::Strings(valid)) if !valid.is_empty() => {
+                    format!(". Possible values are {}", valid.join(", "))
+                }
+                _ => String::new(),
+            };
+            format!("{about}: invalid value {value:?}{valid}")
+        }
+    }
+}
+
+/// Returns the key in the notation of an option, `--until <DATE>`.
+fn key_of(option: &str) -> &str {
+    let option = option.strip_prefix("--").unwrap_or(option);
+    option.split([' ', '=']).next().unwrap_or(option)
+}

@@ -1,0 +1,352 @@
+//! `cgs contract`: drafts, proposals and votes.
+
+mod evidence;
+mod read;
+mod write;
+
+use std::path::PathBuf;
+
+use client::ContractState;
+use workflows::TextKind;
+
+use crate::{
+    commands::policy::FirstPolicy,
+    context::Context,
+    error::Result,
+    support::{
+        draft::{AtVersion, Base, OutputFile, TextTarget},
+        files::Source,
+        review::ReviewArgs,
+        terms::{Ends, TermsArgs},
+        voting::{Choice, Proposing},
+    },
+};
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ContractCommand {
+    /// List contracts, most recently changed first
+    ///
+    ///   cgs contract list
+    ///   cgs contract list --state accepted
+    #[command(verbatim_doc_comment)]
+    List {
+        /// Only list contracts in this state
+        #[arg(long, value_enum)]
+        state: Option<ListedState>,
+    },
+    /// Show a contract
+    ///
+    ///   cgs contract show trial
+    ///   cgs contract show trial --to trial.json      # save it for editing
+    ///   cgs contract show trial --version 2.31       # show a previous draft
+    #[command(verbatim_doc_comment)]
+    Show {
+        /// Contract ID
+        id: String,
+        /// Show a specific version, as listed by `cgs contract versions`
+        #[arg(long = "version", id = "base", value_name = "VERSION")]
+        version: Option<String>,
+        #[command(flatten)]
+        output: OutputFile,
+    },
+    /// List a contract's versions and their authors
+    ///
+    ///   cgs contract versions trial
+    #[command(verbatim_doc_comment)]
+    Versions {
+        /// Contract ID
+        id: String,
+    },
+    Create(CreateArgs),
+    /// Edit a draft contract in your editor
+    ///
+    /// Opens the draft in $VISUAL or $EDITOR, then validates and saves the result and shows a diff. If
+    /// another member changed the draft in the meantime, the changes are merged. If they conflict, the
+    /// editor reopens with conflict markers. If saving fails, your edits are kept in a local file.
+    ///
+    ///   cgs contract edit trial
+    #[command(verbatim_doc_comment)]
+    Edit {
+        /// Contract ID
+        id: String,
+        /// Treat the draft as plain text instead of validating it as YAML
+        #[arg(long)]
+        text: bool,
+    },
+    Update(UpdateArgs),
+    /// Delete a draft that was never accepted
+    ///
+    /// Anyone who can edit the draft can delete it, as long as it has not been proposed and has no
+    /// secrets or documents.
+    ///
+    ///   cgs contract delete trial
+    #[command(verbatim_doc_comment)]
+    Delete {
+        /// Contract ID
+        id: String,
+        #[command(flatten)]
+        at: AtVersion,
+    },
+    /// Save a contract's sealed text, with proof that it is the agreed text
+    ///
+    /// Only the parties can read sealed text. To prove to someone else what was agreed, give them this
+    /// file and the contract's receipt.
+    ///
+    ///   cgs contract text trial --file text.json
+    #[command(verbatim_doc_comment)]
+    Text {
+        /// Contract ID
+        id: String,
+        /// Write the text and its proof to this file
+        #[arg(long, short, value_name = "FILE")]
+        file: PathBuf,
+    },
+    /// Verify a file saved by `cgs contract text` offline, and show its text
+    ///
+    ///   cgs contract verify-text text.json
+    #[command(verbatim_doc_comment, alias = "check")]
+    VerifyText {
+        /// File that contains the text and its proof
+        file: PathBuf,
+    },
+    /// List the charges to a contract's budgets, newest first
+    ///
+    /// Each charge is recorded before the workload runs its computation. The record includes the clean
+    /// room's evidence, the purpose of the charge and the remaining budget.
+    ///
+    ///   cgs contract spending trial
+    ///   cgs receipt get 2.41 --file receipt.json            # get proof of a charge
+    #[command(verbatim_doc_comment)]
+    Spending {
+        /// Contract ID
+        id: String,
+    },
+    /// Save the attestation evidence of a contract's clean rooms
+    ///
+    /// The public record of a key release or charge contains only a digest of the evidence, and only the
+    /// contract's parties can read the evidence itself. Save it for an auditor, who can verify it with
+    /// `cgs audit report --evidence DIR`.
+    ///
+    /// The service keeps only the latest 1000 pieces of evidence, so run this command regularly. Existing
+    /// files are left untouched.
+    ///
+    ///   cgs contract evidence trial --to evidence
+    #[command(verbatim_doc_comment)]
+    Evidence {
+        /// Contract ID
+        id: String,
+        /// Output directory; each piece of evidence is saved as a separate file
+        #[arg(long, value_name = "DIR")]
+        to: PathBuf,
+    },
+    Propose(ProposeArgs),
+    Vote(VoteArgs),
+    Extend(ExtendArgs),
+    Diff(DiffArgs),
+}
+
+/// Compare two versions of a contract, or compare a version with a file
+///
+/// Both --from and --to default to the current version.
+///
+///   cgs contract diff trial --file trial.json
+///   cgs contract diff trial --from 2.31 --to 2.35
+///   cgs contract diff trial --from 2.31
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+#[command(group(clap::ArgGroup::new("compared").args(["file", "from", "to"]).required(true).multiple(true)))]
+pub(crate) struct DiffArgs {
+    /// Contract ID
+    id: String,
+    /// JSON or YAML (.yaml, .yml) file to compare with; use `-` to read from standard input
+    #[arg(long, short, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Read the file as plain text
+    #[arg(long, requires = "file")]
+    text: bool,
+    /// Version to compare from
+    #[arg(long, value_name = "VERSION")]
+    from: Option<String>,
+    /// Version to compare to
+    #[arg(long, value_name = "VERSION", conflicts_with = "file")]
+    to: Option<String>,
+}
+
+/// States of a contract.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub(crate) enum ListedState {
+    /// Not yet proposed, and can still be edited
+    Draft,
+    /// Open for voting
+    Proposed,
+    /// Accepted and final
+    Accepted,
+}
+
+impl From<ListedState> for ContractState {
+    fn from(state: ListedState) -> Self {
+        match state {
+            ListedState::Draft => Self::Draft,
+            ListedState::Proposed => Self::Proposed,
+            ListedState::Accepted => Self::Accepted,
+        }
+    }
+}
+
+/// Create a draft contract
+///
+/// The terms are voted on together with the contract text, and the service enforces them. To see the
+/// terms in plain language, run `cgs contract show`. If the terms list parties, only those parties can
+/// edit the draft.
+///
+///   cgs contract create trial --file trial.json
+///   cgs contract create trial --file trial.json --party ada --party birch --until 2027-06-30 \
+///       --limit "secret data-key: 20" --limit "tokens: 1 an hour" \
+///       --budget "privacy of vitals-2025: 8.000; warning at 80%; only approved analyses"
+///   cgs contract create trial-2 --file trial.json --replaces trial
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct CreateArgs {
+    /// ID for the new contract
+    id: String,
+    #[command(flatten)]
+    source: Source,
+    #[command(flatten)]
+    terms: TermsArgs,
+}
+
+/// Update a draft contract from a file
+///
+/// Any member can update a draft, unless its terms list parties. Use --version to specify the version
+/// that your edits are based on. If the draft has changed since then, the command shows a diff and
+/// exits with code 5 without saving anything. With --merge, your edits are applied to the newer draft
+/// as long as they do not conflict. To update a proposed contract, withdraw the proposal first.
+///
+/// The draft keeps its existing terms by default. If you specify any terms, they replace all of the
+/// existing terms.
+///
+///   cgs contract show trial --to trial.json       # prints the version, such as 2.31
+///   cgs contract update trial --file trial.json --version 2.31
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct UpdateArgs {
+    /// Contract ID
+    id: String,
+    #[command(flatten)]
+    source: Source,
+    #[command(flatten)]
+    base: Base,
+    #[command(flatten)]
+    terms: TermsArgs,
+}
+
+/// Propose extending an accepted contract
+///
+/// You can postpone the expiry date, raise key release limits, increase budgets, transfer a party's
+/// role to another member, or add a first reviewer. All parties must agree. Any other change requires
+/// a new contract; see `cgs contract create --replaces`.
+///
+/// A party that renews its certificate remains a party. Use --new-id to transfer a party's role to a
+/// different member, who must also agree. That member then votes, reviews and receives results in the
+/// party's place.
+///
+///   cgs contract extend trial --until 2027-12-31 --vote
+///   cgs contract extend trial --limit "secret data-key: 40"
+///   cgs contract extend trial --budget "privacy of vitals-2025: 12"
+///   cgs contract extend trial --new-id ada=ada-2027
+///   cgs contract extend trial --first-reviewer ada
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ExtendArgs {
+    /// Contract ID
+    id: String,
+    #[command(flatten)]
+    ends: Ends,
+    /// Transfer a party's role to another member; can be repeated
+    #[arg(long = "new-id", value_name = "PARTY=MEMBER")]
+    parties: Vec<String>,
+    /// Allow this member, who is both a reviewer and a recipient, to see results before the other reviewers approve
+    /// them; can be repeated
+    #[arg(long = "first-reviewer", value_name = "MEMBER")]
+    first: Vec<String>,
+    #[command(flatten)]
+    proposing: Proposing,
+}
+
+/// Propose the current draft for a vote
+///
+/// If the contract has terms, you can include its attestation policy in the same proposal.
+///
+///   cgs contract propose trial --version 2.35 --vote
+///   cgs contract propose trial-2 --container-policy template.json --vote
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ProposeArgs {
+    /// Contract ID
+    id: String,
+    #[command(flatten)]
+    at: AtVersion,
+    #[command(flatten)]
+    policy: FirstPolicy,
+    #[command(flatten)]
+    proposing: Proposing,
+}
+
+/// Vote on a proposed contract
+///
+///   cgs contract show trial
+///   cgs contract vote trial --accept
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct VoteArgs {
+    /// Contract ID
+    id: String,
+    #[command(flatten)]
+    choice: Choice,
+    /// Fail unless this is the contract's current proposal
+    #[arg(long, value_name = "ID")]
+    proposal: Option<String>,
+    #[command(flatten)]
+    unread: ReviewArgs,
+}
+
+pub(crate) async fn run(verb: &ContractCommand, context: &Context) -> Result {
+    if let ContractCommand::VerifyText { file } = verb {
+        return write::check_sealed(file, context);
+    }
+    context
+        .online(async |session| {
+            let target = |id| TextTarget::new(TextKind::Contract, id, session, context);
+            match verb {
+                ContractCommand::List { state } => read::list(state.map(Into::into), session, context).await,
+                ContractCommand::Show { id, version, output } => match version {
+                    Some(version) => read::show_version(id, version, output, session, context).await,
+                    None => read::show(id, output, session, context).await,
+                },
+                ContractCommand::Versions { id } => target(id).list_versions().await,
+                ContractCommand::Edit { id, text } => target(id).edit(*text).await,
+                ContractCommand::Delete { id, at } => target(id).remove(at).await,
+                ContractCommand::Diff(args) => read::diff(args, session, context).await,
+                ContractCommand::Text { id, file } => write::save_sealed(id, file, session, context).await,
+                ContractCommand::VerifyText { .. } => Ok(()),
+                ContractCommand::Create(args) => {
+                    let given = write::details(&args.terms, session, context).await?;
+                    target(&args.id).with(given).write(&args.source, None).await
+                }
+                ContractCommand::Update(args) => {
+                    let given = write::details(&args.terms, session, context).await?;
+                    target(&args.id).with(given).write(&args.source, Some(&args.base)).await
+                }
+                ContractCommand::Spending { id } => read::spending(id, session, context).await,
+                ContractCommand::Evidence { id, to } => evidence::save(id, to, session, context).await,
+                ContractCommand::Propose(args) => write::propose(args, session, context).await,
+                ContractCommand::Vote(args) => {
+                    let proposal = args.proposal.as_deref();
+                    target(&args.id).vote(proposal, &args.choice, args.unread).await
+                }
+                ContractCommand::Extend(args) => write::extend(args, session, context).await,
+            }
+        })
+        .await
+}

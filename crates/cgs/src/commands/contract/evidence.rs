@@ -1,0 +1,41 @@
+//! `cgs contract evidence`: saves the evidence of clean rooms for an auditor.
+
+use std::{fs, path::Path};
+
+use serde_json::json;
+
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result},
+    support::files,
+};
+
+pub(super) async fn save(id: &str, directory: &Path, session: &Session, context: &Context) -> Result {
+    let digests = session.evidence_digests(id).await?;
+    fs::create_dir_all(directory).map_err(CliError::file(directory))?;
+    let mut saved = 0;
+    for digest in &digests {
+        let file = directory.join(format!("{digest}.json"));
+        if !crypto::is_sha256(digest) || file.exists() {
+            continue;
+        }
+        let evidence = session.evidence(id, digest).await?;
+        let text = serde_json::to_string(&evidence).map_err(std::io::Error::from)?;
+        files::save_private(&file, &text)?;
+        saved += 1;
+    }
+    let value = json!({ "kept": digests.len(), "saved": saved, "directory": directory });
+    context.show(&value, || {
+        if digests.is_empty() {
+            return format!(
+                "{id} has no evidence yet, because none of its clean rooms has received anything or charged a budget"
+            );
+        }
+        format!(
+            "saved {} in the directory {} ({} available from the service)",
+            crate::commands::ledger::counted(saved, "new evidence file"),
+            directory.display(),
+            digests.len()
+        )
+    })
+}

@@ -1,0 +1,250 @@
+use client::{ChangeKind, Charge, ClientError, Contract, ContractState, DraftId, TermsStatus};
+use serde_json::{Value, json};
+use workflows::{CurrentText, Seal, TextKind};
+
+use super::{DiffArgs, write};
+use crate::{
+    commands::deployment,
+    context::{Context, Session},
+    error::Result,
+    output::{Table, short},
+    support::{
+        dates::Dates,
+        draft::{self, OutputFile, TextTarget},
+        files::{self, Source},
+        history::{self, Entry},
+        members::People,
+        terms,
+    },
+};
+
+pub(super) async fn list(state: Option<ContractState>, session: &Session, context: &Context) -> Result {
+    // Without a state the service lists only drafts and accepted contracts.
+    let states = state.map_or_else(
+        || vec![ContractState::Draft, ContractState::Proposed, ContractState::Accepted],
+        |s| vec![s],
+    );
+    let mut found = Vec::new();
+    for state in states {
+        let ids = session.contracts(Some(state)).await?;
+        found.extend(ids.into_iter().map(|id| (id, state)));
+    }
+    found.sort_by(|a, b| a.0.cmp(&b.0));
+    found.dedup_by(|a, b| a.0 == b.0);
+    let (members, dates) = tokio::join!(
+        session.members(),
+        Dates::of_either(session, ChangeKind::Contracts, ChangeKind::AcceptedContracts)
+    );
+    let people = People::new(members?);
+    let dates = dates?;
+    dates.sort(&mut found, |(id, _)| id);
+    let with_change = |(id, state): &(String, _)| dates.with_change(&json!({ "id": id, "state": state }), id);
+    let value: Vec<_> = found.iter().map(with_change).collect();
+    context.show(&value, || {
+        if found.is_empty() {
+            return context.complete("no contracts found. To create one, run: cgs contract create ID --file FILE");
+        }
+        let mut table = Table::new(["CONTRACT", "STATE", "CHANGED", "BY"]);
+        for (id, state) in found {
+            let changed = dates.shown(&id);
+            let by = dates.author(&id, people.names());
+            table.row([id, state.to_string(), changed, by]);
+        }
+        table.to_string()
+    })
+}
+
+pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, context: &Context) -> Result {
+    let now = TextKind::Contract.read(session, id).await?;
+    let people = People::new(session.members().await?);
+    let is_open_seal = now.seal == Seal::Open;
+    let target = TextTarget::new(TextKind::Contract, id, session, context);
+    target.save(output, &now.data, is_open_seal).await?;
+    // Without fields of a later version of the service.
+    let mut value = json!(serde_json::from_value::<Contract>(now.whole.clone()).ok());
+    if is_open_seal {
+        write::warn_of_sole_holder(session, context).await?;
+    }
+    let mut terms = Table::pairs();
+    let is_accepted = now.state == ContractState::Accepted;
+    let status = if is_accepted {
+        terms::status(id, session).await?
+    } else {
+        None
+    };
+    let voted = now.terms.as_ref();
+    if let Some(voted) = voted {
+        terms::describe(&mut terms, voted, status.as_ref(), &people);
+        if !is_accepted {
+            for budget in terms::renewed_budgets(voted, session).await? {
+                terms.pair("budget", budget);
+            }
+        }
+    } else if let Some(status) = &status {
+        terms::describe_obstacle(&mut terms, status, &people);
+    }
+    let has_more = |status: &TermsStatus| status.next_policy.is_some() || status.reason.is_some();
+    let status = status.filter(|status| voted.is_some() || has_more(status));
+    if let Some(status) = &status {
+        describe_charges(&mut terms, status, id, session).await?;
+        terms::describe_next_policy(&mut terms, id, status, context);
+    }
+    if let Some(value) = value.as_object_mut() {
+        value.extend(is_open_seal.then(|| ("text".to_owned(), now.data.clone())));
+        value.extend(voted.map(|voted| ("terms".to_owned(), voted.clone())));
+        value.extend(status.map(|status| ("termsStatus".to_owned(), json!(status))));
+    }
+    // Others can neither propose the contract nor decide on it.
+    let is_party = voted
+        .and_then(terms::parties)
+        .is_none_or(|parties| parties.iter().any(|id| session.me() == Some(id)));
+    let next = if is_party || is_accepted {
+        next(&now, context)
+    } else {
+        String::new()
+    };
+    context.show(&value, || {
+        let mut table = draft::describe(&now, &people);
+        table.append(&terms);
+        format!("{table}\n{}\n{next}", files::shown(output.path(), &now.data))
+    })?;
+    if !is_accepted {
+        deployment::warn_of_mistake(id, &now.data, context);
+    }
+    let text = draft::text(&now);
+    if is_open_seal {
+        text.record_read(session, context)
+    } else {
+        text.record_version(&now.version, session, context)
+    }
+}
+
+/// Most charges that are shown with the contract.
+const LAST_CHARGES: usize = 3;
+
+impl Entry for Charge {
+    const HEAD: [&'static str; 4] = ["TRANSACTION", "TIME", "EVIDENCE", "CHARGED"];
+
+    fn row(&self) -> [String; 4] {
+        [
+            self.transaction_id.clone(),
+            terms::moment(&self.time),
+            short(&self.evidence_digest).to_owned(),
+            workflows::terms::charge(self).to_string(),
+        ]
+    }
+}
+
+pub(super) async fn spending(id: &str, session: &Session, context: &Context) -> Result {
+    let charges = session.charges(id)?;
+    let none = format!("no charges have been recorded for {id}");
+    history::list(charges, id, &none, session, context).await
+}
+
+/// Adds the last charges to the terms of a contract that has budgets.
+async fn describe_charges(table: &mut Table, status: &TermsStatus, id: &str, session: &Session) -> Result {
+    if status.budgets.is_empty() {
+        return Ok(());
+    }
+    let charges = match session.last_charges(id, LAST_CHARGES).await {
+        // The contract is shown while the service indexes its ledger.
+        Err(ClientError::NotYet { .. }) => Vec::new(),
+        charges => charges?,
+    };
+    for charge in &charges {
+        let time = terms::moment(&charge.time);
+        table.pair("spent", format!("{} at {time}", workflows::terms::charge(charge)));
+    }
+    Ok(())
+}
+
+/// Shows the current contract if it has this version, and an earlier draft otherwise.
+pub(super) async fn show_version(
+    id: &str,
+    version: &str,
+    output: &OutputFile,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    match draft::earlier(DraftId::Contract(id), version, session).await {
+        Err(why) if draft::is_unknown(&why) && session.contract(id).await.is_ok_and(|now| now.version == version) => {
+            show(id, output, session, context).await
+        }
+        earlier => draft::show_earlier(TextKind::Contract, &earlier?, output, session, context).await,
+    }
+}
+
+fn next(now: &CurrentText, context: &Context) -> String {
+    let CurrentText { id, version, .. } = now;
+    match now.state {
+        ContractState::Draft => {
+            format!(
+                "\nnext: {}",
+                context.command(&format!("contract propose {id} --version {version}"))
+            )
+        }
+        ContractState::Proposed => {
+            let vote = format!("contract vote {id} --proposal {}", short(&now.proposal));
+            format!("\nnext: {}", context.votes(&vote))
+        }
+        ContractState::Accepted => {
+            format!(
+                "\nproof: {}",
+                context.command(&format!("receipt get {version} --file receipt.json"))
+            )
+        }
+    }
+}
+
+pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) -> Result {
+    let (old, version, before) = side(&args.id, args.from.as_deref(), session).await?;
+    let (new, after) = match &args.file {
+        Some(file) => {
+            let source = Source {
+                file: file.clone(),
+                text: args.text,
+            };
+            (file.display().to_string(), source.read()?)
+        }
+        None => {
+            let (name, _, data) = side(&args.id, args.to.as_deref(), session).await?;
+            (name, data)
+        }
+    };
+    let text = text_diff::documents(&old, &new, &before, &after);
+    let value = json!({ "equal": text.is_empty(), "version": version, "diff": text });
+    context.show(&value, || {
+        if text.is_empty() {
+            "no differences".into()
+        } else {
+            text.clone()
+        }
+    })
+}
+
+/// Returns name, version and text of a version; of the current one without `version`.
+async fn side(id: &str, version: Option<&str>, session: &Session) -> Result<(String, String, Value)> {
+    let earlier = match version {
+        Some(version) => Some(draft::earlier(DraftId::Contract(id), version, session).await),
+        None => None,
+    };
+    match earlier {
+        Some(Ok(draft)) => Ok((
+            format!("{id} ({}, version {})", ContractState::Draft, draft.version),
+            draft.version,
+            draft.data,
+        )),
+        Some(Err(why)) if !draft::is_unknown(&why) => Err(why),
+        other => {
+            let contract = TextKind::Contract.read(session, id).await?;
+            match other {
+                // An accepted contract has another version than its draft.
+                Some(Err(why)) if version != Some(&contract.version) => Err(why),
+                _ => {
+                    let name = format!("{id} ({}, version {})", contract.state, contract.version);
+                    Ok((name, contract.version, contract.data))
+                }
+            }
+        }
+    }
+}

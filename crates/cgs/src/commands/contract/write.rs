@@ -1,0 +1,181 @@
+//! Proposals and extensions of contracts, and the sealed texts that only parties read.
+
+use std::path::Path;
+
+use client::{Action, Budget, Limit, Member, SealedText, Terms};
+use serde::Serialize;
+use serde_json::{Value, json};
+use workflows::{DraftDetails, TextKind};
+
+use super::{ExtendArgs, ProposeArgs};
+use crate::{
+    commands::deployment,
+    context::{Context, Session},
+    error::{Result, argument, bail, usage},
+    support::{draft::TextTarget, files, members::People, terms::TermsArgs, voting},
+};
+
+/// Returns the terms that were given.
+pub(super) async fn details(args: &TermsArgs, session: &Session, context: &Context) -> Result<DraftDetails> {
+    let terms = args.read(session).await?;
+    args.remark().into_iter().for_each(|remark| context.note(remark));
+    Ok(DraftDetails {
+        terms,
+        ..DraftDetails::default()
+    })
+}
+
+pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
+    let id = &args.id;
+    let target = TextTarget::new(TextKind::Contract, id, session, context);
+    let contract = target.proposable(&args.at).await?;
+    // The proposal contains the text itself, unless that is sealed.
+    if contract.seal != workflows::Seal::None {
+        deployment::warn_of_mistake(id, &contract.data, context);
+    }
+    let policy = args.policy.actions(id, context)?;
+    if !policy.is_empty() && contract.terms.is_none() {
+        bail!(
+            "{id} has no terms, so it must be accepted before its attestation policy can be proposed. Once it is \
+             accepted, run: cgs policy propose {id}"
+        );
+    }
+    let actions: Vec<Action> = contract.action().into_iter().chain(policy).collect();
+    voting::propose(session, context, &actions, args.proposing).await
+}
+
+/// Arguments of the action `extend_contract`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ContractExtension<'a> {
+    contract_id: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    valid_until: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    limits: Vec<Limit>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    budgets: Vec<LargerBudget>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    parties: Vec<NewPartyId>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    first_reviewers: Vec<String>,
+}
+
+/// An extension raises the amount of a budget, and nothing else.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct LargerBudget {
+    name: String,
+    most: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    exact_most: Option<String>,
+}
+
+/// A party that goes on as another member.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct NewPartyId {
+    id: String,
+    new_id: String,
+}
+
+pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Context) -> Result {
+    args.ends.check_ahead()?;
+    session.require_accepted(&args.id).await?;
+    let people = People::new(session.members().await?);
+    let mut more = Terms::default();
+    args.ends.add_to(&mut more, &people, session.me())?;
+    args.ends.remark().into_iter().for_each(|remark| context.note(remark));
+    let larger = |Budget {
+                      name, most, exact_most, ..
+                  }| LargerBudget { name, most, exact_most };
+    let parties = args.parties.iter().map(|change| successor(change, &people));
+    let extension = ContractExtension {
+        contract_id: &args.id,
+        valid_until: more.valid_until,
+        limits: more.limits,
+        budgets: more.budgets.into_iter().map(larger).collect(),
+        parties: parties.collect::<Result<_, _>>()?,
+        first_reviewers: people.ids(&args.first)?,
+    };
+    let action = Action::new("extend_contract", json!(extension));
+    if action.args == Some(json!({ "contractId": args.id })) {
+        return Err(argument!(
+            "nothing to extend: specify a later expiry date (--until), a higher limit (--limit), a larger budget \
+             (--budget), a party's new ID (--new-id) or a first reviewer (--first-reviewer)",
+        ));
+    }
+    if !args.first.is_empty() && !session.constitution().await?.contains("firstReviewers") {
+        bail!(
+            "this service's constitution does not support first reviewers. To propose the constitution from this cgs \
+             version, run: {}",
+            context.command("constitution propose FILE")
+        );
+    }
+    voting::propose(session, context, &[action], args.proposing).await
+}
+
+/// Parses `OLD=NEW`, the names or ids of two members.
+fn successor(change: &str, people: &People) -> Result<NewPartyId> {
+    let (party, new) = change
+        .split_once('=')
+        .ok_or_else(|| argument!("invalid --new-id {change:?}: expected PARTY=MEMBER, for example ada=ada-2027"))?;
+    Ok(NewPartyId {
+        id: people.id(party)?,
+        new_id: people.id(new)?,
+    })
+}
+
+// Sealed texts (`terms.sealed`), which only the parties of a contract read.
+
+/// Warns if a single member could read a sealed text in a copy of the ledger, without being a party.
+pub(super) async fn warn_of_sole_holder(session: &Session, context: &Context) -> Result {
+    let is_owner = |member: &Member| member.recovery_role == "Owner";
+    let threshold = session.service_info().await?.configuration.recovery_threshold;
+    if threshold == 1 || session.members().await?.iter().any(is_owner) {
+        context.remark(
+            "warning: a single recovery share is enough to decrypt this service's private tables. A member who holds \
+             such a share can read this text from a copy of the ledger, even without being a party",
+        );
+    }
+    Ok(())
+}
+
+/// Writes the sealed text with its proof to a file.
+pub(super) async fn save_sealed(id: &str, file: &Path, session: &Session, context: &Context) -> Result {
+    let contract = session.contract(id).await?;
+    let text = session.sealed_text(id).await?;
+    text.open(id, &contract.data)?;
+    files::write_private(file, &json!(text))?;
+    let value = json!({ "id": id, "version": contract.version, "commitment": text.commitment()? });
+    context.show(&value, || {
+        let receipt = context.command(&format!("receipt get {} --file receipt.json", contract.version));
+        let file = file.display();
+        if contract.state != client::ContractState::Accepted {
+            return format!(
+                "saved the text of {id} to {file}. The contract has not been accepted yet, so this file is not proof \
+                 of an agreement. Run this command again once the contract is accepted"
+            );
+        }
+        format!(
+            "saved the text of {id} to {file}. Together with the receipt, this file proves what was agreed:\n  \
+             {receipt}\n  cgs contract verify-text {file}"
+        )
+    })
+}
+
+/// Shows the text in a file, and the commitment that a receipt must have for it.
+pub(super) fn check_sealed(file: &Path, context: &Context) -> Result {
+    let malformed = |why: serde_json::Error| usage!("{}: {why}", file.display());
+    let text: SealedText = serde_json::from_value(files::json(file)?).map_err(malformed)?;
+    let commitment = text.commitment()?;
+    let document: Value = serde_json::from_str(&text.document).map_err(malformed)?;
+    let value = json!({ "commitment": commitment, "text": document });
+    context.show(&value, || {
+        format!(
+            "{}\n\nThis is the agreed text if the contract's receipt contains this commitment:\n  {{\"sealed\": \
+             \"{commitment}\"}}",
+            serde_json::to_string_pretty(&document).unwrap_or_default()
+        )
+    })
+}

@@ -1,0 +1,383 @@
+//! `cgs data`: data of an owner, encrypted with a key that stays hers, and opened by clean rooms.
+//!
+//! Files are in the age format, which other tools read and write; a folder is a tar archive in it.
+
+mod encrypt;
+mod folder;
+mod grant;
+mod record;
+mod table;
+
+use std::{
+    fmt,
+    io::{self, Read, Write},
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+};
+
+use crypto::{
+    Zeroizing,
+    age::{AgeError, Identity, read_key_file},
+    shell_path,
+};
+use serde_json::json;
+
+use crate::{
+    context::Context,
+    error::{CliError, Result, argument, usage},
+    output::Line,
+    support::{
+        files,
+        new_file::{Work, refuse_existing, write_new},
+    },
+};
+
+/// Name of a key file, unless another is given.
+const DEFAULT: &str = "data.key";
+
+/// The first bytes of a file that is encrypted in the age format.
+const AGE_START: &[u8; 19] = b"age-encryption.org/";
+/// Size of a piece, in bytes.
+const PIECE: usize = 256 << 10;
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum DataCommand {
+    /// Generate a key for encrypting your data
+    ///
+    /// Writes the key to a new file without encrypting anything. Keep the file private, because anyone who
+    /// has it can decrypt your data. Back it up, because you cannot decrypt the data without it. The key is
+    /// compatible with `age` and `age-keygen`.
+    ///
+    ///   cgs data keygen data.key
+    #[command(verbatim_doc_comment)]
+    Keygen(KeygenArgs),
+    /// Encrypt a file or directory of any size
+    ///
+    /// The output uses the age format, so you can also decrypt it with `age -d -i data.key`. A directory
+    /// is packed into a tar archive first, such as patients.tar.age. The original data is not modified.
+    /// The encrypted file cannot be read without the key, so you can store it anywhere that the clean room
+    /// can reach.
+    ///
+    ///   cgs data encrypt patients --key data.key
+    ///   cgs data encrypt patients.csv --key data.key --to /mnt/share/patients.csv.age
+    ///   pg_dump trial | cgs data encrypt - --key data.key --to trial.sql.age
+    ///
+    /// Use --table to encrypt a table for private queries. Each row is validated against the table
+    /// description and converted to the format that clean rooms read. Invalid values are reported by line
+    /// and column. Warnings are shown for capped numbers, dropped dates, unlisted values that are replaced
+    /// by `other`, and people who exceed the row limit. If many values are affected, rather than just a few
+    /// outliers, the file is rejected unless you pass --leave-out.
+    ///
+    ///   cgs data encrypt claims.csv --table claims.json --key data.key
+    ///   cgs data encrypt claims.csv --table claims.json --key data.key --contract study
+    #[command(verbatim_doc_comment)]
+    Encrypt(encrypt::EncryptArgs),
+    /// Alias for `cgs table describe`
+    #[command(hide = true)]
+    Describe(table::DescribeArgs),
+    /// Decrypt a file or directory with your key
+    ///
+    ///   cgs data decrypt patients.tar.age --key data.key --to patients
+    ///   cgs data decrypt patients.csv.age --key data.key --to -
+    #[command(verbatim_doc_comment)]
+    Decrypt(encrypt::DecryptArgs),
+    /// Grant a contract's clean rooms access to your data key
+    ///
+    /// Stores a copy of the key as a secret, which is released only to clean rooms that meet the contract's
+    /// attestation policy. You keep the key and can continue to encrypt with it. To remove the copy, use
+    /// `cgs secret delete`.
+    ///
+    /// To stop the storage provider from swapping files, clean rooms accept only the latest version that
+    /// you have encrypted under this name so far, and any version that you encrypt later. Run this command
+    /// again after each new version, so that older versions are rejected. For a published table, later
+    /// versions are accepted only if they were encrypted with --contract. If several contracts use the
+    /// table, encrypt each new file with --contract, or select the file with --since.
+    ///
+    ///   cgs data grant trial patients --key data.key
+    ///   cgs data grant trial patients --key data.key --only patients.tar.age
+    #[command(verbatim_doc_comment, visible_alias = "share")]
+    Grant(grant::GrantArgs),
+    /// Alias for `cgs table publish`
+    #[command(hide = true)]
+    Sign(table::SignArgs),
+    /// Decrypt data inside a clean room, using a key from the sidecar
+    ///
+    /// Specify the data as OWNER/NAME, where OWNER is the member that granted access and NAME is the name
+    /// passed to `cgs data grant`. The key is never written to disk. To keep the data off the disk as well,
+    /// write it to a tmpfs or to standard output.
+    ///
+    ///   cgs data open hospital/patients patients.tar.age --to /run/patients
+    ///   curl -s "$URL" | cgs data open hospital/patients - --to - | /app/train
+    #[command(verbatim_doc_comment)]
+    Open(encrypt::OpenArgs),
+}
+
+/// Subcommands of `cgs table`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum TableCommand {
+    /// Generate a table description from a CSV or TSV file
+    ///
+    /// The table description tells the query engine which column identifies a person and which values the
+    /// other columns can contain. A text value is listed only if at least 20 people have it. A column's
+    /// range is computed without the 20 people who have the lowest values and the 20 who have the highest.
+    /// Columns that are not in the description are left out when the table is encrypted.
+    ///
+    /// Review and correct the description before you publish it. Once published, it is permanently visible
+    /// to anyone with a copy of the ledger.
+    ///
+    ///   cgs table describe claims.csv > claims.json
+    ///   cgs table describe visits.csv --person patient_id > visits.json
+    ///   cgs table describe claims.csv --data birch/claims --budget "privacy of people" > claims.json
+    #[command(verbatim_doc_comment)]
+    Describe(table::DescribeArgs),
+    /// Publish a table description and grant a contract's clean rooms access to the table
+    ///
+    /// Once the table is published, analyses that you approve can query it. The signed description cannot
+    /// be changed, and is permanently visible to anyone with a copy of the ledger. Pass the key that you
+    /// used to encrypt the table. To update the data later, run `cgs data encrypt --table` and
+    /// `cgs data grant`.
+    ///
+    /// Clean rooms accept the file you most recently encrypted with this description, and later files
+    /// encrypted for this contract with --contract. They reject all other files.
+    ///
+    ///   cgs table publish study claims.json --key data.key
+    #[command(verbatim_doc_comment)]
+    Publish(table::SignArgs),
+}
+
+pub(crate) async fn run_table(verb: TableCommand, context: &Context) -> Result {
+    match verb {
+        TableCommand::Describe(args) => table::describe(args, context).await,
+        TableCommand::Publish(args) => {
+            context
+                .online(async |session| table::sign(args, session, context).await)
+                .await
+        }
+    }
+}
+
+pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
+    match verb {
+        DataCommand::Keygen(args) => generate(&args, context),
+        DataCommand::Encrypt(args) => encrypt::run(args, context).await,
+        DataCommand::Describe(args) => run_table(TableCommand::Describe(args), context).await,
+        DataCommand::Decrypt(args) => encrypt::decrypt(args, context).await,
+        DataCommand::Grant(args) => {
+            context
+                .online(async |session| grant::run(&args, session, context).await)
+                .await
+        }
+        DataCommand::Sign(args) => run_table(TableCommand::Publish(args), context).await,
+        DataCommand::Open(args) => encrypt::open(args, context).await,
+    }
+}
+
+/// Arguments of `cgs data keygen`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct KeygenArgs {
+    /// Path of the new key file, which must not already exist
+    #[arg(value_name = "FILE", default_value = DEFAULT)]
+    file: PathBuf,
+}
+
+/// The option for a key file.
+#[derive(Debug, clap::Args)]
+struct KeyOption {
+    /// Key file created by `cgs data keygen` or `age-keygen`
+    #[arg(long, value_name = "FILE", default_value = DEFAULT)]
+    key: PathBuf,
+}
+
+impl KeyOption {
+    /// Reads the keys of the file.
+    fn read(&self, context: &Context) -> Result<Vec<Identity>> {
+        self.read_with_text(context).map(|(keys, _)| keys)
+    }
+
+    /// Reads the keys of the file, and its text.
+    fn read_with_text(&self, context: &Context) -> Result<(Vec<Identity>, Zeroizing<String>)> {
+        let file = self.key.display();
+        let text = files::text(&self.key).map(Zeroizing::new).map_err(|why| {
+            if self.key.exists() {
+                let is_readable = self.key.is_file() && std::fs::File::open(&self.key).is_ok();
+                return if is_readable {
+                    self.not_a_key("it is binary or too large")
+                } else {
+                    why
+                };
+            }
+            let word = shell_path(&self.key);
+            usage!(
+                "the key file {file} does not exist. Specify your key with --key, or generate one: cgs data keygen \
+                 {word}"
+            )
+        })?;
+        let keys = read_key_file(&text).map_err(|why| self.not_a_key(why))?;
+        let mode = self.key.metadata().map_or(0, |found| found.permissions().mode());
+        if mode & 0o077 != 0 && self.key.is_file() {
+            context.note(format!(
+                "warning: {file} is readable by other users on this machine. To fix this, run: chmod 600 {}",
+                shell_path(&self.key)
+            ));
+        }
+        Ok((keys, text))
+    }
+
+    /// Explains why the file is not a key file. The usual mistake is to pass the encrypted data instead.
+    fn not_a_key(&self, why: impl fmt::Display) -> CliError {
+        let file = self.key.display();
+        let mut start = [0; AGE_START.len()];
+        // Opening a pipe again would block.
+        let is_encrypted = self.key.is_file()
+            && std::fs::File::open(&self.key)
+                .and_then(|mut file| file.read_exact(&mut start))
+                .is_ok()
+            && start == *AGE_START;
+        if is_encrypted {
+            return argument!("--key: expected an age key file, but {file} is an encrypted file");
+        }
+        argument!("--key: expected an age key file, but could not read a key from {file}: {why}")
+    }
+}
+
+fn generate(args: &KeygenArgs, context: &Context) -> Result {
+    let file = &args.file;
+    refuse_existing(file)?;
+    let key = Identity::generate()?;
+    let text = key.to_key_file()?;
+    write_new(file, |output| {
+        output.write_all(text.as_bytes()).map_err(CliError::file(file))
+    })?;
+    let shown = file.display();
+    let recipient = key.recipient().to_string();
+    context.show(&json!({ "file": file, "recipient": recipient }), || {
+        format!(
+            "saved your data key to {shown}. Back it up in a safe place, because the data cannot be decrypted \
+             without it\npublic key (can only encrypt): {recipient}\nnext: cgs data encrypt FILE_OR_FOLDER --key {}",
+            shell_path(file)
+        )
+    })
+}
+
+/// Reads a file until a signal arrives.
+struct Checked<'a> {
+    file: std::fs::File,
+    work: &'a Work,
+}
+
+impl<'a> Checked<'a> {
+    fn new(file: std::fs::File, work: &'a Work) -> Self {
+        Self { file, work }
+    }
+}
+
+impl Read for Checked<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.work
+            .check()
+            .map_err(|_| io::Error::other("the command was interrupted"))?;
+        self.file.read(buffer)
+    }
+}
+
+// Copies of data in pieces, with progress. Errors name the file, and a signal ends the copy.
+
+/// A file, or a standard stream.
+#[derive(Debug, Clone)]
+enum Place {
+    Stream(&'static str),
+    File(PathBuf),
+}
+
+impl Place {
+    /// The place that a path names: `-` is a standard stream.
+    fn of(path: &Path, stream: &'static str) -> Self {
+        if path == Path::new("-") {
+            Self::Stream(stream)
+        } else {
+            Self::File(path.to_owned())
+        }
+    }
+
+    /// Explains why the place cannot be read or written.
+    fn fault(&self) -> impl Fn(io::Error) -> CliError {
+        move |why| match self {
+            // A reader may have enough: that is no error.
+            Self::Stream(_) if why.kind() == io::ErrorKind::BrokenPipe => CliError::Io(why),
+            _ => match why.get_ref().and_then(|inner| inner.downcast_ref::<AgeError>()) {
+                Some(fault) => CliError::NotAsExpected(format!("{self} cannot be decrypted: {fault}")),
+                None => CliError::file(self.to_string())(why),
+            },
+        }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stream(name) => f.write_str(name),
+            Self::File(path) => write!(f, "{}", path.display()),
+        }
+    }
+}
+
+/// Bytes that were copied, of an expected number.
+struct Progress<'a> {
+    work: &'a Work,
+    total: u64,
+    done: u64,
+    line: Line,
+}
+
+impl<'a> Progress<'a> {
+    /// Begins to count. Of a stream, whose length is not known, nothing is shown.
+    fn new(total: Option<u64>, work: &'a Work) -> Self {
+        let total = total.unwrap_or(u64::MAX);
+        Self {
+            work,
+            total,
+            done: 0,
+            line: Line::for_bytes(total),
+        }
+    }
+
+    /// Copies a source to its end, and returns its length.
+    fn copy(
+        &mut self,
+        (source, from): (&mut impl Read, &Place),
+        (target, to): (&mut impl Write, &Place),
+    ) -> Result<u64> {
+        let mut buffer = Zeroizing::new(vec![0; PIECE]);
+        let start = self.done;
+        loop {
+            let read = match source.read(&mut buffer) {
+                Err(why) if why.kind() == io::ErrorKind::Interrupted => continue,
+                read => read.map_err(from.fault())?,
+            };
+            if read == 0 {
+                return Ok(self.done - start);
+            }
+            target
+                .write_all(buffer.get(..read).unwrap_or_default())
+                .map_err(to.fault())?;
+            self.add(read)?;
+        }
+    }
+
+    /// Counts bytes, and shows how far the copy is. Returns an error once the work has to stop.
+    fn add(&mut self, bytes: usize) -> Result {
+        self.work.check()?;
+        self.done += bytes as u64;
+        if self.total < u64::MAX {
+            self.line
+                .show(self.done, format_args!("of {} MB", self.total / 1_000_000));
+        }
+        Ok(())
+    }
+
+    /// Removes the progress line.
+    fn end(self) {
+        self.line.end();
+    }
+}

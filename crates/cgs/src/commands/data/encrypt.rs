@@ -1,0 +1,527 @@
+//! Encrypts files and folders, and decrypts them with the key of a file or one that the service releases.
+
+use std::{
+    fs::File,
+    io::{self, Cursor, IsTerminal, Read, Write},
+    path::{Path, PathBuf},
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use client::ClientError;
+use crypto::{
+    Zeroizing,
+    age::{Decryptor, Encryptor, Identity, Recipient},
+    dataset::DataLabel,
+    shell_path,
+};
+use serde_json::json;
+use tabular::{Converted, PUBLICATION_NOTICE, Table};
+
+use super::{
+    KeyOption, Place, Progress,
+    folder::{self, Folder},
+    record::{KeyRecord, file_time},
+    table::{self, Conversion},
+};
+use crate::{
+    commands::result::ask_sidecar,
+    context::Context,
+    error::{CliError, Result, argument, bail, usage},
+    support::{
+        files, local_api,
+        members::People,
+        new_file::{Work, directory, is_in_memory, refuse_existing},
+    },
+};
+
+/// Length of the beginning that tells a folder from a file, in bytes.
+const START: u64 = 1024;
+
+/// Arguments of `cgs data encrypt`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct EncryptArgs {
+    /// File or directory to encrypt; use `-` to read from standard input
+    #[arg(value_name = "PATH")]
+    source: PathBuf,
+    #[command(flatten)]
+    key: KeyOption,
+    /// Encrypt to this public key (age1...) instead of using a key file; can be repeated. Use this option on machines
+    /// that never need to decrypt the data
+    #[arg(long, value_name = "AGE1...", conflicts_with = "key")]
+    recipient: Vec<Recipient>,
+    /// Output file, which must not already exist; use `-` for standard output [default: next to the input]
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// Validate the file against this description from `cgs table describe`, and name the output after the table
+    #[arg(long, value_name = "FILE", conflicts_with = "follow_links")]
+    table: Option<PathBuf>,
+    /// Bind the table to this contract. The contract's clean rooms accept the file without a new grant, and all other
+    /// clean rooms reject it
+    #[arg(long, value_name = "CONTRACT", requires = "table")]
+    contract: Option<String>,
+    /// Omit values that do not match the description instead of rejecting the file. Also accept a file in which many
+    /// values are out of range or not listed in the description
+    #[arg(long, requires = "table")]
+    leave_out: bool,
+    /// Follow symbolic links and include their targets
+    #[arg(long)]
+    follow_links: bool,
+}
+
+/// Data to encrypt.
+enum Source {
+    File(File),
+    Folder(Folder),
+}
+
+pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
+    let recipients = if args.recipient.is_empty() {
+        args.key.read(context)?.iter().map(Identity::recipient).collect()
+    } else {
+        args.recipient.clone()
+    };
+    let table = args.table.as_deref().map(table::read).transpose()?;
+    let from = Place::of(&args.source, "standard input");
+    let source = match &from {
+        Place::File(path) if path.is_dir() && table.is_some() => {
+            return Err(argument!("--table requires a single file, but {from} is a directory"));
+        }
+        Place::Stream(_) => None,
+        Place::File(path) if path.is_dir() => Some(Source::Folder(Folder::new(path, args.follow_links)?)),
+        Place::File(path) => Some(Source::File(File::open(path).map_err(from.fault())?)),
+    };
+    let to = Place::of(&target(&args, source.as_ref(), table.as_ref())?, "standard output");
+    if let Some(Source::Folder(folder)) = &source {
+        check_outside(folder, &args.key.key, "the key")?;
+        if let Place::File(file) = &to {
+            check_outside(folder, directory(file), "the encrypted file")?;
+        }
+    }
+    let target = to.clone();
+    let mut label = label_of(&to, &args.source, source.as_ref(), table.as_ref());
+    let record = if args.recipient.is_empty() {
+        KeyRecord::of(&args.key.key)
+    } else {
+        KeyRecord::default()
+    };
+    if let Some(table) = &table {
+        bind(&mut label, table, args.contract.as_deref(), &record, context)?;
+    }
+    let label = record.next(label);
+    let marked = label.clone();
+    let leaves_out = args.leave_out;
+    let encrypted = Work::run(move |work| {
+        let recipients = (recipients.as_slice(), &marked);
+        let content = Content {
+            source,
+            from: &from,
+            table: table.as_ref().map(|table| Conversion { table, leaves_out }),
+        };
+        match &target {
+            Place::Stream(_) => encrypt(recipients, content, (io::stdout().lock(), &target), work),
+            // Others may read it: it is encrypted.
+            Place::File(file) => work.write_new(file, 0o666, |output| {
+                encrypt(recipients, content, (output, &target), work)
+            }),
+        }
+    })
+    .await?;
+    if args.recipient.is_empty() {
+        remember(&label, &args.key, context);
+    }
+    if let Encrypted::Table(converted) = &encrypted {
+        table::warn(&converted.warnings, context);
+    }
+    let Place::File(file) = to else { return Ok(()) };
+    let shown = file.display();
+    let (value, size) = match &encrypted {
+        Encrypted::Bytes(size) => (json!({ "size": size }), format!("{size} bytes of data")),
+        Encrypted::Table(converted) => {
+            let size = format!("{}, at {}", table::counted(converted), file_time(label.number));
+            (table::as_json(converted), size)
+        }
+    };
+    let mut value = value;
+    files::extend(&mut value, "", json!({ "file": file }));
+    context.show(&value, || {
+        context.complete(&format!(
+            "encrypted {shown} ({size}). Store it where the clean room can fetch it\n{}",
+            next_step(&args, &file, &label, &record)
+        ))
+    })
+}
+
+/// Adds the description and the contract to the label of a table's file.
+///
+/// The contract is inferred only for the first file of a table that was signed beforehand, and for no other contract. Any other file
+/// could equally be meant for another contract.
+fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &KeyRecord, context: &Context) -> Result {
+    let name = table::name_of(table);
+    let description = table::digest(table);
+    let granted = record.contracts(name);
+    let contract = match (contract, record.awaiting_file(name, &description).as_slice()) {
+        (Some(contract), _) => Some(contract),
+        (None, []) => None,
+        (None, [only]) if granted.len() == 1 => {
+            context.note(format!(
+                "encrypting this file for the contract {only}, where you published {name} without a file"
+            ));
+            Some(*only)
+        }
+        (None, _) => {
+            bail!(
+                "{name} has been granted to several contracts ({}). Use --contract to specify which one this file is \
+                 for",
+                granted.join(", ")
+            );
+        }
+    };
+    label.contract = contract.map(str::to_owned);
+    label.description = Some(description);
+    Ok(())
+}
+
+/// Returns the command with which the owner continues.
+fn next_step(args: &EncryptArgs, file: &Path, label: &DataLabel, record: &KeyRecord) -> String {
+    let key = if args.recipient.is_empty() {
+        format!(" --key {}", shell_path(&args.key.key))
+    } else {
+        String::new()
+    };
+    let Some(description) = args.table.as_deref().map(shell_path) else {
+        return format!("next: cgs data grant CONTRACT NAME{key}");
+    };
+    let name = &label.name;
+    let granted = record.contracts(name);
+    match label.contract.as_deref() {
+        Some(contract) if granted.contains(&contract) => {
+            format!("next, to make clean rooms reject older files: cgs data grant {contract} {name}{key}")
+        }
+        None if granted.len() > 1 => format!(
+            "next, to let a contract's clean rooms read this file: cgs data grant CONTRACT {name} --since \
+             {0}{key}\nor, for a new contract: cgs table publish CONTRACT {description} --since {0}{key}\n--since is \
+             required because {name} is granted to {1}, and this file was encrypted without --contract",
+            shell_path(file),
+            granted.join(", ")
+        ),
+        None if !granted.is_empty() => format!(
+            "next, to let clean rooms read this file: cgs data grant CONTRACT {name}{key}\nor, for a new contract: \
+             cgs table publish CONTRACT {description}{key}"
+        ),
+        contract => format!(
+            "next: cgs table publish {} {description}{key}\n{PUBLICATION_NOTICE}",
+            contract.unwrap_or("CONTRACT")
+        ),
+    }
+}
+
+/// Returns what the encrypted file says of itself: the name of its table, its own name, or that of its source, and the time.
+fn label_of(to: &Place, source_path: &Path, source: Option<&Source>, table: Option<&Table>) -> DataLabel {
+    let name_of = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
+    let name = match (table, to, source) {
+        // Grants name versions of a table by it, wherever its file is stored.
+        (Some(table), ..) => Some(table::name_of(table).to_owned()),
+        (_, Place::File(file), _) => name_of(file),
+        (_, _, Some(Source::Folder(folder))) => Some(format!("{}.tar", folder.name())),
+        (_, _, Some(Source::File(_))) => name_of(source_path),
+        (_, _, None) => None,
+    };
+    let name = name.unwrap_or_default();
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let number = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
+    DataLabel::new(name.strip_suffix(".age").unwrap_or(&name), number)
+}
+
+/// Notes the version beside the key, for the next grant.
+fn remember(label: &DataLabel, key: &KeyOption, context: &Context) {
+    if let Err(why) = KeyRecord::update(&key.key, |record| record.add(label)) {
+        context.remark(&format!(
+            "warning: could not record this version next to the key file, so pass --since FILE when you grant the \
+             data: {why}"
+        ));
+    }
+}
+
+/// Returns the path of the encrypted file, which must be free.
+fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) -> Result<PathBuf> {
+    let to = match (&args.to, source) {
+        (Some(to), _) => to.clone(),
+        (None, Some(Source::File(_))) if table.is_some() => {
+            let name = table.map(table::name_of).unwrap_or_default();
+            args.source.with_file_name(format!("{name}.age"))
+        }
+        (None, None) => PathBuf::from("-"),
+        (None, Some(Source::Folder(folder))) => {
+            // `.` and `..` have no names.
+            let shown = args.source.file_name().map_or(folder.path(), |_| &args.source);
+            shown.with_file_name(format!("{}.tar.age", folder.name()))
+        }
+        (None, Some(Source::File(_))) => {
+            let mut name = args.source.clone().into_os_string();
+            name.push(".age");
+            name.into()
+        }
+    };
+    if to != Path::new("-") {
+        refuse_existing(&to)?;
+    } else if io::stdout().is_terminal() {
+        bail!("refusing to write encrypted data to a terminal. Use --to FILE to write it to a file");
+    }
+    Ok(to)
+}
+
+/// Refuses a path in the folder that is encrypted.
+fn check_outside(folder: &Folder, path: &Path, what: &str) -> Result {
+    let is_inside = path.canonicalize().is_ok_and(|path| path.starts_with(folder.path()));
+    if !is_inside {
+        return Ok(());
+    }
+    let folder = folder.path().display();
+    Err(usage!(
+        "{what} would be included in the encrypted data. Keep it outside {folder}"
+    ))
+}
+
+/// What is encrypted: a source, or standard input, as it is or as a table.
+struct Content<'a> {
+    source: Option<Source>,
+    from: &'a Place,
+    table: Option<Conversion<'a>>,
+}
+
+/// What was encrypted.
+enum Encrypted {
+    Bytes(u64),
+    Table(Converted),
+}
+
+/// Encrypts data, and returns their length.
+fn encrypt(
+    (recipients, label): (&[Recipient], &DataLabel),
+    content: Content<'_>,
+    (output, to): (impl Write, &Place),
+    work: &Work,
+) -> Result<Encrypted> {
+    let mut output =
+        Encryptor::labelled(recipients, &label.to_bytes(), output).map_err(|why| to.fault()(why.into()))?;
+    let Content { source, from, table } = content;
+    let encrypted = match (source, table) {
+        (Some(Source::File(file)), Some(table)) => {
+            Encrypted::Table(table::write(table, Some(file), (from, to), &mut output, work)?)
+        }
+        (_, Some(table)) => Encrypted::Table(table::write(table, None, (from, to), &mut output, work)?),
+        (None, None) => {
+            Encrypted::Bytes(Progress::new(None, work).copy((&mut io::stdin().lock(), from), (&mut output, to))?)
+        }
+        (Some(Source::Folder(folder)), None) => Encrypted::Bytes(folder::pack(&folder, (&mut output, to), work)?),
+        (Some(Source::File(file)), None) => Encrypted::Bytes(whole_file(file, from, (&mut output, to), work)?),
+    };
+    output.finish().map_err(to.fault())?;
+    Ok(encrypted)
+}
+
+fn whole_file(mut file: File, from: &Place, output: (&mut impl Write, &Place), work: &Work) -> Result<u64> {
+    let before = file.metadata().map_err(from.fault())?;
+    if !before.is_file() {
+        // A pipe or a device.
+        return Progress::new(None, work).copy((&mut file, from), output);
+    }
+    let mut progress = Progress::new(Some(before.len()), work);
+    // Not more, since a file that grows faster than it is read has no end.
+    let size = progress.copy((&mut Read::take(&mut file, before.len()), from), output)?;
+    progress.end();
+    folder::check_unchanged(&file, &before, size, from)?;
+    Ok(size)
+}
+
+// Decryption, with the owner's key file or with the key at the service.
+
+/// Arguments of `cgs data decrypt`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DecryptArgs {
+    /// File to decrypt; use `-` to read from standard input
+    file: PathBuf,
+    #[command(flatten)]
+    key: KeyOption,
+    /// Output file or directory, which must not already exist; use `-` for standard output [default: the input name
+    /// without .age]
+    #[arg(long, value_name = "PATH")]
+    to: Option<PathBuf>,
+}
+
+/// Arguments of `cgs data open`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct OpenArgs {
+    /// Data to open, as OWNER/NAME or the ID printed by `cgs data grant`
+    name: String,
+    /// File to decrypt; use `-` to read from standard input
+    file: PathBuf,
+    /// Output file or directory, which must not already exist; use `-` for standard output
+    #[arg(long, value_name = "PATH")]
+    to: PathBuf,
+    /// Address of the sidecar's local API
+    #[arg(long, value_name = "HOST:PORT", default_value = local_api::ADDRESS)]
+    sidecar: String,
+}
+
+pub(super) async fn decrypt(args: DecryptArgs, context: &Context) -> Result {
+    let keys = args.key.read(context)?;
+    let to = match args.to {
+        Some(to) => to,
+        None => usual_name(&args.file)?,
+    };
+    write(keys, &args.file, &to, context).await
+}
+
+pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
+    let OpenArgs {
+        name,
+        file,
+        to,
+        sidecar,
+    } = &args;
+    if to != Path::new("-") {
+        refuse_existing(to)?;
+        if !is_in_memory(directory(to)) {
+            let to = to.display();
+            context.note(format!(
+                "warning: {to} is on a disk that the host may be able to read. Use a tmpfs instead"
+            ));
+        }
+    }
+    let path: Vec<String> = name.splitn(2, '/').map(encoded).collect();
+    let answer = match ask_sidecar(sidecar, &format!("/secrets/{}", path.join("/")), None).await {
+        Ok(answer) => answer,
+        Err(why) => return Err(with_member_names(why, sidecar).await),
+    };
+    let value = Zeroizing::new(answer.text("/value").to_owned());
+    // A stream is read as a file, too.
+    let path = if file == Path::new("-") {
+        Path::new("/dev/stdin")
+    } else {
+        file
+    };
+    let data = ::sidecar::open_granted(&value, path).await?;
+    let from = Place::of(file, "standard input");
+    let to = Place::of(to, "standard output");
+    let length = data.length();
+    let done = Work::run(move |work| written((data, length), &from, &to, work)).await?;
+    show(done, context)
+}
+
+/// Replaces the member IDs in a refusal with names, if the sidecar can list the members.
+async fn with_member_names(mut why: CliError, sidecar: &str) -> CliError {
+    if let CliError::Client(ClientError::Refused { message, .. }) = &mut why
+        && let Ok(listed) = ask_sidecar(sidecar, "/members", None).await
+        && let Some(Ok(members)) = listed.body.get("value").cloned().map(serde_json::from_value)
+    {
+        *message = People::new(members).in_text(message);
+    }
+    why
+}
+
+/// Encodes a segment of a path.
+fn encoded(segment: &str) -> String {
+    let keep = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
+    segment
+        .bytes()
+        .map(|byte| {
+            if keep(byte) {
+                char::from(byte).into()
+            } else {
+                format!("%{byte:02X}")
+            }
+        })
+        .collect()
+}
+
+/// The name of a file without the ends that encryption has added.
+fn usual_name(file: &Path) -> Result<PathBuf> {
+    let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    match name.strip_suffix(".age") {
+        Some(plain) if !plain.is_empty() && plain != ".tar" => Ok(file.with_file_name(plain)),
+        _ => Err(argument!(
+            "cannot derive an output name from {}, which is not of the form NAME.age. Specify one with --to PATH",
+            file.display()
+        )),
+    }
+}
+
+/// Decrypts a file to its target: a folder, a file or standard output.
+async fn write(keys: Vec<Identity>, file: &Path, to: &Path, context: &Context) -> Result {
+    let from = Place::of(file, "standard input");
+    let target = Place::of(to, "standard output");
+    let done = Work::run(move |work| match &from {
+        Place::Stream(_) => decrypted(&keys, io::stdin().lock(), (None, &from), &target, work),
+        Place::File(path) => {
+            let source = File::open(path).map_err(from.fault())?;
+            let length = source
+                .metadata()
+                .ok()
+                .filter(std::fs::Metadata::is_file)
+                .map(|found| found.len());
+            decrypted(&keys, source, (length, &from), &target, work)
+        }
+    })
+    .await?;
+    show(done, context)
+}
+
+/// Says what was written; nothing for standard output.
+fn show(done: Option<(PathBuf, u64)>, context: &Context) -> Result {
+    let Some((to, size)) = done else { return Ok(()) };
+    let kind = if to.is_dir() { "a directory" } else { "a file" };
+    context.show(&json!({ "path": to, "size": size }), || {
+        format!("decrypted to {} ({kind} with {size} bytes of data)", to.display())
+    })
+}
+
+/// Returns the file or folder that was written, with the bytes of its data; `None` for standard output.
+fn decrypted(
+    keys: &[Identity],
+    source: impl Read,
+    (length, from): (Option<u64>, &Place),
+    to: &Place,
+    work: &Work,
+) -> Result<Option<(PathBuf, u64)>> {
+    let content = Decryptor::new(keys, source).map_err(|why| from.fault()(why.into()))?;
+    let total = length.and_then(|length| content.content_length(length));
+    written((content, total), from, to, work)
+}
+
+/// Writes decrypted data, whose length may be known. Returns as [`decrypted`].
+fn written(
+    (mut content, total): (impl Read, Option<u64>),
+    from: &Place,
+    to: &Place,
+    work: &Work,
+) -> Result<Option<(PathBuf, u64)>> {
+    let mut progress = Progress::new(total, work);
+    let Place::File(path) = to else {
+        progress.copy((&mut content, from), (&mut io::stdout().lock(), to))?;
+        return Ok(None);
+    };
+    let mut start = Zeroizing::new(Vec::new());
+    Read::take(&mut content, START)
+        .read_to_end(&mut start)
+        .map_err(from.fault())?;
+    let is_folder = folder::is_packed(&start);
+    let mut content = Cursor::new(&*start).chain(content);
+    // The folder patients became patients.tar.age.
+    let is_archive = path.extension().is_some_and(|end| end == "tar");
+    let path = if is_folder && is_archive {
+        path.with_extension("")
+    } else {
+        path.clone()
+    };
+    refuse_existing(&path)?;
+    let size = if is_folder {
+        work.make_folder(&path, |folder| {
+            folder::unpack((&mut content, from), folder, &mut progress)
+        })?
+    } else {
+        work.write_new(&path, 0o600, |output| progress.copy((&mut content, from), (output, to)))?
+    };
+    progress.end();
+    Ok(Some((path, size)))
+}

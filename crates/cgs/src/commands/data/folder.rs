@@ -1,0 +1,408 @@
+//! Folders as tar archives: regular files and folders, without owners and links.
+
+use std::{
+    ffi::{OsStr, OsString},
+    fs::{self, File, Metadata, OpenOptions},
+    io::{self, Read, Write},
+    os::unix::{
+        ffi::{OsStrExt as _, OsStringExt as _},
+        fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _},
+    },
+    path::{Component, Path, PathBuf},
+    time::{Duration, UNIX_EPOCH},
+};
+
+use rustix::fs::{Access, access};
+use tar::{Archive, EntryType, Header};
+
+use super::{Place, Progress};
+use crate::{
+    error::{CliError, Result, usage},
+    support::new_file::Work,
+};
+
+/// Length of the blocks of an archive, in bytes.
+const BLOCK: usize = 512;
+/// Record before the first entry, by which a folder is told from an archive that was encrypted as a file. Other programs ignore
+/// it.
+const MARK: &[u8] = b"28 comment=cgs data encrypt\n";
+/// Longest path in an archive, in bytes, as in Linux.
+const MAX_PATH: u64 = 4096;
+/// Entries that an error names.
+const MAX_NAMED: usize = 5;
+
+/// A folder whose entries can all be read.
+pub(super) struct Folder {
+    path: PathBuf,
+    follows_links: bool,
+    /// Bytes of all files.
+    size: u64,
+}
+
+impl Folder {
+    /// Looks at all entries, so that faults are known before anything is written.
+    pub(super) fn new(path: &Path, follows_links: bool) -> Result<Self> {
+        let path = path.canonicalize().map_err(CliError::file(path))?;
+        let mut folder = Self {
+            path,
+            follows_links,
+            size: 0,
+        };
+        let mut size = 0;
+        let mut faults = Vec::new();
+        folder.walk(&mut |path, found| {
+            match found {
+                Ok(found) if found.is_file() => size += found.len(),
+                Ok(_) => {}
+                Err(why) => faults.push(format!("{}: {why}", path.display())),
+            }
+            Ok(())
+        })?;
+        if faults.is_empty() {
+            folder.size = size;
+            return Ok(folder);
+        }
+        let more = faults.len().saturating_sub(MAX_NAMED);
+        faults.truncate(MAX_NAMED);
+        if more > 0 {
+            faults.push(format!("and {more} more"));
+        }
+        Err(usage!(
+            "nothing was encrypted, because these entries cannot be archived:\n  {}",
+            faults.join("\n  ")
+        ))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The name of the folder, under which its entries are in the archive.
+    pub(super) fn name(&self) -> String {
+        self.path
+            .file_name()
+            .map_or("data".into(), |name| name.to_string_lossy().into_owned())
+    }
+
+    /// Visits each entry, a folder before its content, or the reason why one cannot be stored.
+    fn walk(&self, visit: &mut Visit) -> Result {
+        let own = fs::metadata(&self.path).map_err(CliError::file(&self.path))?;
+        visit(&self.path, Ok(&own))?;
+        self.enter(&self.path, &mut vec![(own.dev(), own.ino())], visit)
+    }
+
+    fn enter(&self, folder: &Path, above: &mut Vec<(u64, u64)>, visit: &mut Visit) -> Result {
+        let names = fs::read_dir(folder).and_then(|entries| {
+            entries
+                .map(|entry| Ok(entry?.file_name()))
+                .collect::<io::Result<Vec<OsString>>>()
+        });
+        let mut names = match names {
+            Ok(names) => names,
+            Err(why) => return visit(folder, Err(why.to_string())),
+        };
+        names.sort();
+        for name in names {
+            let path = folder.join(name);
+            match self.look_at(&path) {
+                Err(why) => visit(&path, Err(why))?,
+                Ok(found) if found.is_dir() => {
+                    let id = (found.dev(), found.ino());
+                    if above.contains(&id) {
+                        visit(&path, Err("a symbolic link to one of its parent directories".into()))?;
+                        continue;
+                    }
+                    visit(&path, Ok(&found))?;
+                    above.push(id);
+                    self.enter(&path, above, visit)?;
+                    above.pop();
+                }
+                Ok(found) => visit(&path, Ok(&found))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what an entry is, or why it cannot be stored.
+    fn look_at(&self, path: &Path) -> Result<Metadata, String> {
+        let mut found = path.symlink_metadata().map_err(|why| why.to_string())?;
+        if found.is_symlink() {
+            if !self.follows_links {
+                return Err("a symbolic link; use --follow-links to include its target".into());
+            }
+            found = path
+                .metadata()
+                .map_err(|why| format!("a symbolic link whose target cannot be read: {why}"))?;
+        }
+        if !found.is_dir() && !found.is_file() {
+            return Err("a socket, pipe or device; remove it from the directory".into());
+        }
+        access(path, Access::READ_OK).map_err(|why| io::Error::from(why).to_string())?;
+        Ok(found)
+    }
+}
+
+type Visit<'a> = dyn FnMut(&Path, Result<&Metadata, String>) -> Result + 'a;
+
+/// Fails if a file has changed since `before`, or if it was not read completely.
+pub(super) fn check_unchanged(file: &File, before: &Metadata, read: u64, place: &Place) -> Result {
+    let after = file.metadata().map_err(place.fault())?;
+    let is_same =
+        after.len() == before.len() && read == before.len() && after.modified().ok() == before.modified().ok();
+    if is_same {
+        return Ok(());
+    }
+    Err(CliError::Conflict(format!(
+        "{place} changed while it was being read, so nothing was written. Encrypt it again once it is complete"
+    )))
+}
+
+/// Writes a folder as an archive, and returns the bytes of its files.
+pub(super) fn pack(folder: &Folder, (output, to): (&mut impl Write, &Place), work: &Work) -> Result<u64> {
+    let mut progress = Progress::new(Some(folder.size), work);
+    let prefix = folder.name();
+    let mut size = 0;
+    write_extension((output, to), EntryType::XGlobalHeader, "pax_global_header", MARK)?;
+    folder.walk(&mut |path, found| {
+        let from = Place::File(path.to_owned());
+        let found = found.map_err(|why| {
+            CliError::Conflict(format!(
+                "{from} changed during encryption and can no longer be archived: {why}"
+            ))
+        })?;
+        let inner = path.strip_prefix(&folder.path).unwrap_or(path);
+        let mut name = Path::new(&prefix).join(inner).into_os_string().into_vec();
+        while name.last() == Some(&b'/') {
+            name.pop();
+        }
+        let mut header = Header::new_gnu();
+        header.set_mode(found.permissions().mode() & 0o777);
+        header.set_mtime(u64::try_from(found.mtime()).unwrap_or_default());
+        if found.is_dir() {
+            name.push(b'/');
+            header.set_entry_type(EntryType::Directory);
+            return write_header((output, to), header, &name, 0);
+        }
+        let mut file = File::open(path).map_err(from.fault())?;
+        let before = file.metadata().map_err(from.fault())?;
+        header.set_entry_type(EntryType::Regular);
+        write_header((output, to), header, &name, before.len())?;
+        let read = progress.copy((&mut Read::take(&mut file, before.len()), &from), (output, to))?;
+        check_unchanged(&file, &before, read, &from)?;
+        size += read;
+        pad((output, to), read)
+    })?;
+    progress.end();
+    output.write_all(&[0; 2 * BLOCK]).map_err(to.fault())?;
+    Ok(size)
+}
+
+/// Writes the header of an entry, after its name if that is too long for the header.
+fn write_header((output, to): (&mut impl Write, &Place), mut header: Header, name: &[u8], size: u64) -> Result {
+    header.set_size(size);
+    let field = &mut header.as_old_mut().name;
+    if name.len() > field.len() {
+        write_extension(
+            (output, to),
+            EntryType::GNULongName,
+            "././@LongLink",
+            &[name, b"\0"].concat(),
+        )?;
+    }
+    field.iter_mut().zip(name).for_each(|(to, from)| *to = *from);
+    header.set_cksum();
+    output.write_all(header.as_bytes()).map_err(to.fault())
+}
+
+/// Writes an entry that describes others.
+fn write_extension((output, to): (&mut impl Write, &Place), kind: EntryType, name: &str, content: &[u8]) -> Result {
+    let mut header = if kind.is_pax_global_extensions() {
+        Header::new_ustar()
+    } else {
+        Header::new_gnu()
+    };
+    header.set_entry_type(kind);
+    header.set_mode(0o644);
+    write_header((output, to), header, name.as_bytes(), content.len() as u64)?;
+    output.write_all(content).map_err(to.fault())?;
+    pad((output, to), content.len() as u64)
+}
+
+/// Fills the last block of a content.
+fn pad((output, to): (&mut impl Write, &Place), length: u64) -> Result {
+    let rest = usize::try_from(length.next_multiple_of(BLOCK as u64) - length).unwrap_or_default();
+    output
+        .write_all([0; BLOCK].get(..rest).unwrap_or_default())
+        .map_err(to.fault())
+}
+
+/// Whether the beginning of decrypted data, two blocks, is that of a packed folder.
+pub(super) fn is_packed(start: &[u8]) -> bool {
+    start.get(BLOCK..).is_some_and(|record| record.starts_with(MARK))
+}
+
+/// Writes the entries of an archive into a new folder, without the name that they all begin with, and returns the bytes of the
+/// files. Only regular files and folders are accepted, so nothing is written elsewhere.
+pub(super) fn unpack(
+    (archive, from): (&mut impl Read, &Place),
+    folder: &Path,
+    progress: &mut Progress<'_>,
+) -> Result<u64> {
+    let mut archive = Archive::new(archive);
+    let mut long_name = None;
+    let mut size = 0;
+    for entry in archive.entries().map_err(from.fault())?.raw(true) {
+        let mut entry = entry.map_err(from.fault())?;
+        let kind = entry.header().entry_type();
+        if kind.is_pax_global_extensions() {
+            continue;
+        }
+        if kind.is_gnu_longname() {
+            let mut name = Vec::new();
+            Read::take(&mut entry, MAX_PATH + 1)
+                .read_to_end(&mut name)
+                .map_err(from.fault())?;
+            long_name = Some(name);
+            continue;
+        }
+        let name = long_name.take().unwrap_or_else(|| entry.path_bytes().into_owned());
+        let name = name.split(|byte| *byte == 0).next().unwrap_or_default();
+        let path = folder.join(
+            inner_path(name).ok_or_else(|| unexpected(from, name, "its path points outside the output directory"))?,
+        );
+        let mode = entry.header().mode().unwrap_or_default();
+        let modified = entry.header().mtime().unwrap_or_default();
+        if kind.is_dir() {
+            if path != folder {
+                fs::create_dir(&path).map_err(CliError::file(&path))?;
+            }
+        } else if kind.is_file() {
+            let to = Place::File(path.clone());
+            let mode = if mode & 0o100 == 0 { 0o600 } else { 0o700 };
+            let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path);
+            let mut file = file.map_err(to.fault())?;
+            size += progress.copy((&mut entry, from), (&mut file, &to))?;
+            // A time before 1970, or far ahead, is no reason to lose the data.
+            let _ = UNIX_EPOCH
+                .checked_add(Duration::from_secs(modified))
+                .map(|time| file.set_modified(time));
+        } else {
+            return Err(unexpected(from, name, "it is neither a regular file nor a directory"));
+        }
+    }
+    // The end of the source proves that it is complete.
+    io::copy(archive.into_inner(), &mut io::sink()).map_err(from.fault())?;
+    Ok(size)
+}
+
+fn unexpected(from: &Place, name: &[u8], why: &str) -> CliError {
+    let name = String::from_utf8_lossy(name);
+    CliError::NotAsExpected(format!(
+        "{from} contains an entry {name:?} that cannot be extracted, because {why}. Nothing was written"
+    ))
+}
+
+/// Returns the path of an entry without its first component; `None` if it leads out of the folder.
+fn inner_path(name: &[u8]) -> Option<PathBuf> {
+    if name.len() as u64 > MAX_PATH {
+        return None;
+    }
+    let mut components = Path::new(OsStr::from_bytes(name)).components();
+    let is_plain = |component: &Component<'_>| matches!(component, Component::Normal(_));
+    components.next().filter(is_plain)?;
+    let inner = components.as_path();
+    inner
+        .components()
+        .all(|component| is_plain(&component))
+        .then(|| inner.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Unpacks an archive with one entry into `room/data`, and returns the error text.
+    fn unpacked(room: &Path, kind: EntryType, name: &str) -> Result<(), String> {
+        let place = Place::Stream("an archive");
+        let mut archive = Vec::new();
+        write_extension(
+            (&mut archive, &place),
+            EntryType::XGlobalHeader,
+            "pax_global_header",
+            MARK,
+        )
+        .unwrap();
+        assert!(is_packed(&archive));
+        let mut header = Header::new_gnu();
+        header.set_entry_type(kind);
+        header.set_mode(0o4777);
+        header.set_link_name("/etc/hostname").unwrap();
+        write_header((&mut archive, &place), header, name.as_bytes(), 0).unwrap();
+        archive.extend([0; 2 * BLOCK]);
+        let work = Work::default();
+        let fill = |folder: &Path| unpack((&mut &*archive, &place), folder, &mut Progress::new(None, &work));
+        work.make_folder(&room.join("data"), fill)
+            .map(drop)
+            .map_err(|why| why.to_string())
+    }
+
+    #[test]
+    fn entries_are_written_into_the_folder_only() {
+        let scratch = tempfile::tempdir().unwrap();
+        let room = scratch.path().join("room");
+        fs::create_dir(&room).unwrap();
+        let long = format!("patients/{}", "a/".repeat(3000));
+        for (kind, name, says) in [
+            (EntryType::Regular, "patients/../../stray", "points outside"),
+            (EntryType::Regular, "../stray", "points outside"),
+            (EntryType::Regular, "/tmp/stray", "points outside"),
+            (EntryType::Directory, "..", "points outside"),
+            (EntryType::Regular, &long, "points outside"),
+            (
+                EntryType::Symlink,
+                "patients/link",
+                "neither a regular file nor a directory",
+            ),
+            (
+                EntryType::Link,
+                "patients/link",
+                "neither a regular file nor a directory",
+            ),
+            (
+                EntryType::Char,
+                "patients/device",
+                "neither a regular file nor a directory",
+            ),
+            (EntryType::Regular, "patients/missing/file", "No such file"),
+            (EntryType::Regular, "patients", "data"),
+        ] {
+            let said = unpacked(&room, kind, name).unwrap_err();
+            assert!(said.contains(says), "{name:.40}: {said}");
+            assert_eq!(fs::read_dir(&room).unwrap().count(), 0, "{name:.40}");
+        }
+        assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 1);
+        unpacked(&room, EntryType::Regular, "patients/file").unwrap();
+        assert_eq!(
+            room.join("data/file").metadata().unwrap().permissions().mode() & 0o7777,
+            0o700
+        );
+    }
+
+    #[test]
+    fn files_that_change_while_they_are_read_are_noticed() {
+        let scratch = tempfile::tempdir().unwrap();
+        let path = scratch.path().join("growing.csv");
+        fs::write(&path, "row\n").unwrap();
+        let file = File::open(&path).unwrap();
+        let place = Place::File(path.clone());
+        let before = file.metadata().unwrap();
+        check_unchanged(&file, &before, 4, &place).unwrap();
+        assert!(
+            check_unchanged(&file, &before, 3, &place).is_err(),
+            "it was truncated and written again"
+        );
+        fs::write(&path, "row\nrow\n").unwrap();
+        let said = check_unchanged(&file, &before, 4, &place).unwrap_err().to_string();
+        assert!(said.contains("growing.csv changed while it was being read"), "{said}");
+    }
+}

@@ -1,0 +1,398 @@
+//! Grants the key of data to the clean rooms of a contract, for the version that their owner means.
+
+use std::{fs::File, path::PathBuf, sync::Arc};
+
+use client::ContractState;
+use crypto::{
+    Zeroizing,
+    age::{Decryptor, Identity},
+    dataset::{DataGrant, DataLabel, DataVersion, GrantedFiles, TableGrant, TableMismatch},
+};
+use serde_json::{Value, json};
+use tabular::Table;
+
+use super::{
+    KeyOption, Place,
+    record::{DefaultFile, KeyRecord, file_time},
+    table,
+};
+use crate::{
+    commands::secret,
+    context::{Context, Session},
+    error::{CliError, Result, usage},
+    support::new_file::Work,
+};
+
+/// Arguments of `cgs data grant`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct GrantArgs {
+    /// Contract ID
+    contract: String,
+    /// Name that clean rooms use to request the data
+    name: String,
+    #[command(flatten)]
+    key: KeyOption,
+    #[command(flatten)]
+    files: FilesOption,
+    /// Replace an existing key with this name. Clean rooms will no longer be able to decrypt data that needs the old
+    /// key
+    #[arg(long)]
+    replace: bool,
+    /// Whether the grant is part of `cgs table publish`.
+    #[arg(skip)]
+    is_signing: bool,
+}
+
+/// The files that the key opens.
+#[derive(Debug, Default, clap::Args)]
+#[group(multiple = false)]
+struct FilesOption {
+    /// Allow only this encrypted file, so that clean rooms reject all others
+    #[arg(long, value_name = "FILE")]
+    only: Option<PathBuf>,
+    /// Allow this encrypted file and later versions with the same name, and reject all other files. Later versions of a
+    /// table must be encrypted with --contract [default: the newest file encrypted on this machine; if several
+    /// contracts use the table, that file must have been encrypted with --contract]
+    #[arg(long, value_name = "FILE")]
+    since: Option<PathBuf>,
+    /// Allow any file encrypted to this key, even one that someone else created
+    #[arg(long)]
+    any: bool,
+}
+
+/// A grant that is ready to be stored.
+pub(super) struct PreparedGrant {
+    key_file: Zeroizing<String>,
+    files: GrantedFiles,
+    record: KeyRecord,
+}
+
+impl PreparedGrant {
+    /// Returns whether this grant is for a table of which no encrypted file is known.
+    pub(super) fn lacks_file(&self) -> bool {
+        matches!(&self.files, GrantedFiles::Table(table) if table.since == TableGrant::NO_FILE)
+    }
+
+    /// Returns the number of the granted file, if this grant is for a table and has one.
+    pub(super) fn table_file(&self) -> Option<u64> {
+        match &self.files {
+            GrantedFiles::Table(table) if !self.lacks_file() => Some(table.since),
+            _ => None,
+        }
+    }
+}
+
+impl GrantArgs {
+    /// Returns the arguments that grant the file `since`, or else the file that was encrypted last.
+    pub(super) fn for_signing(contract: &str, name: &str, key: KeyOption, since: Option<PathBuf>) -> Self {
+        Self {
+            contract: contract.to_owned(),
+            name: name.to_owned(),
+            key,
+            files: FilesOption {
+                since,
+                ..FilesOption::default()
+            },
+            replace: false,
+            is_signing: true,
+        }
+    }
+
+    /// Determines the granted files without changing anything. `table` is the description, if the data are a table.
+    pub(super) async fn prepare(&self, table: Option<&Table>, context: &Context) -> Result<PreparedGrant> {
+        let (keys, key_file) = self.key.read_with_text(context)?;
+        let record = KeyRecord::of(&self.key.key);
+        let table = table.map(|table| TableGrant {
+            name: self.name.clone(),
+            since: TableGrant::NO_FILE,
+            contract: self.contract.clone(),
+            description: table::digest(table),
+        });
+        let files = self.files.read(keys, self, table, &record).await?;
+        Ok(PreparedGrant {
+            key_file,
+            files,
+            record,
+        })
+    }
+
+    /// Stores the key for clean rooms, and returns its id.
+    pub(super) async fn store(&self, grant: &PreparedGrant, session: &Session) -> Result<String> {
+        let Self { contract, name, .. } = self;
+        let PreparedGrant {
+            key_file,
+            files,
+            record,
+        } = grant;
+        session.contract(contract).await?;
+        let id = store(self, key_file, files, record, session).await?;
+        // Without the record, the next grant needs --since or --replace.
+        let _ = KeyRecord::update(&self.key.key, |record| record.set_granted(contract, name, files));
+        Ok(id)
+    }
+}
+
+pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) -> Result {
+    let GrantArgs { contract, name, .. } = args;
+    let table = table::signed(contract, name, session).await?;
+    let grant = args.prepare(table.as_ref(), context).await?;
+    if grant.lacks_file() {
+        return Err(usage!(
+            "no file of the table {name} has been encrypted on this machine with the description published in \
+             {contract}. Encrypt one with --table, or specify an encrypted file with --since FILE"
+        ));
+    }
+    let missing = missing_steps(contract, session).await?;
+    let id = args.store(&grant, session).await?;
+    let record = &grant.record;
+    if matches!(grant.files, GrantedFiles::Any) && !args.files.any {
+        context.note(unknown_name_warning(name, record));
+    }
+    let other = record.contracts(name).into_iter().find(|other| other != contract);
+    if let (Some(other), GrantedFiles::Since { .. }) = (other, &grant.files) {
+        context.note(format!(
+            "warning: {other} uses the same key for {name:?}, so the storage provider could swap the two contracts' \
+             files. If they must read different data, use a separate key for each contract, or pass --only FILE"
+        ));
+    }
+    let newer = record
+        .newest(name)
+        .filter(|newest| grant.table_file().is_some_and(|file| file < newest.number));
+    if let Some(newer) = newer {
+        context.note(format!(
+            "warning: the granted file is not the newest version of {name}, which was encrypted at {}. If the newest \
+             version is meant for {contract}, check the --contract and --table options that you encrypted it with",
+            file_time(newer.number)
+        ));
+    }
+    let file = args.key.key.display();
+    let described = described(&grant.files);
+    let value = json!({ "secretId": id, "contractId": contract, "name": name, "files": described.0 });
+    context.show(&value, || {
+        let result = if missing.is_empty() {
+            format!("clean rooms that meet the attestation policy of {contract} can now decrypt data with {file}")
+        } else {
+            format!("stored {file} for {contract}, but clean rooms cannot use it yet:{missing}")
+        };
+        context.complete(&format!(
+            "{result}\nallowed files: {}\n\
+             Keep {file}, because the service never returns it to any member, including you. The host of a node \
+             without a TEE can read it (check the nodes with `cgs service verify`)\n\
+             in the clean room, run: cgs data open {id} ENCRYPTED_FILE --to FOLDER",
+            described.1
+        ))
+    })
+}
+
+/// Warns about a name that matches no encrypted file, which is often a typo.
+fn unknown_name_warning(name: &str, record: &KeyRecord) -> String {
+    const MAX_LISTED: usize = 10;
+    let warning = format!(
+        "warning: no file named {name:?} has been encrypted with this key on this machine, so the grant allows any \
+         file encrypted with the key"
+    );
+    let names = record.names();
+    if names.is_empty() {
+        return warning;
+    }
+    let listed: Vec<String> = names.iter().take(MAX_LISTED).map(|name| format!("{name:?}")).collect();
+    let more = if names.len() > MAX_LISTED { ", …" } else { "" };
+    format!(
+        "{warning}. Files encrypted on this machine: {}{more}",
+        listed.join(", ")
+    )
+}
+
+/// Lists what must still happen before a clean room of the contract can receive a key, one step per line.
+async fn missing_steps(contract: &str, session: &Session) -> Result<String> {
+    let mut steps = match session.contract(contract).await?.state {
+        ContractState::Draft => {
+            format!("\n  the contract is still a draft. To propose it, run: cgs contract propose {contract}")
+        }
+        ContractState::Proposed => {
+            format!("\n  the contract is still open for voting. To review it, run: cgs contract show {contract}")
+        }
+        ContractState::Accepted => String::new(),
+    };
+    if session.policy(contract).await?.claims.is_empty() {
+        steps += &format!(
+            "\n  the contract has no attestation policy. To propose one, run: cgs policy propose {contract} \
+             --host-data HEX"
+        );
+    }
+    Ok(steps)
+}
+
+/// Describes the granted files, for programs and for people.
+fn described(files: &GrantedFiles) -> (Value, String) {
+    match files {
+        GrantedFiles::Only(version) => {
+            let root = hex::encode(version.root());
+            let text = format!("only version {root}. To grant a new version, use --only FILE --replace");
+            (json!({ "only": root }), text)
+        }
+        GrantedFiles::Since { first, .. } => {
+            let text = format!(
+                "the version of {:?} that you encrypted most recently, and later versions",
+                first.name
+            );
+            (json!({ "name": first.name, "since": first.number }), text)
+        }
+        GrantedFiles::Table(TableGrant {
+            name,
+            since,
+            contract,
+            description,
+        }) => {
+            let text = format!(
+                "the version of the table {name:?} encrypted at {}, and later versions encrypted with --contract \
+                 {contract}",
+                file_time(*since)
+            );
+            (
+                json!({ "name": name, "since": since, "contract": contract, "description": description }),
+                text,
+            )
+        }
+        _ => {
+            let text = "any file encrypted with this key. The storage provider could swap one file for another; use \
+                --since FILE to prevent this";
+            (json!("any"), text.to_owned())
+        }
+    }
+}
+
+impl FilesOption {
+    async fn read(
+        &self,
+        keys: Vec<Identity>,
+        args: &GrantArgs,
+        table: Option<TableGrant>,
+        record: &KeyRecord,
+    ) -> Result<GrantedFiles> {
+        let name = args.name.clone();
+        if let Some(path) = self.only.clone().or_else(|| self.since.clone()) {
+            let is_only = self.only.is_some();
+            return Work::run(move |work| read_file(&keys, &path, is_only.then_some(work), &name, table)).await;
+        }
+        if self.any {
+            return Ok(GrantedFiles::Any);
+        }
+        if let Some(table) = table {
+            return default_table_file(table, record, args.is_signing).map(GrantedFiles::Table);
+        }
+        let Some(newest) = record.newest(&name) else {
+            return Ok(GrantedFiles::Any);
+        };
+        // Another grant does not weaken what its owner has asked for.
+        let is_asked = matches!(
+            record.granted(&args.contract, &name),
+            Some(GrantedFiles::Since { is_asked: true, .. })
+        );
+        let number = newest.number;
+        Ok(GrantedFiles::Since {
+            first: DataLabel::new(name, number),
+            is_asked,
+        })
+    }
+}
+
+/// Completes the grant for a table with the file that was encrypted for it last, if there is one.
+fn default_table_file(table: TableGrant, record: &KeyRecord, is_signing: bool) -> Result<TableGrant> {
+    let TableGrant { name, contract, .. } = &table;
+    match record.default_file(contract, name, &table.description, is_signing) {
+        DefaultFile::Number(since) => Ok(TableGrant { since, ..table }),
+        DefaultFile::Unknown => Ok(table),
+        DefaultFile::SharedWith(other) => Err(usage!(
+            "the newest version of {name} was encrypted without --contract, so it could be meant for either \
+             {contract} or {other}. Use --since FILE to specify which file {contract} should read, or encrypt a new \
+             version with --contract {contract}"
+        )),
+        DefaultFile::GrantedTo(other) => Err(usage!(
+            "the newest version of {name} is already granted to the contract {other}. Use --since FILE to specify \
+             which file {contract} should read (it can be the same file), or encrypt a new version with --contract \
+             {contract}"
+        )),
+    }
+}
+
+/// Refuses a file that was encrypted as another table or for another contract.
+fn check_table_file(table: &TableGrant, label: &DataLabel, place: &Place) -> Result {
+    let TableGrant { name, contract, .. } = table;
+    let found = match table.check(label) {
+        Err(TableMismatch::Name) if label.description.is_some() => format!("as the table {:?}", label.name),
+        Err(TableMismatch::Description) => "with a different description".to_owned(),
+        Err(TableMismatch::Contract) => "for a different contract".to_owned(),
+        _ => return Ok(()),
+    };
+    Err(usage!(
+        "{place} was encrypted {found}. Encrypt it again with the description of {name} and --contract {contract}"
+    ))
+}
+
+/// Reads the version of a file, which the key must open: its digests, or else its label.
+fn read_file(
+    keys: &[Identity],
+    path: &std::path::Path,
+    whole: Option<&Work>,
+    name: &str,
+    table: Option<TableGrant>,
+) -> Result<GrantedFiles> {
+    let place = Place::of(path, "standard input");
+    let open = || File::open(path).map_err(place.fault());
+    let opened = Decryptor::new(keys, open()?).map_err(|why| place.fault()(why.into()))?;
+    let label = opened.label().and_then(DataLabel::from_bytes);
+    if let Some((table, label)) = table.as_ref().zip(label.as_ref()) {
+        check_table_file(table, label, &place)?;
+    }
+    if let Some(work) = whole {
+        let length = path.metadata().map_err(place.fault())?.len();
+        let version = DataVersion::of(super::Checked::new(open()?, work), length).map_err(place.fault())?;
+        work.check()?;
+        return Ok(GrantedFiles::Only(Arc::new(version)));
+    }
+    let label = label.ok_or_else(|| {
+        usage!(
+            "{place} has no version label, because it was encrypted by another tool or an older version of cgs. \
+             Encrypt it again, or use --only to grant just this file"
+        )
+    })?;
+    let name = if label.is_of(name) { name } else { &label.name };
+    if let Some(table) = table {
+        return Ok(GrantedFiles::Table(TableGrant {
+            name: name.to_owned(),
+            since: label.number,
+            ..table
+        }));
+    }
+    Ok(GrantedFiles::Since {
+        first: DataLabel::new(name, label.number),
+        is_asked: true,
+    })
+}
+
+/// Stores the key with its files. A grant of the same key is replaced; that of another one only if the caller wants it.
+async fn store(
+    args: &GrantArgs,
+    key_file: &Zeroizing<String>,
+    files: &GrantedFiles,
+    record: &KeyRecord,
+    session: &Session,
+) -> Result<String> {
+    let GrantArgs { contract, name, .. } = args;
+    let text = DataGrant::write(key_file, files);
+    let refused = match secret::store(contract, name, &text, args.replace, session).await {
+        Err(why @ CliError::Conflict(_)) => why,
+        settled => return settled,
+    };
+    // The service shows no value, but it says whether one is the present value: a grant of this key for other files.
+    for earlier in record.granted(contract, name).into_iter().chain([GrantedFiles::Any]) {
+        let earlier = DataGrant::write(key_file, &earlier);
+        match secret::store(contract, name, &earlier, false, session).await {
+            Err(CliError::Conflict(_)) => {}
+            Err(why) => return Err(why),
+            Ok(_) => return secret::store(contract, name, &text, true, session).await,
+        }
+    }
+    Err(refused)
+}

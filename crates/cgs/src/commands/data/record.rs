@@ -1,0 +1,403 @@
+//! What was encrypted with a key, and granted: a small file beside the key, so that `cgs data grant` can name the version by itself.
+//!
+//! It has no secret. Without it, the owner must specify the file of a table, and a grant for other data names no version.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    path::{Path, PathBuf},
+};
+
+use crypto::dataset::{DataLabel, GrantedFiles, TableGrant};
+use serde::{Deserialize, Serialize};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use crate::{
+    error::{CliError, Result},
+    support::new_file,
+};
+
+/// Most names that are kept. The one that was encrypted first is forgotten.
+const MAX_NAMES: usize = 10_000;
+
+/// The versions that the owner of a key knows.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct KeyRecord {
+    /// The newest version by the name of its file, without the end `.age`.
+    #[serde(default)]
+    encrypted: BTreeMap<String, u64>,
+    /// What was granted last, by contract and name.
+    #[serde(default)]
+    granted: BTreeMap<String, GrantedSince>,
+    /// The newest file for each combination of table name, description and contract, the newest last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    tables: Vec<TableFile>,
+}
+
+/// The label of a table's file.
+#[derive(Debug, Serialize, Deserialize)]
+struct TableFile {
+    name: String,
+    number: u64,
+    description: String,
+    contract: Option<String>,
+}
+
+/// The file that a grant for a table means, if the owner specifies none.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum DefaultFile {
+    /// The file with this number.
+    Number(u64),
+    /// The newest file was granted to this other contract, so it may not be meant for the present one.
+    GrantedTo(String),
+    /// The newest file specifies no contract, and could equally be meant for this other contract, which also has the table.
+    SharedWith(String),
+    /// This record has no file that suits the table.
+    Unknown,
+}
+
+/// A grant that can be written again from this record.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct GrantedSince {
+    name: String,
+    since: u64,
+    is_asked: bool,
+    /// For a table: the digest of its description.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    description: Option<String>,
+}
+
+impl KeyRecord {
+    /// Reads the record of a key; an empty one if there is none.
+    pub(super) fn of(key: &Path) -> Self {
+        let text = std::fs::read_to_string(file_of(key)).unwrap_or_default();
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    /// Changes the record of a key. Of a key that is no file, such as a pipe, nothing is kept.
+    pub(super) fn update(key: &Path, change: impl FnOnce(&mut Self)) -> Result {
+        if !key.is_file() {
+            return Ok(());
+        }
+        // Other commands wait until this one is done. Some network file systems know no locks.
+        let opened = File::open(key).map_err(CliError::file(key))?;
+        let _ = opened.lock();
+        let mut record = Self::of(key);
+        change(&mut record);
+        let text = serde_json::to_string_pretty(&record).map_err(std::io::Error::from)?;
+        new_file::replace(&file_of(key), text.as_bytes())
+    }
+
+    /// Notes a version that was encrypted.
+    pub(super) fn add(&mut self, label: &DataLabel) {
+        let newest = self.encrypted.entry(label.name.clone()).or_default();
+        *newest = label.number.max(*newest);
+        if self.encrypted.len() > MAX_NAMES {
+            let oldest = self.encrypted.iter().min_by_key(|(_, number)| **number);
+            let oldest = oldest.map(|(name, _)| name.clone());
+            oldest.and_then(|oldest| self.encrypted.remove(&oldest));
+        }
+        let Some(description) = label.description.clone() else {
+            return;
+        };
+        self.tables.retain(|file| {
+            (&file.name, &file.description, &file.contract) != (&label.name, &description, &label.contract)
+        });
+        self.tables.push(TableFile {
+            name: label.name.clone(),
+            number: label.number,
+            description,
+            contract: label.contract.clone(),
+        });
+        if self.tables.len() > MAX_NAMES {
+            self.tables.remove(0);
+        }
+    }
+
+    /// Returns the names of the files that were encrypted, the newest first.
+    pub(super) fn names(&self) -> Vec<&str> {
+        let mut files: Vec<_> = self.encrypted.iter().collect();
+        files.sort_by_key(|(_, number)| std::cmp::Reverse(**number));
+        files.into_iter().map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// Returns the newest version of data with a name.
+    pub(super) fn newest(&self, name: &str) -> Option<DataLabel> {
+        let labels = self
+            .encrypted
+            .iter()
+            .map(|(name, number)| DataLabel::new(name, *number));
+        labels
+            .filter(|label| label.is_of(name))
+            .max_by_key(|label| label.number)
+    }
+
+    /// Returns the label of the next version: its number is higher than those so far, also if the clock was set back.
+    pub(super) fn next(&self, label: DataLabel) -> DataLabel {
+        let after = self
+            .newest(&label.name)
+            .map_or(0, |newest| newest.number.saturating_add(1));
+        DataLabel {
+            number: label.number.max(after),
+            ..label
+        }
+    }
+
+    /// Returns the file that the owner means by granting a table to a contract. It is never older than the file granted before.
+    ///
+    /// If another contract also has the table, a new file without a contract is the default only for the first signature.
+    pub(super) fn default_file(&self, contract: &str, name: &str, description: &str, is_signing: bool) -> DefaultFile {
+        let named = || self.tables.iter().filter(|file| file.name == name);
+        // A file that was encrypted without --table, or by an earlier version, has no entry among the tables.
+        let plain = self.newest(name).map(|label| label.number);
+        let plain = plain.filter(|number| named().all(|file| file.number < *number));
+        let described = || named().filter(|file| file.description == description);
+        let newest = described().max_by_key(|file| file.number);
+        let unbound = plain.or(newest.filter(|file| file.contract.is_none()).map(|file| file.number));
+        let bound = described().find(|file| file.contract.as_deref() == Some(contract));
+        let granted = self.granted.get(&id(contract, name));
+        let number = unbound.or(bound.map(|file| file.number));
+        let number = number.filter(|number| granted.is_none_or(|granted| granted.since <= *number));
+        let is_described = |granted: &&GrantedSince| granted.description.as_deref() == Some(description);
+        let present = granted.filter(is_described).map(|granted| granted.since);
+        let present = present.filter(|since| *since != TableGrant::NO_FILE);
+        let Some(number) = number.or(present) else {
+            return DefaultFile::Unknown;
+        };
+        if present == Some(number) {
+            return DefaultFile::Number(number);
+        }
+        let others = || self.grants_of(name).filter(|(other, _)| *other != contract);
+        if let Some((other, _)) = others().find(|(_, granted)| granted.since == number) {
+            return DefaultFile::GrantedTo(other.to_owned());
+        }
+        let is_refresh = granted.map_or(!is_signing, |granted| granted.since != number);
+        match others().next() {
+            Some((other, _)) if is_refresh && unbound == Some(number) => DefaultFile::SharedWith(other.to_owned()),
+            _ => DefaultFile::Number(number),
+        }
+    }
+
+    /// Returns the contracts for which a table was signed without a file, and for which none has been encrypted since.
+    pub(super) fn awaiting_file(&self, name: &str, description: &str) -> Vec<&str> {
+        let has_file = |contract: &str| {
+            let mut files = self.tables.iter();
+            files.any(|file| {
+                file.name == name && file.description == description && file.contract.as_deref() == Some(contract)
+            })
+        };
+        let awaiting = self.grants_of(name).filter(|(contract, granted)| {
+            granted.since == TableGrant::NO_FILE
+                && granted.description.as_deref() == Some(description)
+                && !has_file(contract)
+        });
+        awaiting.map(|(contract, _)| contract).collect()
+    }
+
+    /// Returns the contracts to which data of this name were granted.
+    pub(super) fn contracts(&self, name: &str) -> Vec<&str> {
+        self.grants_of(name).map(|(contract, _)| contract).collect()
+    }
+
+    fn grants_of(&self, name: &str) -> impl Iterator<Item = (&str, &GrantedSince)> {
+        let end = id("", name);
+        let grants = self.granted.iter();
+        grants.filter_map(move |(id, granted)| Some((id.strip_suffix(end.as_str())?, granted)))
+    }
+
+    /// Returns what was granted last under a name.
+    pub(super) fn granted(&self, contract: &str, name: &str) -> Option<GrantedFiles> {
+        let granted = self.granted.get(&id(contract, name))?;
+        Some(match &granted.description {
+            Some(description) => GrantedFiles::Table(TableGrant {
+                name: granted.name.clone(),
+                since: granted.since,
+                contract: contract.to_owned(),
+                description: description.clone(),
+            }),
+            None => GrantedFiles::Since {
+                first: DataLabel::new(&granted.name, granted.since),
+                is_asked: granted.is_asked,
+            },
+        })
+    }
+
+    /// Notes a grant.
+    pub(super) fn set_granted(&mut self, contract: &str, name: &str, files: &GrantedFiles) {
+        let id = id(contract, name);
+        match files {
+            GrantedFiles::Since { first, is_asked } => {
+                let granted = GrantedSince {
+                    name: first.name.clone(),
+                    since: first.number,
+                    is_asked: *is_asked,
+                    description: None,
+                };
+                self.granted.insert(id, granted);
+            }
+            GrantedFiles::Table(table) => {
+                let granted = GrantedSince {
+                    name: table.name.clone(),
+                    since: table.since,
+                    is_asked: true,
+                    description: Some(table.description.clone()),
+                };
+                self.granted.insert(id, granted);
+            }
+            _ => {
+                self.granted.remove(&id);
+            }
+        }
+    }
+}
+
+/// Formats the number in a file's label as the time of its encryption, in UTC.
+pub(super) fn file_time(number: u64) -> String {
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(number) * 1_000_000).ok();
+    time.and_then(|time| time.format(&Rfc3339).ok())
+        .unwrap_or_else(|| number.to_string())
+}
+
+fn id(contract: &str, name: &str) -> String {
+    format!("{contract}/{name}")
+}
+
+/// Returns the path of the record: `data.key.versions` beside `data.key`.
+fn file_of(key: &Path) -> PathBuf {
+    let mut name = key.as_os_str().to_owned();
+    name.push(".versions");
+    name.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn encrypt(record: &mut KeyRecord, number: u64, description: &str, contract: Option<&str>) {
+        record.add(&DataLabel {
+            description: Some(description.to_owned()),
+            contract: contract.map(str::to_owned),
+            ..DataLabel::new("patients", number)
+        });
+    }
+
+    fn grant(record: &mut KeyRecord, contract: &str, since: u64) {
+        let files = GrantedFiles::Table(TableGrant {
+            name: "patients".into(),
+            since,
+            contract: contract.into(),
+            description: "d1".into(),
+        });
+        record.set_granted(contract, "patients", &files);
+        assert_eq!(record.granted(contract, "patients"), Some(files));
+    }
+
+    #[test]
+    fn default_file_is_never_one_of_another_contract_or_description() {
+        use DefaultFile::{GrantedTo, Number, Unknown};
+        let default = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1", true);
+        let mut record = KeyRecord::default();
+        encrypt(&mut record, 1, "d2", None);
+        assert_eq!(default(&record, "study"), Unknown);
+        encrypt(&mut record, 2, "d1", None);
+        assert_eq!(default(&record, "study"), Number(2));
+        grant(&mut record, "study", 2);
+        assert_eq!(default(&record, "other"), GrantedTo("study".into()));
+        encrypt(&mut record, 3, "d1", Some("study"));
+        assert_eq!(
+            (default(&record, "study"), default(&record, "other")),
+            (Number(3), Unknown)
+        );
+        // Another machine has encrypted a later file.
+        grant(&mut record, "study", 9);
+        assert_eq!(default(&record, "study"), Number(9));
+    }
+
+    #[test]
+    fn refresh_never_defaults_to_a_file_without_a_contract_if_two_contracts_have_the_table() {
+        use DefaultFile::{Number, SharedWith};
+        let signing = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1", true);
+        let granting = |record: &KeyRecord, contract| record.default_file(contract, "patients", "d1", false);
+        let mut record = KeyRecord::default();
+        grant(&mut record, "study", 1);
+        encrypt(&mut record, 2, "d1", None);
+        assert_eq!(
+            (granting(&record, "study"), signing(&record, "other")),
+            (Number(2), Number(2))
+        );
+        // The table of `other` was signed on another machine.
+        assert_eq!(granting(&record, "other"), SharedWith("study".into()));
+        grant(&mut record, "other", 2);
+        assert_eq!(granting(&record, "other"), Number(2));
+        encrypt(&mut record, 3, "d1", None);
+        assert_eq!(granting(&record, "study"), SharedWith("other".into()));
+        assert_eq!(signing(&record, "study"), SharedWith("other".into()));
+        assert_eq!(granting(&record, "other"), SharedWith("study".into()));
+        encrypt(&mut record, 4, "d1", Some("study"));
+        encrypt(&mut record, 5, "d1", Some("other"));
+        assert_eq!(
+            (granting(&record, "study"), granting(&record, "other")),
+            (Number(4), Number(5))
+        );
+        record.add(&DataLabel::new("patients", 6));
+        assert_eq!(granting(&record, "study"), SharedWith("other".into()));
+    }
+
+    #[test]
+    fn file_time_is_utc_with_milliseconds() {
+        assert_eq!(file_time(1_760_000_000_123), "2025-10-09T08:53:20.123Z");
+    }
+
+    #[test]
+    fn record_of_an_earlier_version_provides_the_default_file() {
+        let text = r#"{"encrypted": {"patients": 7}, "granted": {"study/patients": {"name": "patients", "since": 7, "is_asked": false}}}"#;
+        let record: KeyRecord = serde_json::from_str(text).unwrap();
+        assert_eq!(
+            record.default_file("study", "patients", "d1", false),
+            DefaultFile::Number(7)
+        );
+    }
+
+    #[test]
+    fn table_that_was_signed_first_awaits_one_file() {
+        let mut record = KeyRecord::default();
+        grant(&mut record, "study", TableGrant::NO_FILE);
+        assert_eq!(record.awaiting_file("patients", "d1"), ["study"]);
+        assert!(record.awaiting_file("patients", "d2").is_empty());
+        encrypt(&mut record, 1, "d1", Some("study"));
+        assert!(record.awaiting_file("patients", "d1").is_empty());
+    }
+
+    #[test]
+    fn the_newest_version_of_a_name_is_found_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let key = folder.path().join("data.key");
+        std::fs::write(&key, "").unwrap();
+        assert!(KeyRecord::of(&key).newest("adults").is_none());
+        let versions = [
+            ("adults.csv", 5),
+            ("adults.csv", 7),
+            ("adults.parquet", 6),
+            ("children", 9),
+        ];
+        std::thread::scope(|threads| {
+            for (name, number) in versions {
+                let key = &key;
+                threads
+                    .spawn(move || KeyRecord::update(key, |record| record.add(&DataLabel::new(name, number))).unwrap());
+            }
+        });
+        let files = GrantedFiles::Since {
+            first: DataLabel::new("adults", 7),
+            is_asked: true,
+        };
+        KeyRecord::update(&key, |record| record.set_granted("trial", "adults", &files)).unwrap();
+        let mut record = KeyRecord::of(&key);
+        assert_eq!(record.newest("adults"), Some(DataLabel::new("adults.csv", 7)));
+        assert_eq!(record.granted("trial", "adults"), Some(files));
+        let next = |number: u64| record.next(DataLabel::new("adults.csv", number)).number;
+        assert_eq!((next(4), next(99)), (8, 99));
+        record.set_granted("trial", "adults", &GrantedFiles::Any);
+        assert_eq!(record.granted("trial", "adults"), None);
+    }
+}

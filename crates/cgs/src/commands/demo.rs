@@ -1,0 +1,239 @@
+//! `cgs demo`: the complete workflow on a real node over TLS.
+
+mod clean_room;
+mod cluster;
+mod contract;
+mod environment;
+mod machine;
+mod parties;
+mod scenario;
+mod training;
+
+use std::{
+    io::IsTerminal,
+    time::{Duration, Instant},
+};
+
+use crypto::shell_path;
+use serde_json::json;
+
+use crate::{
+    commands::{agent::directory_of, ui::address_soon},
+    context::Context,
+    error::{CliError, Result},
+    output::Printer,
+    signals::stop_requested,
+    support::local_service::{Process, utf8},
+};
+use environment::Environment;
+use parties::{ADA, BIRCH, HELIO};
+
+/// Pause after each line at a terminal.
+const PAUSE: Duration = Duration::from_millis(90);
+
+const WIDTH: usize = 17;
+
+/// The end of a demonstration that leaves nothing running.
+const TRY_NEXT: &str = "\
+What to try next:
+  cgs demo --keep      Keep the service running and explore it in the web UI
+  cgs demo --verbose   Show every step of this demo
+  cgs dev              Run your own workload in a simulated clean room
+  cgs dev --answers    Run a query with differential privacy";
+
+/// Run a demo in which three organisations agree on a contract and execute it
+///
+/// Starts a local service with three members, who draft a contract and vote to accept it. A clean room
+/// then attests, receives the keys to the encrypted data and trains a model. Two members must approve
+/// the result before it is released. When one member withdraws consent, the next key request is
+/// refused. Finally, the ledger is verified offline.
+///
+/// The demo runs without a TEE and takes a few seconds. It removes its files afterwards, unless you
+/// pass --dir or --keep.
+///
+///   cgs demo
+///   cgs demo --verbose       # show every step
+///   cgs demo --machine tdx   # simulate a clean room on Intel TDX with a GPU
+///   cgs demo --nodes 3       # run three nodes and kill one during a vote
+///   cgs demo --keep          # leave the service running, with a web UI for each party
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct DemoArgs {
+    /// Keep all files in this directory, which must be empty or not yet exist
+    #[arg(long, value_name = "DIR")]
+    dir: Option<std::path::PathBuf>,
+    /// Leave the node running and serve a web UI for each party
+    #[arg(long)]
+    keep: bool,
+    /// Number of nodes to run; with 3 nodes, one is killed during the vote
+    #[arg(long, value_name = "NUMBER", default_value = "1", value_parser = ["1", "3"])]
+    nodes: String,
+    /// Type of machine that the clean room attests as
+    #[arg(long, value_enum, default_value_t = machine::Kind::Snp, conflicts_with = "keep")]
+    machine: machine::Kind,
+    /// Do not pause between steps
+    #[arg(long)]
+    fast: bool,
+    #[command(flatten)]
+    node: machine::NodeArgs,
+}
+
+pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
+    if let Some(file) = &args.node.node {
+        return machine::run_node(file, &args.node);
+    }
+    let timeline = Timeline::start(context, args.fast);
+    let mut environment = Environment::set_up(args.dir.as_deref(), args.keep, args.machine)?;
+    let played = tokio::select! {
+        played = scenario::play(&mut environment, timeline, args.nodes != "1") => played,
+        stopped = stop_requested() => stopped.map_err(CliError::from).and(Err(CliError::Interrupted)),
+    };
+    if played.is_err() || !args.keep {
+        environment.stop().await;
+    }
+    played.map_err(|error| environment.explain(error))?;
+    timeline.end()?;
+    if args.keep {
+        let node = environment.leave_running();
+        timeline.pages(&open_pages(&environment, node).await?)?;
+        return timeline.say(next_steps(&environment, node)?);
+    }
+    if environment.keeps_files() {
+        timeline.say(format!(
+            "The demo's files are in {}.\n",
+            environment.directory().display()
+        ))?;
+    }
+    timeline.say(TRY_NEXT)
+}
+
+/// The commands that the reader can try at the running node.
+fn next_steps(environment: &Environment, node: u32) -> Result<String> {
+    let program = std::env::current_exe().unwrap_or_else(|_| "cgs".into());
+    let text = format!(
+        include_str!("demo/next.txt"),
+        url = environment.node()?.url(),
+        pid = node,
+        directory = shell_path(environment.directory()),
+        cgs = shell_path(&program),
+        contract = contract::CONTRACT,
+    );
+    Ok(text.trim_end().to_owned())
+}
+
+/// Serves a page for each party until the node ends, and returns the names with the addresses. A page that does not open is
+/// left out: `cgs ui` says why.
+async fn open_pages(environment: &Environment, node: u32) -> Result<Vec<(&'static str, String)>> {
+    let node = node.to_string();
+    let profiles = utf8(environment.profiles.directory())?;
+    let mut waiting = Vec::new();
+    for party in [HELIO, ADA, BIRCH] {
+        let mut arguments = vec!["--profile-dir", profiles, "--profile", party.login];
+        arguments.extend(["ui", "--no-browser", "--stop-with", &node]);
+        let log = environment.directory().join(format!("{}-page.log", party.login));
+        waiting.push((party, Process::spawn(&arguments, &log, None, true)?));
+    }
+    let mut pages = Vec::new();
+    for (party, mut process) in waiting {
+        if let Some(address) = address_soon(&directory_of(&environment.profiles, Some(party.login))).await {
+            process.leave();
+            pages.push((party.name, address));
+        } else {
+            process.stop().await;
+        }
+    }
+    Ok(pages)
+}
+
+// The printed story.
+
+/// Prints a short story, or every step with its time and actor for `--verbose` and JSON output.
+#[derive(Debug, Clone, Copy)]
+struct Timeline {
+    output: Printer,
+    verbose: bool,
+    started: Instant,
+    pause: Option<Duration>,
+}
+
+impl Timeline {
+    fn start(context: &Context, fast: bool) -> Self {
+        let output = context.output;
+        let watched = !fast && !output.is_json() && std::io::stdout().is_terminal();
+        Self {
+            output,
+            verbose: context.verbose,
+            started: Instant::now(),
+            pause: watched.then_some(PAUSE),
+        }
+    }
+
+    /// Prints the heading of a part of the story.
+    fn heading(self, title: &str) -> Result {
+        self.say(format!("\n{title}"))
+    }
+
+    /// Prints a sentence of the short story, once the steps that it summarises have succeeded.
+    async fn summarise(self, text: impl std::fmt::Display) -> Result {
+        if self.verbose || self.output.is_json() {
+            return Ok(());
+        }
+        self.say(format!("   {text}"))?;
+        self.pause().await;
+        Ok(())
+    }
+
+    async fn pause(self) {
+        if let Some(pause) = self.pause {
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Prints a step, unless the short story is told instead. Further lines of `what` are indented.
+    async fn tell(self, who: &str, what: impl Into<String>) -> Result {
+        let seconds = self.started.elapsed().as_secs_f64();
+        let what = what.into();
+        if self.output.is_json() {
+            self.output
+                .line(json!({ "seconds": seconds, "who": who, "what": what }))?;
+        } else if self.verbose {
+            let indent = format!("\n{:1$}", "", WIDTH + 12);
+            self.output.line(format!(
+                "{seconds:6.2} s  {who:WIDTH$}  {}",
+                what.trim_end().replace('\n', &indent)
+            ))?;
+            self.pause().await;
+        }
+        Ok(())
+    }
+
+    /// Prints a remark, in text output only.
+    fn say(self, text: impl std::fmt::Display) -> Result {
+        if self.output.is_json() {
+            Ok(())
+        } else {
+            Ok(self.output.line(text)?)
+        }
+    }
+
+    /// Prints the addresses of the pages.
+    fn pages(self, pages: &[(&str, String)]) -> Result {
+        if self.output.is_json() {
+            return pages
+                .iter()
+                .try_for_each(|(who, page)| Ok(self.output.line(json!({ "who": who, "page": page }))?));
+        }
+        let lines: String = pages
+            .iter()
+            .map(|(who, page)| format!("\n  {who:WIDTH$}  {page}"))
+            .collect();
+        self.say(format!(
+            "The service is still running. Open a party's web UI (each link works once, in one browser):\n{lines}\n"
+        ))
+    }
+
+    fn end(self) -> Result {
+        let seconds = self.started.elapsed().as_secs_f64();
+        self.say(format!("\nFinished in {seconds:.1} s.\n"))
+    }
+}

@@ -1,0 +1,385 @@
+//! The clean room of the demonstration: requests keys, decrypts the data, trains a model, and records events, all of which is
+//! verified. Its result leaves only after the reviewers have approved it.
+
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
+use client::{ClientError, Events, Range, ResultState, TxId};
+use crypto::{
+    Certificate, Curve, PeerPublicKey, Scheme, SigningKey, Zeroizing, sha256,
+    streaming_aead::{self, Plaintext},
+};
+use hyper::Method;
+use serde_json::{Value, json};
+
+use super::{
+    Timeline,
+    contract::CONTRACT,
+    environment::expect,
+    parties::Party,
+    scenario::Scenario,
+    training::{self, DataSet, Measured},
+};
+use crate::{
+    commands::receipt,
+    error::{CliError, Result},
+    support::{
+        local_api::Answer,
+        local_service::{Room, Sidecar, free_port, write},
+    },
+};
+
+/// The audience of the ID token: a fictitious cloud.
+const AUDIENCE: &str = "api%3A%2F%2Fcloud.example";
+
+/// The file that leaves the clean room.
+const RESULT: &str = "adapter.csv";
+
+/// An encrypted input of the clean room.
+#[derive(Debug)]
+pub(super) struct ProtectedInput {
+    data: DataSet,
+    /// The id of the secret with its key.
+    pub(super) secret: String,
+}
+
+/// Encrypts the inputs, and stores their keys at the service.
+pub(super) async fn protect_inputs(scenario: &Scenario<'_>) -> Result<[ProtectedInput; 2]> {
+    let directory = scenario.environment.folder("data")?;
+    let protect = async |party: &Party, name: &'static str, data: &str, content: &str| {
+        let (data, key) = DataSet::protect(name, data, &directory)?;
+        let secret = party.put_secret(CONTRACT, name, &key).await?;
+        party
+            .tell(format!(
+                "encrypts {name} ({content}) and stores the key for this contract's clean rooms"
+            ))
+            .await?;
+        Ok::<_, CliError>(ProtectedInput { data, secret })
+    };
+    let inputs = [
+        protect(
+            &scenario.ada,
+            "vitals-2025",
+            &training::vitals(),
+            "synthetic patient records",
+        )
+        .await?,
+        protect(&scenario.birch, "birch-base-3", training::BASE_MODEL, "the base model").await?,
+    ];
+    scenario
+        .timeline
+        .summarise("Ada and Birch encrypt their inputs and store the keys in the service.")
+        .await?;
+    Ok(inputs)
+}
+
+pub(super) async fn run(scenario: &Scenario<'_>, [vitals, model]: &[ProtectedInput; 2]) -> Result {
+    let mut room = CleanRoom::start(scenario).await?;
+    room.tell(scenario.environment.machine.description).await?;
+    room.expect_consent("enabled").await?;
+    room.tell("checks that every party consents: enabled").await?;
+    let vitals = room.open(vitals).await?;
+    let model = room.open(model).await?;
+    let timeline = scenario.timeline;
+    timeline
+        .summarise("Keys released: the clean room passes attestation and decrypts both inputs.")
+        .await?;
+    identify(scenario, &room).await?;
+    let trained = training::train(&vitals, &model)?;
+    room.record(&format!("trained on {} patients", trained.patients))
+        .await?;
+    let quality = |measured: Measured| {
+        let Measured {
+            found,
+            cases,
+            false_alarms,
+        } = measured;
+        format!("{found} of {cases} cases detected, {false_alarms} false positives")
+    };
+    room.tell(format!(
+        "fine-tunes the model and evaluates it on held-out patients:\nbefore       {}\nafter        {}",
+        quality(trained.before),
+        quality(trained.after)
+    ))
+    .await?;
+    let (before, Measured { found, cases, .. }) = (trained.before.found, trained.after);
+    timeline
+        .summarise(format!(
+            "After training, the model detects {found} of {cases} sepsis cases, up from {before}."
+        ))
+        .await?;
+    release(scenario, &room, trained.adapter.to_csv().as_bytes()).await?;
+    timeline
+        .summarise("Helio can decrypt the result only after Ada and Birch have reviewed and approved it.")
+        .await?;
+    room.stop().await;
+    Ok(())
+}
+
+/// Requests an ID token and a certificate, and stores them with the keys that verify them.
+async fn identify(scenario: &Scenario<'_>, room: &CleanRoom) -> Result {
+    let directory = scenario.environment.folder("issued")?;
+    let keep = |name: &str, text: &str| write(&directory.join(name), text);
+    let token = format!("/oauth/token?sub={CONTRACT}&tenantId=helio&aud={AUDIENCE}");
+    let token = room.post(&token, None).await?;
+    let keys = scenario.helio.issuer_keys().await?;
+    check_token(token.text("/value"), &keys)?;
+    keep("token.txt", token.text("/value"))?;
+    keep("jwks.json", &keys.to_string())?;
+
+    let key = SigningKey::generate(Curve::P384)?;
+    let wanted = json!({
+        "publicKey": key.public().to_pem(), "subjectName": "CN=sepsis-trainer",
+        "subjectAlternateNames": ["dNSName:sepsis.example"], "validityPeriodDays": 30,
+    });
+    let certificate = room.post("/ca/generateEndorsedCert", Some(&wanted)).await?;
+    let authority = scenario.ada.authority(CONTRACT).await?.certificate.unwrap_or_default();
+    Certificate::from_pem(certificate.text("/cert"))?.verify_issued_by(&Certificate::from_pem(&authority)?)?;
+    keep("certificate.pem", certificate.text("/cert"))?;
+    keep("authority.pem", &authority)?;
+    room.tell("obtains an ID token and a certificate, and verifies both")
+        .await
+}
+
+/// Verifies the signature of a token with the published keys (RFC 7515, RS256).
+fn check_token(token: &str, keys: &Value) -> Result {
+    let malformed = |why: &str| CliError::Demo(format!("invalid ID token: {why}"));
+    let decode = |text: &str| URL_SAFE_NO_PAD.decode(text).map_err(|_| malformed("not valid base64"));
+    let (signed, signature) = token
+        .rsplit_once('.')
+        .ok_or_else(|| malformed("the signature is missing"))?;
+    let head = signed.split('.').next().unwrap_or_default();
+    let head: Value = serde_json::from_slice(&decode(head)?).map_err(|_| malformed("the header is not valid JSON"))?;
+    let keys = keys.get("keys").and_then(Value::as_array);
+    let key = keys.into_iter().flatten().find(|key| key.get("kid") == head.get("kid"));
+    let number = |name: &str| decode(key.and_then(|key| key.get(name)?.as_str()).unwrap_or_default());
+    let key = PeerPublicKey::from_rsa(&number("n")?, &number("e")?)?;
+    Ok(key.verify(Scheme::RS256, signed.as_bytes(), &decode(signature)?)?)
+}
+
+/// Encrypts and announces a result, has the data owner and the model owner approve it, and opens it as a recipient.
+async fn release(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Result {
+    let plain = Plaintext::of(result)?;
+    let description = json!({
+        "name": RESULT, "digest": hex::encode(plain.digest), "size": plain.size, "summary": "adapter weights",
+    });
+    let announced = room.post("/results", Some(&description)).await?;
+    let key = Zeroizing::new(STANDARD.decode(announced.text("/key")).unwrap_or_default());
+    let key = key.as_slice().try_into();
+    let key = key.map_err(|_| CliError::Demo("the sidecar did not return a key".into()))?;
+    let mut encrypted = Vec::new();
+    streaming_aead::encrypt(key, result, &mut encrypted)?;
+    let file = scenario.environment.folder("results")?.join(format!("{RESULT}.enc"));
+    write(&file, &encrypted)?;
+    room.tell("encrypts the adapter weights with a new key, which only reviewers can get for now")
+        .await?;
+
+    let id = announced.text("/resultId");
+    let helio = &scenario.helio;
+    let early = helio.result_key(CONTRACT, &helio.result(CONTRACT, id).await?).await;
+    let code = early.as_ref().err().and_then(ClientError::code).unwrap_or_default();
+    expect(code, "ResultNotApproved", "the response to a recipient before approval")?;
+    helio
+        .tell(format!(
+            "requests the result key before approval and is refused: {code}"
+        ))
+        .await?;
+    // Decrypts the file with the key for a reviewer or recipient, and checks that it is the announced one.
+    let open = async |party: &Party| {
+        let announced = party.result(CONTRACT, id).await?;
+        let key = party.result_key(CONTRACT, &announced).await?;
+        let mut opened = Zeroizing::new(Vec::new());
+        let read = streaming_aead::decrypt(&key, encrypted.as_slice(), &mut *opened)?;
+        let digest = announced.description.as_ref().map(|description| &*description.digest);
+        expect(
+            &hex::encode(read.digest),
+            digest.unwrap_or_default(),
+            "the result digest",
+        )?;
+        Ok::<_, CliError>(announced)
+    };
+    // The hospital is a recipient too, so it may open the file only once no approval but its own is missing.
+    for party in [&scenario.birch, &scenario.ada] {
+        let opened = open(party).await?;
+        let after = party.approve_result(CONTRACT, &opened, None).await?;
+        let state = if after.state == ResultState::Approved {
+            "Approved"
+        } else {
+            "one more approval needed"
+        };
+        party
+            .tell(format!("reviews the weights and approves the result: {state}"))
+            .await?;
+    }
+    open(helio).await?;
+    helio.tell("receives the result key and decrypts the weights").await
+}
+
+// A sidecar, and requests to its local API.
+
+/// A running `cgs sidecar`.
+#[derive(Debug)]
+pub(super) struct CleanRoom {
+    sidecar: Sidecar,
+    timeline: Timeline,
+}
+
+impl CleanRoom {
+    /// Starts a clean room and waits until it is ready. It gets the pin of the previous one, and writes its own on exit.
+    pub(super) async fn start(scenario: &Scenario<'_>) -> Result<Self> {
+        let room = Room {
+            directory: &scenario.environment.directory().join("clean-room"),
+            node: scenario.environment.node()?,
+            contract: CONTRACT,
+            port: free_port()?,
+            evidence: &scenario.environment.machine.report,
+        };
+        Ok(Self {
+            sidecar: Sidecar::start(room, &[]).await?,
+            timeline: scenario.timeline,
+        })
+    }
+
+    pub(super) async fn tell(&self, what: impl Into<String>) -> Result {
+        self.timeline.tell("clean room", what).await
+    }
+
+    /// Sends a POST request to the local API.
+    pub(super) async fn ask(&self, path: &str, body: Option<&Value>) -> Result<Answer> {
+        self.sidecar.ask(Method::POST, path, body).await
+    }
+
+    /// Sends a POST request that must succeed.
+    async fn post(&self, path: &str, body: Option<&Value>) -> Result<Answer> {
+        let answer = self.ask(path, body).await?;
+        if answer.status == 200 {
+            Ok(answer)
+        } else {
+            Err(CliError::Demo(format!("{path}: {}", answer.body)))
+        }
+    }
+
+    pub(super) async fn expect_consent(&self, state: &str) -> Result {
+        let consent = self.post("/consentcheck/execution", None).await?;
+        expect(consent.text("/status"), state, "the consent status")
+    }
+
+    /// Requests the key of a data set and decrypts it, with events before and after.
+    async fn open(&self, input: &ProtectedInput) -> Result<String> {
+        let name = input.data.name;
+        self.record(&format!("opening {name}")).await?;
+        let key = self.post(&format!("/secrets/{}", input.secret), None).await?;
+        let data = input.data.open(key.text("/value"))?;
+        let rows = match data.lines().count().saturating_sub(1) {
+            1 => "1 row".to_owned(),
+            rows => format!("{rows} rows"),
+        };
+        self.record(&format!("opened {name}: {rows}")).await?;
+        self.tell(format!(
+            "records an audit event, receives the key for {name} and decrypts {rows}"
+        ))
+        .await?;
+        Ok(data)
+    }
+
+    /// Records an audit event.
+    pub(super) async fn record(&self, message: &str) -> Result {
+        let event = json!({ "source": "sepsis-trainer", "message": message });
+        match self.sidecar.ask(Method::PUT, "/events", Some(&event)).await? {
+            Answer { status: 200, .. } => Ok(()),
+            refused => Err(CliError::Demo(format!("failed to record the event: {}", refused.body))),
+        }
+    }
+
+    /// Stops the sidecar, which writes its pin.
+    pub(super) async fn stop(&mut self) {
+        self.sidecar.process.stop().await;
+    }
+}
+
+// The report of releases and events, each with a verified receipt.
+
+/// A release or an event.
+struct Activity {
+    transaction: TxId,
+    what: String,
+    /// SHA-256 of the record, if the receipt must have it as claims digest.
+    claims: Option<String>,
+}
+
+/// Reports the releases and events in the order of the ledger, and stores a receipt for each.
+pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
+    let birch = &scenario.birch;
+    let directory = scenario.environment.folder("receipts")?;
+    let mut activities = Vec::new();
+    // As they were recorded, since receipts claim the digest of the exact record.
+    let path = format!("/app/contracts/{CONTRACT}/releases?from_seqno=1");
+    for record in birch
+        .connection()
+        .get(&path)
+        .await?
+        .list::<Value>("the list of key releases")?
+    {
+        let malformed = || CliError::Demo(format!("malformed record: {record}"));
+        activities.push(released(&record).ok_or_else(malformed)?);
+    }
+    // All transactions have the same view, since the node did not restart.
+    let view = birch.commit().await?.view;
+    for event in birch
+        .events(CONTRACT, Events::default(), Range::default())?
+        .all()
+        .await?
+    {
+        let message = event.data.get("message").and_then(Value::as_str);
+        let malformed = || CliError::Demo(format!("malformed record: {}", event.data));
+        activities.push(Activity {
+            transaction: TxId::new(view, event.seqno),
+            what: format!("event: {}", message.ok_or_else(malformed)?),
+            claims: None,
+        });
+    }
+    activities.sort_by_key(|activity| activity.transaction);
+    let mut text = "reads the clean room's activity and verifies the receipt for each entry:".to_owned();
+    for Activity {
+        transaction,
+        what,
+        claims,
+    } in activities
+    {
+        let proof = client::receipts::fetch(birch, transaction).await?;
+        let parts = proof.receipt.leaf_components.as_ref();
+        let claimed = parts.and_then(|parts| parts.claims_digest.as_ref());
+        if claims.is_some() && claimed != claims.as_ref() {
+            return Err(CliError::Demo(format!(
+                "the receipt for {transaction} does not match the record"
+            )));
+        }
+        receipt::save(&directory.join(format!("{transaction}.json")), &proof)?;
+        text += &format!("\n{:<12} {what}", transaction.to_string());
+    }
+    birch.tell(text).await
+}
+
+/// Converts a release. The receipt claims the digest of the record as it was written.
+fn released(record: &Value) -> Option<Activity> {
+    let mut record = record.as_object()?.clone();
+    record.shift_remove("seqno");
+    let transaction = record.shift_remove("transactionId")?.as_str()?.parse().ok()?;
+    let text = |name: &str| record.get(name).and_then(Value::as_str);
+    let what = match (text("kind")?, text("item")?, text("subject")) {
+        ("consent", item, _) => format!("consent confirmed for {item}"),
+        ("secret", item, _) => {
+            let name = item.split_once('_').map_or(item, |(_, name)| name);
+            format!("key released for {name}")
+        }
+        ("result-key", ..) => "new key released to encrypt the result".to_owned(),
+        (kind, _, Some(subject)) => format!("{kind} issued for {subject}"),
+        (kind, item, None) => format!("{kind} released: {item}"),
+    };
+    Some(Activity {
+        transaction,
+        what,
+        claims: Some(hex::encode(sha256(Value::Object(record).to_string().as_bytes()))),
+    })
+}

@@ -1,0 +1,107 @@
+//! The service on three nodes, of which one fails.
+
+use std::time::{Duration, Instant};
+
+use client::{Action, ClientError, NodeRole};
+
+use super::scenario::Scenario;
+use crate::{
+    commands::{node::list::addresses, service::set::Validity},
+    error::{CliError, Result},
+    output::short,
+};
+
+/// Nodes beside the first one.
+const FURTHER: usize = 2;
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Starts two more nodes. The parties admit them, and learn their addresses.
+pub(super) async fn grow(scenario: &mut Scenario<'_>) -> Result {
+    for _ in 0..FURTHER {
+        scenario.environment.start_further_node()?;
+    }
+    let helio = &scenario.helio;
+    let ids = until(JOIN_TIMEOUT, "two more nodes to request to join", async || {
+        let nodes = helio.nodes().await?.into_iter().filter(|node| node.status == "Pending");
+        let ids: Vec<String> = nodes.map(|node| node.id).collect();
+        Ok((ids.len() == FURTHER).then_some(ids))
+    })
+    .await?;
+    let actions: Result<Vec<Action>> = ids.iter().map(|id| Validity::default().trusting(id)).collect();
+    // An operator or the votes of some may suffice.
+    scenario
+        .accept(helio.propose(&actions?).await?, "the proposal to trust two more nodes")
+        .await?;
+    until(JOIN_TIMEOUT, "all three nodes to become voters", async || {
+        let group = helio.consensus().await?;
+        let votes = |id: &String| matches!(group.role(id), Some(NodeRole::Backup));
+        Ok((group.acks.len() == FURTHER && ids.iter().all(votes)).then_some(()))
+    })
+    .await?;
+    let names: Vec<&str> = ids.iter().map(|id| short(id)).collect();
+    let text = format!(
+        "{} are admitted by vote and receive the service keys and the ledger",
+        names.join(" and ")
+    );
+    scenario.timeline.tell("nodes", text).await?;
+    scenario.timeline.summarise("Two more nodes join the service.").await?;
+    for party in [&mut scenario.helio, &mut scenario.ada, &mut scenario.birch] {
+        party.reconnect(&scenario.environment.profiles).await?;
+    }
+    Ok(())
+}
+
+/// Kills the primary, and waits until another node has taken over.
+pub(super) async fn lose_primary(scenario: &mut Scenario<'_>) -> Result {
+    let helio = &scenario.helio;
+    let primary = helio.consensus().await?.primary_id.unwrap_or_default();
+    let nodes = helio.nodes().await?;
+    let record = nodes.iter().find(|node| node.id == primary);
+    let address = record.and_then(|node| addresses(node).first().copied());
+    scenario.environment.kill_node_at(address.unwrap_or_default())?;
+    let killed = Instant::now();
+    let next = until(TAKEOVER_TIMEOUT, "a new primary to be elected", async || {
+        let group = helio.consensus().await?;
+        let is_next = |id: &String| *id != primary && group.has_quorum == Some(true);
+        Ok(group.primary_id.clone().filter(is_next))
+    })
+    .await?;
+    // Each party asks the new primary from now on: the other node may not have what another party has just written.
+    for party in scenario.parties() {
+        until(TAKEOVER_TIMEOUT, "all parties to find the new primary", async || {
+            Ok(party.consensus().await?.primary_id.filter(|id| *id == next))
+        })
+        .await?;
+    }
+    let text = format!(
+        "the primary {} is killed during the vote, and {} takes over {:.1} s later",
+        short(&primary),
+        short(&next),
+        killed.elapsed().as_secs_f64()
+    );
+    scenario.timeline.tell("nodes", text).await?;
+    scenario
+        .timeline
+        .summarise("The primary node is killed during the vote, and another node takes over.")
+        .await
+}
+
+/// Asks until there is a result. Nodes may be unreachable, or without a primary, in the meantime.
+async fn until<T>(limit: Duration, what: &str, look: impl AsyncFn() -> Result<Option<T>>) -> Result<T> {
+    let started = Instant::now();
+    while started.elapsed() < limit {
+        match look().await {
+            Ok(Some(found)) => return Ok(found),
+            Ok(None)
+            | Err(CliError::Client(ClientError::Unreachable { .. } | ClientError::Refused { status: 503, .. })) => {}
+            Err(why) => return Err(why),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Err(CliError::Demo(format!(
+        "timed out after {} seconds while waiting for {what}",
+        limit.as_secs()
+    )))
+}

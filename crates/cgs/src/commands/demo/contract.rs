@@ -1,0 +1,280 @@
+//! The contract of the demonstration, its terms and its deployment.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use client::{Action, now};
+use crypto::sha256;
+use deployment::{
+    INFRASTRUCTURE_VERSION, Level, Order,
+    standalone::{self, Images},
+};
+use serde_json::{Value, json};
+
+use super::{environment::expect, scenario::Scenario};
+use crate::{
+    error::{CliError, Result},
+    output::{date, short},
+    support::{
+        files::extend,
+        local_service::{self, ISSUER},
+    },
+};
+
+/// The id of the contract.
+pub(super) const CONTRACT: &str = "sepsis-early-warning";
+
+/// The program that the parties agree on, and its version.
+const PROGRAM: [&str; 2] = ["sepsis-trainer", "1.4"];
+
+/// Places in the deployment template.
+const CONTAINER_POLICY: &str = "/resources/0/properties/confidentialComputeProperties/ccePolicy";
+
+const PROGRAM_IMAGE: &str = "/resources/0/properties/containers/0/properties/image";
+
+/// The first draft of the contract: the words of the parties, then the specification of the clean room, from which its deployment
+/// follows. The program fetches the data itself, and decrypts them with secrets of the sidecar. Templates have 1.0 for whole numbers,
+/// which scripts record as 1.
+pub(super) fn draft() -> Result<Value> {
+    let text = include_str!("contract.json").replace("IMAGE", &image(PROGRAM));
+    serde_json::from_str(&text).map_err(|why| CliError::Demo(format!("invalid contract: {why}")))
+}
+
+/// Returns the reference of an image. Its digest is made up, since the demonstration loads none.
+fn image([name, version]: [&str; 2]) -> String {
+    let digest = hex::encode(sha256(format!("{name} {version}").as_bytes()));
+    format!("registry.helio.example/{name}:{version}@sha256:{digest}")
+}
+
+/// Generates the deployment template of the contract for a service. It has the container policy of the genuine evidence in
+/// place of its own, since no processor here could prove another one.
+fn spec(contract: &Value, endpoint: &str, certificate: &str) -> Result<Value> {
+    let failed = |why: String| CliError::Demo(format!("failed to generate a deployment from the contract: {why}"));
+    let measured = |image: [&str; 2]| {
+        let reference = self::image(image);
+        standalone::Image {
+            layers: vec![hex::encode(sha256(reference.as_bytes()))],
+            reference,
+            ..standalone::Image::default()
+        }
+    };
+    let [sidecar, evidence] = [["cgs", env!("CARGO_PKG_VERSION")], ["skr", "8.0.0"]].map(measured);
+    let images = Images {
+        sidecar: &sidecar,
+        evidence: &evidence,
+        programs: &[measured(PROGRAM)],
+        infrastructure: INFRASTRUCTURE_VERSION,
+    };
+    let order = Order {
+        contract: CONTRACT,
+        data: contract,
+        endpoint,
+        certificate,
+    };
+    let generated = standalone::generate(&order, &images).map_err(failed)?;
+    let mut template: Value = serde_json::from_str(&generated.template).map_err(|why| failed(why.to_string()))?;
+    let policy = template
+        .pointer_mut(CONTAINER_POLICY)
+        .ok_or_else(|| failed("the container policy is missing".into()))?;
+    *policy = local_service::evidence_value("ccepolicy:").into();
+    Ok(template)
+}
+
+/// Amendment of the model owner: only adapter weights leave the clean room.
+pub(super) fn with_sealed_weights(mut contract: Value) -> Value {
+    let output = json!({ "what": "adapter weights; the base model stays sealed" });
+    extend(&mut contract, "/output", output);
+    contract
+}
+
+/// Amendment of the data owner: privacy budget and deletion.
+pub(super) fn with_privacy(mut contract: Value) -> Value {
+    let privacy = json!({ "privacy": { "epsilon": 1.0, "deletedAfterDays": 30 } });
+    extend(&mut contract, "/inputs/vitals-2025", privacy);
+    contract
+}
+
+/// Puts the next version of the program into a deployment template.
+pub(super) fn with_next_version(mut template: Value) -> Value {
+    let [program, _] = PROGRAM;
+    if let Some(reference) = template.pointer_mut(PROGRAM_IMAGE) {
+        *reference = image([program, "1.5"]).into();
+    }
+    template
+}
+
+/// Returns the time in so many years, from 00:00 UTC on.
+pub(super) fn in_years(years: i64) -> String {
+    format!("{}T00:00:00Z", date(now() + years * 365 * 86_400))
+}
+
+impl Scenario<'_> {
+    /// The terms that the service enforces: an end, and the approval of results by the owners of data and model.
+    pub(super) fn terms(&self) -> Value {
+        let [helio, ada, birch] = self.parties().map(|party| &party.id);
+        let recipients = [helio, ada].map(|id| json!({ "id": id, "idType": "member" }));
+        json!({
+            "parties": [helio, ada, birch],
+            "validUntil": in_years(1),
+            "results": { "reviewers": [ada, birch], "needs": 2, "recipients": recipients },
+        })
+    }
+
+    /// Has the parties vote for the deployment with what a clean room must prove, and the service make its keys.
+    pub(super) async fn deploy(&self) -> Result {
+        let Self { helio, ada, birch, .. } = self;
+        let contract = helio.contract(CONTRACT).await?.data;
+        let url = self.environment.node()?.url();
+        let spec = spec(&contract, &url, &helio.connection().service().to_pem())?;
+        let info = json!({ "where": "germany-west", "url": "https://sepsis.example" });
+        let mut actions = vec![
+            Action::new(
+                "set_deployment_spec",
+                json!({ "contractId": CONTRACT, "spec": { "data": &spec } }),
+            ),
+            Action::new(
+                "set_deployment_info",
+                json!({ "contractId": CONTRACT, "info": { "data": info } }),
+            ),
+            Action::new("enable_ca", json!({ "contractId": CONTRACT })),
+            Action::new("enable_oidc_issuer", json!({ "kid": "clean-rooms" })),
+            Action::new("set_oidc_issuer_url", json!({ "issuer_url": ISSUER })),
+        ];
+        for policy in &self.environment.machine.policies {
+            let mut policy = policy.clone();
+            extend(&mut policy, "", json!({ "contractId": CONTRACT, "type": "add" }));
+            actions.push(Action::new("set_clean_room_policy", policy));
+        }
+        let proposal = helio.propose(&actions).await?;
+        helio
+            .tell("generates a deployment from the contract and proposes it with an attestation policy")
+            .await?;
+        let proposed = ada.proposal_actions(&proposal.id).await?;
+        let effect = ada.effect(&proposal.id).await?;
+        ada.tell(format!(
+            "confirms that host data {}… is the SHA-256 hash of the container policy\nsees a warning about the \
+             deployment:\n{}expects this warning, because the demo's evidence comes from a permissive Azure \
+             sample\npreviews the proposal's effect: {} records would change, {} votes are needed",
+            short(&check_policy(&proposed)?),
+            warnings(ada, &proposal.id, &proposed).await?,
+            effect.writes.len(),
+            effect.waiting_for.map_or(0, |members| members.len())
+        ))
+        .await?;
+        self.accept(proposal, "the deployment proposal").await?;
+        if birch.deployment_spec(CONTRACT).await?.data != spec {
+            return Err(CliError::Demo(
+                "the stored deployment spec differs from the one that was approved".into(),
+            ));
+        }
+        helio.generate_issuer_key().await?;
+        helio.generate_authority_key(CONTRACT).await?;
+        self.timeline
+            .tell("all", "vote to accept the deployment and the attestation policy")
+            .await?;
+        self.timeline
+            .summarise("They also approve an attestation policy, which defines the clean rooms that can get keys.")
+            .await
+    }
+}
+
+/// Checks before voting that the required evidence is for the containers that are deployed.
+fn check_policy(actions: &[Action]) -> Result<String> {
+    let part = |action: &str, pointer: &str| {
+        let action = actions.iter().find(|one| one.name == action);
+        action
+            .and_then(|action| action.args.as_ref()?.pointer(pointer))
+            .and_then(Value::as_str)
+            .unwrap_or_default()
+    };
+    let policy = part("set_deployment_spec", &format!("/spec/data{CONTAINER_POLICY}"));
+    let digest = hex::encode(sha256(&STANDARD.decode(policy).unwrap_or_default()));
+    let asked = part("set_clean_room_policy", "/claims/x-ms-sevsnpvm-hostdata/0");
+    expect(asked, &digest, "the required host data")?;
+    Ok(digest)
+}
+
+/// The faults that a member sees before voting, one line each.
+async fn warnings(service: &client::Service, proposal: &str, actions: &[Action]) -> Result<String> {
+    let mut lines = String::new();
+    for plan in deployment::plans_of(service, proposal, actions).await? {
+        for finding in plan.check(None).iter().filter(|finding| finding.level == Level::Wrong) {
+            lines += &format!("  {}: {}\n", finding.place, finding.text);
+        }
+    }
+    if lines.is_empty() {
+        return Err(CliError::Demo(
+            "the deployment check did not produce the expected warning".into(),
+        ));
+    }
+    Ok(lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::{Engine as _, engine::general_purpose::STANDARD};
+    use deployment::{CheckInput, Level};
+
+    use super::*;
+
+    fn template() -> Value {
+        spec(&draft().unwrap(), "https://cgs.example:8080", "PEM").unwrap()
+    }
+
+    #[test]
+    fn the_policy_requires_the_deployed_container_policy() {
+        let policy = STANDARD
+            .decode(template().pointer(CONTAINER_POLICY).unwrap().as_str().unwrap())
+            .unwrap();
+        assert!(policy.len() > 100);
+        assert_eq!(
+            local_service::policy()["x-ms-sevsnpvm-hostdata"][0],
+            hex::encode(crypto::sha256(&policy))
+        );
+    }
+
+    /// Places and texts of what a member is warned of.
+    fn warnings(template: &Value) -> Vec<String> {
+        let data = with_privacy(with_sealed_weights(draft().unwrap()));
+        let policy = local_service::policy();
+        let input = CheckInput {
+            contract: CONTRACT,
+            data: &data,
+            template,
+            policy: policy.as_object().unwrap(),
+            accepted_policy: None,
+            service: None,
+            release: None,
+        };
+        let wrong = deployment::check(&input)
+            .into_iter()
+            .filter(|finding| finding.level == Level::Wrong);
+        wrong
+            .map(|finding| format!("{}: {}", finding.place, finding.text))
+            .collect()
+    }
+
+    #[test]
+    fn the_template_fits_the_contract_but_for_the_policy_of_the_evidence() {
+        let found = warnings(&template());
+        assert!(
+            matches!(found.as_slice(), [only] if only.contains("allows any workload")),
+            "{found:#?}"
+        );
+    }
+
+    #[test]
+    fn the_next_version_is_named_as_another_program_than_the_agreed_one() {
+        let found = warnings(&with_next_version(template()));
+        assert!(
+            found.iter().any(|text| text.contains("sepsis-trainer:1.5")),
+            "{found:#?}"
+        );
+    }
+
+    #[test]
+    fn amendments_change_different_parts() {
+        let both = with_privacy(with_sealed_weights(draft().unwrap()));
+        assert_eq!(both, with_sealed_weights(with_privacy(draft().unwrap())));
+        assert_ne!(both, with_privacy(draft().unwrap()));
+        assert_eq!(both["inputs"]["vitals-2025"]["privacy"]["deletedAfterDays"], 30);
+    }
+}

@@ -1,0 +1,129 @@
+//! The working directory of the demonstration, and the nodes in it.
+
+use std::path::{Path, PathBuf};
+
+use client::Profiles;
+
+use super::machine::{self, Machine};
+use crate::{
+    error::{CliError, Result},
+    support::{
+        local_service::{Founder, TrialNode, Workplace},
+        new_file::make_directory,
+    },
+};
+
+/// The working directory and the nodes.
+#[derive(Debug)]
+pub(super) struct Environment {
+    place: Workplace,
+    /// Whether the nodes go on after the demonstration.
+    pub(super) stays: bool,
+    /// The node in use, then those that can take its place.
+    nodes: Vec<TrialNode>,
+    pub(super) profiles: Profiles,
+    pub(super) machine: Machine,
+}
+
+impl Environment {
+    pub(super) fn set_up(directory: Option<&Path>, stays: bool, machine: machine::Kind) -> Result<Self> {
+        let machine = Machine::of(machine)?;
+        let place = Workplace::new(directory, "cgs-demo-")?;
+        Ok(Self {
+            profiles: Profiles::in_directory(place.path.join("profiles")),
+            place,
+            stays,
+            nodes: Vec::new(),
+            machine,
+        })
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        &self.place.path
+    }
+
+    /// Makes a folder in the working directory.
+    pub(super) fn folder(&self, name: &str) -> Result<PathBuf> {
+        let folder = self.place.path.join(name);
+        make_directory(&folder)?;
+        Ok(folder)
+    }
+
+    pub(super) fn keeps_files(&self) -> bool {
+        self.place.temporary.is_none()
+    }
+
+    /// The node in use.
+    pub(super) fn node(&self) -> Result<&TrialNode> {
+        self.nodes.first().ok_or_else(no_node)
+    }
+
+    /// Starts the node of a new service, and returns the certificate of the service once it responds.
+    pub(super) async fn start_node(&mut self, founder: Founder<'_>) -> Result<String> {
+        let directory = self.directory().join("node");
+        let arguments = self.machine.node_arguments();
+        self.nodes
+            .push(TrialNode::found(directory, &[founder], &arguments, self.stays)?);
+        self.nodes.last_mut().ok_or_else(no_node)?.until_answering().await
+    }
+
+    /// Starts another node, which asks the first one to join the service.
+    pub(super) fn start_further_node(&mut self) -> Result {
+        let directory = self.directory().join(format!("node-{}", self.nodes.len() + 1));
+        let arguments = self.machine.node_arguments();
+        let node = self.node()?.start_beside(directory, &arguments, self.stays)?;
+        self.nodes.push(node);
+        Ok(())
+    }
+
+    /// Kills the node with this address. If it is the one in use, the next one takes its place.
+    pub(super) fn kill_node_at(&mut self, address: &str) -> Result {
+        let position = self.nodes.iter().position(|node| node.address == address);
+        let Some(position) = position.filter(|_| self.nodes.len() > 1) else {
+            return Err(CliError::Demo(format!("no node at {address:?} can be stopped")));
+        };
+        // A process is killed when it is dropped.
+        drop(self.nodes.remove(position));
+        Ok(())
+    }
+
+    /// Stops the nodes that are running.
+    pub(super) async fn stop(&mut self) {
+        for node in self.nodes.iter_mut().rev() {
+            node.process.stop().await;
+        }
+    }
+
+    /// Leaves the nodes running, keeps the files, and returns the process id of the node in use.
+    pub(super) fn leave_running(&mut self) -> u32 {
+        if let Some(temporary) = self.place.temporary.take() {
+            self.place.path = temporary.keep();
+        }
+        let ids: Vec<u32> = self.nodes.iter_mut().map(|node| node.process.leave()).collect();
+        ids.first().copied().unwrap_or_default()
+    }
+
+    /// Adds the last lines of the node's log to an error.
+    pub(super) fn explain(&self, error: CliError) -> CliError {
+        let last = self.nodes.first().map(TrialNode::end_of_log).unwrap_or_default();
+        if matches!(error, CliError::Interrupted) || last.is_empty() {
+            return error;
+        }
+        CliError::Demo(format!("{error}\nlast lines of the node log:\n{last}"))
+    }
+}
+
+fn no_node() -> CliError {
+    CliError::Demo("no node is running".into())
+}
+
+/// Ends the demonstration with an error unless a result is the expected one.
+pub(super) fn expect(got: &str, expected: &str, subject: &str) -> Result {
+    if got == expected {
+        Ok(())
+    } else {
+        Err(CliError::Demo(format!(
+            "expected {subject} to be {expected}, but found {got}"
+        )))
+    }
+}

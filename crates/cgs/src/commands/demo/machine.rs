@@ -1,0 +1,161 @@
+//! The machine of the clean room: a recorded one, or a simulated one with Intel TDX and a GPU.
+//!
+//! The makers of a simulated machine have root keys of their own, which exist for one demonstration only. The nodes of the
+//! demonstration are told these roots, and run as `cgs demo` instead of `cgs node`, which has no such option. A node with evidence
+//! of its own refuses to start with them, so no protected service accepts a simulated machine.
+
+use attestation::{
+    EvidenceKind, ParsedEvidence, Trail, Verifier, quote_nonce_of, report_data_of,
+    simulated::{self, Gpu, SimulationError, TdxMachine},
+};
+use clap::Parser;
+use client::now;
+use crypto::{Certificate, RsaKey, sha256};
+use serde_json::{Value, json};
+
+use crate::{
+    args::{Cli, Command},
+    context::Context,
+    error::{CliError, Result},
+    support::local_service,
+};
+
+/// Kinds of machines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum Kind {
+    /// Recorded evidence from an AMD SEV-SNP machine
+    Snp,
+    /// A simulated Intel TDX machine with a GPU
+    Tdx,
+}
+
+/// A machine with its evidence.
+#[derive(Debug)]
+pub(super) struct Machine {
+    /// The evidence with its key, as `cgs sidecar --attestation-report` reads it.
+    pub(super) report: String,
+    /// Kinds and claims of the policies that admit clean rooms. Each is an alternative, and the first is that of the recorded
+    /// evidence, for which the deployment is made.
+    pub(super) policies: Vec<Value>,
+    /// What the clean room says about itself when it starts.
+    pub(super) description: &'static str,
+    /// SHA-256 of the root certificates of a simulated machine.
+    roots: Vec<String>,
+}
+
+/// How the demonstration runs its nodes.
+#[derive(Debug, clap::Args)]
+pub(super) struct NodeArgs {
+    /// Run a demo node with this configuration file
+    #[arg(long, hide = true, value_name = "FILE")]
+    pub(super) node: Option<String>,
+    /// Root certificate to trust for simulated machines
+    #[arg(long, hide = true, requires = "node", value_name = "SHA256")]
+    accept_root: Vec<String>,
+    /// Exit when the parent process exits
+    #[arg(long, hide = true, requires = "node")]
+    stop_with_parent: bool,
+}
+
+impl Machine {
+    pub(super) fn of(kind: Kind) -> Result<Self> {
+        match kind {
+            Kind::Snp => Ok(Self {
+                report: local_service::EVIDENCE.to_owned(),
+                policies: vec![of_recorded()],
+                description: "starts with recorded AMD SEV-SNP evidence (for testing only: its key is public)",
+                roots: Vec::new(),
+            }),
+            Kind::Tdx => Self::simulated(),
+        }
+    }
+
+    fn simulated() -> Result<Self> {
+        let failed = |why: SimulationError| CliError::Demo(why.to_string());
+        let key = RsaKey::generate()?;
+        let public_key = key.public_pem()?;
+        let report_data = report_data_of(public_key.as_bytes(), None);
+        let machine = TdxMachine::new(now()).map_err(failed)?;
+        let gpu = Gpu::new(now()).map_err(failed)?;
+        let mut attestation = machine.evidence(&report_data).map_err(failed)?.to_json();
+        if let Some(members) = attestation.as_object_mut() {
+            let report = gpu.evidence(&quote_nonce_of(&report_data)).map_err(failed)?;
+            members.insert("gpus".to_owned(), json!([report]));
+            members.insert("gpuReferences".to_owned(), json!(gpu.references().map_err(failed)?));
+        }
+        let fingerprint = |root: &Certificate| hex::encode(sha256(root.der()));
+        let roots = vec![fingerprint(machine.root()), fingerprint(gpu.root())];
+        roots.iter().for_each(|root| simulated::accept_root(root));
+        let private_key = key.to_pem()?;
+        Ok(Self {
+            policies: vec![of_recorded(), policy(&attestation)?],
+            report: json!({
+                "publicKey": public_key, "privateKey": private_key.as_str(), "report": { "tdx": attestation },
+            })
+            .to_string(),
+            description: "starts with evidence from a simulated Intel TDX machine and its GPU",
+            roots,
+        })
+    }
+
+    /// Returns the arguments of `cgs` that run a node.
+    pub(super) fn node_arguments(&self) -> Vec<&str> {
+        if self.roots.is_empty() {
+            return local_service::NODE.to_vec();
+        }
+        let mut arguments = vec!["demo", "--node", "node.json"];
+        arguments.extend(self.roots.iter().flat_map(|root| ["--accept-root", root.as_str()]));
+        arguments
+    }
+}
+
+fn of_recorded() -> Value {
+    json!({ "claims": local_service::policy() })
+}
+
+/// Returns the policy that admits what a machine proves, as `cgs policy propose --evidence` makes it.
+fn policy(attestation: &Value) -> Result<Value> {
+    let refused = |why: attestation::Rejection| CliError::Demo(format!("the simulated machine was rejected: {why}"));
+    let evidence = EvidenceKind::parse_any(attestation.to_string().as_bytes()).map_err(refused)?;
+    let proven = evidence
+        .verify(&mut Verifier::new(0), &mut Trail::new())
+        .map_err(refused)?;
+    let kind = proven.platform.kind();
+    Ok(json!({ "policyType": kind.name, "claims": kind.admitting(&proven.claims) }))
+}
+
+/// Runs a node that accepts the simulated machines of its demonstration. It has a runtime of its own, and so a thread.
+pub(super) fn run_node(file: &str, args: &NodeArgs) -> Result {
+    args.accept_root.iter().for_each(|root| simulated::accept_root(root));
+    let mut line = vec!["cgs", "node", "--config", file];
+    if args.stop_with_parent {
+        line.push("--stop-with-parent");
+    }
+    let cli = Cli::try_parse_from(line).map_err(|why| CliError::usage(why.to_string()))?;
+    let node = std::thread::spawn(move || match cli.command {
+        Command::Node(args) => crate::commands::node::run(&args, &Context::new(cli.global, Vec::new)),
+        _ => Ok(()),
+    });
+    node.join().map_err(|_| CliError::Demo("the node panicked".into()))?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_simulated_machine_meets_its_policy_and_is_bound_to_its_gpu() {
+        let machine = Machine::of(Kind::Tdx).unwrap();
+        let policy = machine.policies.last().unwrap();
+        assert_eq!(policy["policyType"], "tdx");
+        for claim in ["tdx-mrtd", "tdx-tcb-status", "tdx-collateral-age", "tdx-gpu-driver"] {
+            assert!(policy["claims"][claim].is_array(), "{policy}");
+        }
+        let arguments = machine.node_arguments();
+        assert_eq!((arguments.first(), machine.roots.len()), (Some(&"demo"), 2));
+        assert_eq!(
+            Machine::of(Kind::Snp).unwrap().node_arguments(),
+            ["node", "--config", "node.json"]
+        );
+    }
+}

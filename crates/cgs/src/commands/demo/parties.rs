@@ -1,0 +1,109 @@
+//! The parties of the demonstration: who they are, and their connections to the service.
+
+use std::{ops::Deref, path::Path};
+
+use client::{Action, PinPolicy, Profiles, Service};
+use serde_json::json;
+
+use super::Timeline;
+use crate::{
+    commands::member::{MemberFiles, generate_files},
+    error::{CliError, Result},
+    support::local_service,
+};
+
+/// Validity of the members' certificates in days.
+const DAYS: u32 = 30;
+
+/// One of the three organisations.
+#[derive(Debug)]
+pub(super) struct Organisation {
+    /// The name of its profile and its files.
+    pub(super) login: &'static str,
+    /// The name in its member record.
+    pub(super) name: &'static str,
+    /// Its role in the contract.
+    pub(super) role: &'static str,
+}
+
+pub(super) const HELIO: Organisation = Organisation {
+    login: "helio",
+    name: "Helio Insights",
+    role: "provides the training workload and sets up the service",
+};
+pub(super) const ADA: Organisation = Organisation {
+    login: "ada-hospital",
+    name: "Ada Hospital",
+    role: "provides the patient records (synthetic)",
+};
+pub(super) const BIRCH: Organisation = Organisation {
+    login: "birch",
+    name: "Birch Models",
+    role: "provides the base model",
+};
+
+impl Organisation {
+    /// Generates its keys.
+    pub(super) fn make_keys(&self, directory: &Path) -> Result<MemberFiles> {
+        generate_files(self.login, directory, true, DAYS)
+    }
+
+    /// The action that adds it as a member, as `cgs member add` writes it.
+    pub(super) fn as_member(&self, files: &MemberFiles) -> Result<Action> {
+        let text = |file: &Path| std::fs::read_to_string(file).map_err(CliError::file(file));
+        let key = files.encryption_certificate.as_deref().map(text).transpose()?;
+        let data = json!({ "identifier": self.name });
+        let member = json!({ "cert": text(&files.certificate)?, "encryption_pub_key": key, "member_data": data });
+        Ok(Action::new("set_member", member))
+    }
+
+    /// Stores its profile and connects to the service, as `cgs login` does.
+    pub(super) async fn log_in(
+        &self,
+        files: &MemberFiles,
+        service: (&str, &str),
+        profiles: &Profiles,
+        timeline: Timeline,
+    ) -> Result<Party> {
+        Ok(Party {
+            login: self.login,
+            name: self.name,
+            id: files.id.clone(),
+            service: local_service::log_in(self.login, files, service, profiles).await?,
+            timeline,
+        })
+    }
+}
+
+/// An organisation that takes part. It can do whatever its connection to the service can.
+pub(super) struct Party {
+    pub(super) login: &'static str,
+    pub(super) name: &'static str,
+    /// Its member id.
+    pub(super) id: String,
+    service: Service,
+    timeline: Timeline,
+}
+
+impl Deref for Party {
+    type Target = Service;
+
+    fn deref(&self) -> &Service {
+        &self.service
+    }
+}
+
+impl Party {
+    /// Tells what it does.
+    pub(super) async fn tell(&self, what: impl Into<String>) -> Result {
+        self.timeline.tell(self.name, what).await
+    }
+
+    /// Stores the addresses of all nodes in the profile, as each command does at its end, and opens the service with them.
+    pub(super) async fn reconnect(&mut self, profiles: &Profiles) -> Result {
+        self.network().await?;
+        self.keep_pin().await?;
+        self.service = Service::open(profiles, self.login, PinPolicy::Enforce).await?;
+        Ok(())
+    }
+}

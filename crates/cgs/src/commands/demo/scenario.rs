@@ -1,0 +1,455 @@
+//! The steps of the demonstration, in the order in which it tells them.
+
+use std::time::Duration;
+
+use client::{
+    Action, Ballot, ClientError, Contract, ContractState, Invitation, Proposal, Service, Switch, TxId,
+    assessment::{Assessment, Expectations, Level, Verdict, assess},
+};
+use serde_json::{Value, json};
+
+use super::{
+    Timeline,
+    clean_room::{self, CleanRoom, ProtectedInput},
+    cluster,
+    contract::{self, CONTRACT, in_years, with_privacy, with_sealed_weights},
+    environment::{Environment, expect},
+    parties::{ADA, BIRCH, HELIO, Organisation, Party},
+};
+use crate::{
+    commands::{member::MemberFiles, receipt, service::verify},
+    error::{CliError, Result},
+    output::short,
+    support::local_service::{Founder, run_cgs, until_open, vote_for},
+};
+
+/// The parties at their service.
+pub(super) struct Scenario<'a> {
+    pub(super) environment: &'a mut Environment,
+    pub(super) timeline: Timeline,
+    pub(super) helio: Party,
+    pub(super) ada: Party,
+    pub(super) birch: Party,
+}
+
+/// Plays all steps, and leaves requests to the others if the service stays. On several nodes, one is killed.
+pub(super) async fn play(environment: &mut Environment, timeline: Timeline, has_several_nodes: bool) -> Result {
+    introduce(timeline)?;
+    timeline.heading("1. Set up the service")?;
+    let mut scenario = Scenario::begin(environment, timeline).await?;
+    scenario.open().await?;
+    if has_several_nodes {
+        cluster::grow(&mut scenario).await?;
+    }
+    timeline.heading("2. Agree on a contract")?;
+    scenario.write_contract().await?;
+    let accepted = scenario.agree(has_several_nodes).await?;
+    scenario.deploy().await?;
+    timeline.heading("3. Train the model in a clean room")?;
+    let inputs = clean_room::protect_inputs(&scenario).await?;
+    clean_room::run(&scenario, &inputs).await?;
+    clean_room::report(&scenario).await?;
+    timeline.heading("4. Withdraw consent")?;
+    scenario.withdraw(&inputs).await?;
+    timeline.heading("5. Verify the ledger")?;
+    scenario.prove(&accepted).await?;
+    if scenario.environment.stays {
+        timeline.heading("6. Your turn")?;
+        scenario.ask_for_more().await?;
+        timeline
+            .summarise("Helio proposes a new workload version and a contract extension. Ada and Birch need to vote.")
+            .await?;
+    }
+    for party in scenario.parties() {
+        party.keep_pin().await?;
+    }
+    Ok(())
+}
+
+fn introduce(timeline: Timeline) -> Result {
+    timeline.say("Three organisations want to train a sepsis early-warning model, but do not trust each other:\n")?;
+    for party in [HELIO, ADA, BIRCH] {
+        timeline.say(format!("  {:17}  {}", party.name, party.role))?;
+    }
+    timeline.say(
+        "\nWARNING: This demo runs without a trusted execution environment (TEE) and uses test evidence, so\nthe \
+         host can read and change everything. See \"Security model\" in the manual.",
+    )
+}
+
+impl<'a> Scenario<'a> {
+    /// Founds the service, and has the parties join it.
+    async fn begin(environment: &'a mut Environment, timeline: Timeline) -> Result<Self> {
+        let keys = environment.directory().join("keys");
+        let of_helio = HELIO.make_keys(&keys)?;
+        let of_ada = ADA.make_keys(&keys)?;
+        let of_birch = BIRCH.make_keys(&keys)?;
+        let founder = Founder {
+            name: HELIO.name,
+            files: &of_helio,
+        };
+        let certificate = environment.start_node(founder).await?;
+        let url = environment.node()?.url();
+        timeline
+            .tell("node", format!("is listening on {url}; the service is Opening"))
+            .await?;
+        let profiles = &environment.profiles;
+        let helio = HELIO
+            .log_in(&of_helio, (&url, &certificate), profiles, timeline)
+            .await?;
+        accept_state(&helio, &judge(&helio, None).await?).await?;
+        helio
+            .tell("verifies and acknowledges the new service, becoming its first active member")
+            .await?;
+        let members = [ADA.as_member(&of_ada)?, BIRCH.as_member(&of_birch)?];
+        let proposal = helio.propose(&members).await?;
+        let proposal = helio.vote(&proposal.id, &Ballot::Accept).await?;
+        expect(&proposal.state, "Accepted", "the proposal to add two members")?;
+        let [ada, birch] = [ADA.name, BIRCH.name];
+        helio
+            .tell(format!("adds {ada} and {birch} as members and sends them invitations"))
+            .await?;
+        timeline
+            .summarise(format!("Helio starts a service at {url} and invites Ada and Birch."))
+            .await?;
+        let ada = join(&ADA, &of_ada, &helio, environment, timeline).await?;
+        let birch = join(&BIRCH, &of_birch, &helio, environment, timeline).await?;
+        Ok(Self {
+            environment,
+            timeline,
+            helio,
+            ada,
+            birch,
+        })
+    }
+
+    pub(super) fn parties(&self) -> [&Party; 3] {
+        [&self.helio, &self.ada, &self.birch]
+    }
+
+    /// Has all parties vote for a proposal, which must be accepted.
+    pub(super) async fn accept(&self, proposal: Proposal, subject: &str) -> Result {
+        let parties = self.parties().map(|party| &**party);
+        expect(&vote_for(proposal, &parties).await?, "Accepted", subject)
+    }
+
+    async fn open(&self) -> Result {
+        let helio = &self.helio;
+        let certificate = helio.connection().service().to_pem();
+        let actions = [
+            Action::new("set_recovery_threshold", json!({ "recovery_threshold": 2 })),
+            Action::new(
+                "transition_service_to_open",
+                json!({ "next_service_identity": certificate }),
+            ),
+        ];
+        self.accept(helio.propose(&actions).await?, "the proposal to open the service")
+            .await?;
+        until_open(helio, CliError::Demo).await?;
+        helio
+            .tell("proposes to open the service with a recovery threshold of 2; all vote yes")
+            .await?;
+        self.timeline
+            .summarise("Ada and Birch inspect the service and join. All three vote to open it.")
+            .await
+    }
+
+    /// Has the parties write the contract together. One of them does not know the newest version.
+    async fn write_contract(&self) -> Result {
+        let Self { helio, ada, birch, .. } = self;
+        let terms = self.terms();
+        let put = async |party: &Party, data: &Value, base: Option<&str>| {
+            party.put_contract_with_terms(CONTRACT, data, Some(&terms), base).await
+        };
+        let first = put(helio, &contract::draft()?, None).await?;
+        helio
+            .tell(format!(
+                "drafts contract {CONTRACT} (version {first}) with terms that the service enforces:\nexpiry       \
+                 {}\nresults      must be approved by {} and {}",
+                terms.get("validUntil").and_then(Value::as_str).unwrap_or_default(),
+                ada.name,
+                birch.name
+            ))
+            .await?;
+        let seen_by_ada = ada.contract(CONTRACT).await?;
+        let seen_by_birch = birch.contract(CONTRACT).await?;
+        self.timeline
+            .tell("Ada, Birch", format!("both read version {first}"))
+            .await?;
+        let sealed = with_sealed_weights(seen_by_birch.data);
+        let second = put(birch, &sealed, Some(&seen_by_birch.version)).await?;
+        birch
+            .tell(format!(
+                "amends the draft to keep the base model private (version {second})"
+            ))
+            .await?;
+        match put(ada, &with_privacy(seen_by_ada.data), Some(&seen_by_ada.version)).await {
+            Err(ClientError::Refused { status: 412, .. }) => {}
+            taken => {
+                let version = taken?;
+                return Err(CliError::Demo(format!(
+                    "a stale update was accepted as version {version}"
+                )));
+            }
+        }
+        ada.tell(format!(
+            "also amends version {first} and is refused (412 PreconditionFailed), so the edit by {} is not lost",
+            birch.name
+        ))
+        .await?;
+        let newest = ada.contract(CONTRACT).await?;
+        let third = put(ada, &with_privacy(newest.data), Some(&newest.version)).await?;
+        ada.tell(format!(
+            "reads version {second} and adds privacy and deletion clauses (version {third})"
+        ))
+        .await?;
+        self.timeline
+            .summarise(format!(
+                "Helio drafts the contract {CONTRACT}, and Birch and Ada amend it."
+            ))
+            .await
+    }
+
+    /// Has the parties accept the contract, and returns it.
+    async fn agree(&mut self, has_several_nodes: bool) -> Result<Contract> {
+        let contract = self.helio.contract_json(CONTRACT).await?;
+        let action = Action::new("set_contract", json!({ "contractId": CONTRACT, "contract": contract }));
+        let proposal = self.helio.propose(&[action]).await?;
+        self.helio
+            .tell(format!("proposes the contract (proposal {})", short(&proposal.id)))
+            .await?;
+        let vote = async |party: &Party| {
+            let read = party.contract(CONTRACT).await?;
+            let after = party.vote(&read.proposal_id, &Ballot::Accept).await?;
+            party
+                .tell(format!("reads the proposed contract and votes yes: {}", after.state))
+                .await
+        };
+        vote(&self.helio).await?;
+        if has_several_nodes {
+            cluster::lose_primary(self).await?;
+        }
+        vote(&self.ada).await?;
+        vote(&self.birch).await?;
+        let accepted = self.birch.contract(CONTRACT).await?;
+        if accepted.state != ContractState::Accepted {
+            return Err(CliError::Demo(format!("the contract is {}", accepted.state)));
+        }
+        let states = self.birch.proposal_history(&proposal.id).await?;
+        let last = states.last().map(|state| state.proposal_state.as_str());
+        expect(
+            last.unwrap_or_default(),
+            "Accepted",
+            "the final state in the proposal history",
+        )?;
+        let text = format!(
+            "have accepted the contract in transaction {}, so it can no longer be changed",
+            accepted.version
+        );
+        self.timeline.tell("all", text).await?;
+        self.timeline
+            .summarise("Contract accepted: all three vote yes, and the text can no longer be changed.")
+            .await?;
+        Ok(accepted)
+    }
+
+    /// Has a party withdraw its consent, and another clean room ask for its data.
+    async fn withdraw(&self, [vitals, _]: &[ProtectedInput; 2]) -> Result {
+        self.ada.set_consent(CONTRACT, Switch::Disabled).await?;
+        self.ada
+            .tell("withdraws consent, which takes effect immediately and needs no vote")
+            .await?;
+        self.timeline
+            .summarise("Consent withdrawn: Ada opts out. This takes effect immediately and needs no vote.")
+            .await?;
+        let mut room = CleanRoom::start(self).await?;
+        room.expect_consent("disabled").await?;
+        let refused = room.ask(&format!("/secrets/{}", vitals.secret), None).await?;
+        let code = refused.text("/error/code");
+        expect(code, "ContractDisabled", "the response to the next clean room")?;
+        let parties = self.parties();
+        let who = parties
+            .iter()
+            .find(|party| refused.text("/error/message").contains(&party.id));
+        room.record("key request refused").await?;
+        room.tell(format!(
+            "restarts, requests the key and is refused: {} {code}, withdrawn by {}",
+            refused.status,
+            who.map_or("an unknown member", |party| party.name)
+        ))
+        .await?;
+        let status = refused.status;
+        self.timeline
+            .summarise(format!(
+                "Request refused: the next clean room does not get Ada's key ({status} {code})."
+            ))
+            .await?;
+        room.stop().await;
+        Ok(())
+    }
+
+    /// Proves the contract from files alone, in processes that get nothing else.
+    async fn prove(&self, accepted: &Contract) -> Result {
+        let transaction = transaction(&accepted.version)?;
+        let file = self.environment.directory().join("receipt.json");
+        receipt::save(&file, &client::receipts::fetch(&self.ada, transaction).await?)?;
+        self.ada
+            .tell(format!(
+                "fetches and verifies the receipt for transaction {transaction}"
+            ))
+            .await?;
+        let node = self.environment.node()?;
+        let service = node.certificate();
+        let text = |report: &Value, name: &str| report.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+
+        let report = run_cgs(&["receipt", "verify", "--service-cert"], &[&service, &file])?;
+        expect(
+            &text(&report, "transactionId"),
+            &accepted.version,
+            "the receipt's transaction ID",
+        )?;
+        let said = format!(
+            "runs `cgs receipt verify`: the contract is in the ledger under signed root {}…",
+            short(&text(&report, "root"))
+        );
+        self.timeline.tell("anybody, offline", said).await?;
+        self.timeline
+            .summarise("A signed receipt proves that the contract was accepted.")
+            .await?;
+
+        let ledger = node.directory.join("ledger");
+        let report = run_cgs(&["ledger", "verify", "--service-cert"], &[&service, &ledger])?;
+        let verified = self::transaction(&text(&report, "verified"))?;
+        if verified < transaction {
+            return Err(CliError::Demo(format!(
+                "the ledger could only be verified up to {verified}"
+            )));
+        }
+        let said = format!(
+            "runs `cgs ledger verify`: all {} transactions and {} signatures are valid",
+            verified.seqno,
+            report.get("signatures").and_then(Value::as_u64).unwrap_or_default()
+        );
+        self.timeline.tell("anybody, offline", said).await?;
+        let count = verified.seqno;
+        self.timeline
+            .summarise(format!(
+                "Ledger verified: all {count} transactions pass an offline check against the service certificate."
+            ))
+            .await
+    }
+
+    /// Leaves requests that await the answers of the others: the next version of the program, and a later end.
+    async fn ask_for_more(&self) -> Result {
+        let helio = &self.helio;
+        let ask = async |action: &str, arguments: Value, reason: &str, wish: &str| {
+            let proposal = helio.propose(&[Action::new(action, arguments)]).await?;
+            helio.vote_with_reason(&proposal.id, &Ballot::Accept, reason).await?;
+            helio.keep_pin().await?;
+            helio
+                .tell(format!("proposes {wish}, which the other parties have yet to vote on"))
+                .await
+        };
+        let spec = contract::with_next_version(helio.deployment_spec(CONTRACT).await?.data);
+        ask(
+            "set_deployment_spec",
+            json!({ "contractId": CONTRACT, "spec": { "data": spec } }),
+            "1.5 leaves out rows without a lactate value. 1.4 guessed them.",
+            "to upgrade to sepsis-trainer 1.5",
+        )
+        .await?;
+        // The inbox begins with the latest request, and this one has nothing to worry about. Times of requests have whole seconds.
+        tokio::time::sleep(Duration::from_millis(1100)).await;
+        ask(
+            "extend_contract",
+            json!({ "contractId": CONTRACT, "validUntil": in_years(2) }),
+            "The study is funded for a second year.",
+            "to extend the contract by a year",
+        )
+        .await
+    }
+}
+
+fn transaction(id: &str) -> Result<TxId> {
+    let malformed = |why: client::ParseTxIdError| CliError::Demo(format!("invalid contract version: {why}"));
+    id.parse().map_err(malformed)
+}
+
+// Assessment of the service, before a party becomes an active member.
+
+/// Has an invited party assess the service against its invitation, and accept.
+async fn join(
+    party: &Organisation,
+    files: &MemberFiles,
+    helio: &Service,
+    environment: &Environment,
+    timeline: Timeline,
+) -> Result<Party> {
+    let file = environment.directory().join(format!("{}-invitation.json", party.login));
+    Invitation::of(helio, &files.id).await?.write(&file)?;
+    let invitation = Invitation::read(&file)?;
+    let service = (invitation.url.as_str(), invitation.service_certificate.as_str());
+    let joined = party.log_in(files, service, &environment.profiles, timeline).await?;
+    let assessment = judge(&joined, Some(&invitation)).await?;
+    let judged = if party.login == ADA.login {
+        format!("verifies the service before joining:\n{}", findings(&assessment))
+    } else {
+        "also verifies the service, with the same result".into()
+    };
+    joined.tell(judged).await?;
+    environment
+        .profiles
+        .remember(party.login, verify::JUDGED, &assessment.judged)?;
+    let digest = accept_state(&joined, &assessment).await?;
+    joined
+        .tell(format!("joins by acknowledging the verified state {}…", short(&digest)))
+        .await?;
+    Ok(joined)
+}
+
+async fn judge(service: &Service, invitation: Option<&Invitation>) -> Result<Assessment> {
+    let expectations = Expectations {
+        constitution: sandbox::DEFAULT_CONSTITUTION,
+        invitation,
+        build: None,
+    };
+    let assessment = assess(service, expectations).await?;
+    if assessment.verdict() == Verdict::NotAsExpected {
+        return Err(CliError::Demo(format!(
+            "the service does not match the invitation: {:?}",
+            assessment.findings
+        )));
+    }
+    Ok(assessment)
+}
+
+/// Summarises an assessment, one line per topic.
+fn findings(assessment: &Assessment) -> String {
+    let rules = match verify::constitution_difference(assessment) {
+        same if same.is_empty() => "identical to the default constitution".into(),
+        difference => difference,
+    };
+    let is_kept =
+        |finding: &&client::assessment::Finding| finding.what.starts_with("invitation") && finding.level == Level::Good;
+    let kept = assessment.findings.iter().filter(is_kept).count();
+    let mut lines = vec![
+        format!("constitution {rules}"),
+        format!("invitation   {kept} checks passed: service, constitution, version, build, resume mode, member"),
+    ];
+    for (at, power) in assessment.powers.iter().enumerate() {
+        let label = if at == 0 { "acting alone" } else { "" };
+        let what = power.what.split(['(', ';']).next().unwrap_or_default().trim_end();
+        lines.push(format!("{label:12} {}: {what}", power.who));
+    }
+    lines.push(format!("result       {}", verify::verdict(assessment.verdict())));
+    lines.join("\n")
+}
+
+async fn accept_state(service: &Service, assessment: &Assessment) -> Result<String> {
+    service.activate(&assessment.judged).await?.map_err(|changes| {
+        CliError::Demo(format!(
+            "the service state changed after it was verified: {}",
+            changes.join("; ")
+        ))
+    })
+}

@@ -1,0 +1,262 @@
+//! The computation in the clean room: fine-tunes one party's model with the other party's patient data.
+//!
+//! Logistic regression, trained by gradient descent on generated patients.
+
+use std::{
+    fmt::Write as _,
+    path::{Path, PathBuf},
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use crypto::{AesKey, Zeroizing, random_bytes};
+
+use crate::{
+    error::{CliError, Result},
+    support::local_service::write,
+};
+
+/// Mean and standard deviation of heart rate, respiration and temperature.
+const USUAL: [(f64, f64); 3] = [(85.0, 20.0), (18.0, 5.0), (37.2, 0.9)];
+
+const PATIENTS: u32 = 240;
+
+/// Size of the training set; the other patients are the test set.
+const TRAINING_SET: usize = 160;
+
+const ROUNDS: usize = 400;
+
+const STEP: f64 = 0.5;
+
+/// The model owner's CSV file: a model that was trained elsewhere and performs poorly on this data.
+pub(super) const BASE_MODEL: &str = "heart_rate,respiration,temperature,bias\n1.4,0.2,0.3,-1.2\n";
+
+/// A patient.
+#[derive(Debug, Clone, PartialEq)]
+struct Patient {
+    /// The normalised features, then 1 for the bias.
+    inputs: [f64; 4],
+    sepsis: bool,
+}
+
+/// One weight per feature, then the bias.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Model([f64; 4]);
+
+/// The quality of a model on the test set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Measured {
+    /// True positives.
+    pub(super) found: usize,
+    /// All cases of sepsis.
+    pub(super) cases: usize,
+    /// False positives.
+    pub(super) false_alarms: usize,
+}
+
+/// The result of the training.
+#[derive(Debug)]
+pub(super) struct Trained {
+    pub(super) patients: usize,
+    pub(super) before: Measured,
+    pub(super) after: Measured,
+    /// The difference to the base model, the only output of the clean room.
+    pub(super) adapter: Model,
+}
+
+/// Generates the hospital's CSV file.
+pub(super) fn vitals() -> String {
+    let mut text = String::from("patient,heart_rate,respiration,temperature,sepsis\n");
+    let mut random = Random(7);
+    for patient in 1..=PATIENTS {
+        let sepsis = random.next() < 0.3;
+        let (heart, breath, heat) = if sepsis {
+            (100.0, 21.5, 37.9)
+        } else {
+            (80.0, 16.0, 36.9)
+        };
+        let heart = random.about(heart, 14.0);
+        let breath = random.about(breath, 3.5);
+        let heat = random.about(heat, 0.6);
+        // Writing to a String cannot fail.
+        let _ = writeln!(text, "{patient},{heart:.0},{breath:.0},{heat:.1},{}", u8::from(sepsis));
+    }
+    text
+}
+
+/// Fine-tunes and measures the model.
+pub(super) fn train(vitals: &str, model: &str) -> Result<Trained> {
+    let patients: Vec<Patient> = rows::<5>(vitals)?.into_iter().map(Patient::from).collect();
+    let base = rows(model)?
+        .pop()
+        .map(Model)
+        .ok_or_else(|| malformed("the model is missing"))?;
+    let (known, new) = patients.split_at(TRAINING_SET.min(patients.len()));
+    let tuned = (0..ROUNDS).fold(base.clone(), |model, _| model.step(known));
+    let mut adapter = tuned.clone();
+    for (weight, base) in adapter.0.iter_mut().zip(base.0) {
+        *weight -= base;
+    }
+    Ok(Trained {
+        patients: patients.len(),
+        before: base.measure(new),
+        after: tuned.measure(new),
+        adapter,
+    })
+}
+
+impl Model {
+    /// The rounded weights as a CSV file.
+    pub(super) fn to_csv(&self) -> String {
+        let weights = self.0.map(|weight| ((weight * 1000.0).round() / 1000.0).to_string());
+        format!("heart_rate,respiration,temperature,bias\n{}\n", weights.join(","))
+    }
+
+    /// The predicted probability of sepsis.
+    fn risk(&self, patient: &Patient) -> f64 {
+        let products = self.0.iter().zip(patient.inputs).map(|(weight, input)| weight * input);
+        1.0 / (1.0 + (-products.sum::<f64>()).exp())
+    }
+
+    /// One step of gradient descent.
+    fn step(&self, patients: &[Patient]) -> Self {
+        let mut next = self.clone();
+        let rate = STEP / f64::from(PATIENTS);
+        for patient in patients {
+            let error = f64::from(u8::from(patient.sepsis)) - self.risk(patient);
+            for (weight, input) in next.0.iter_mut().zip(patient.inputs) {
+                *weight += rate * error * input;
+            }
+        }
+        next
+    }
+
+    fn measure(&self, patients: &[Patient]) -> Measured {
+        let count = |sepsis: bool, warned: bool| {
+            let counts = |patient: &&Patient| patient.sepsis == sepsis && (self.risk(patient) >= 0.5) == warned;
+            patients.iter().filter(counts).count()
+        };
+        Measured {
+            found: count(true, true),
+            cases: count(true, true) + count(true, false),
+            false_alarms: count(false, true),
+        }
+    }
+}
+
+impl From<[f64; 5]> for Patient {
+    fn from([_, heart, breath, heat, sepsis]: [f64; 5]) -> Self {
+        let mut inputs = [heart, breath, heat, 1.0];
+        for (value, (mean, spread)) in inputs.iter_mut().zip(USUAL) {
+            *value = (*value - mean) / spread;
+        }
+        Self {
+            inputs,
+            sepsis: sepsis > 0.5,
+        }
+    }
+}
+
+/// Parses the numbers of a CSV file after its header.
+fn rows<const N: usize>(text: &str) -> Result<Vec<[f64; N]>> {
+    let row = |line: &str| {
+        let numbers: Result<Vec<f64>, _> = line.split(',').map(str::parse).collect();
+        numbers
+            .ok()
+            .and_then(|numbers| numbers.try_into().ok())
+            .ok_or_else(|| malformed(line))
+    };
+    text.lines().skip(1).map(row).collect()
+}
+
+fn malformed(line: &str) -> CliError {
+    CliError::Demo(format!("invalid training data: {line}"))
+}
+
+/// A deterministic pseudo-random generator (Knuth's MMIX).
+struct Random(u64);
+
+impl Random {
+    /// A number from 0 to 1.
+    fn next(&mut self) -> f64 {
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
+        f64::from((self.0 >> 33) as u32) / f64::from(1_u32 << 31)
+    }
+
+    /// An approximately normal number: a sum of uniform ones.
+    fn about(&mut self, mean: f64, spread: f64) -> f64 {
+        let sum: f64 = (0..6).map(|_| self.next()).sum();
+        mean + spread * (sum - 3.0) * 2.0_f64.sqrt()
+    }
+}
+
+// Encrypted data sets, which only a clean room can decrypt.
+
+/// A file that the owner of the data encrypted.
+#[derive(Debug)]
+pub(super) struct DataSet {
+    /// Its name in the contract.
+    pub(super) name: &'static str,
+    /// The encrypted file, which the host may read.
+    pub(super) file: PathBuf,
+}
+
+impl DataSet {
+    /// Encrypts data into a file with AES-256-GCM, with its name as additional data. Returns the key in base64, which the owner
+    /// gives only to the service.
+    pub(super) fn protect(name: &'static str, data: &str, directory: &Path) -> Result<(Self, Zeroizing<String>)> {
+        let file = directory.join(format!("{name}.csv.enc"));
+        let key = AesKey::generate()?;
+        let sealed = key.seal_blob(random_bytes()?, name.as_bytes(), data.as_bytes())?;
+        write(&file, sealed)?;
+        Ok((Self { name, file }, Zeroizing::new(STANDARD.encode(key.as_bytes()))))
+    }
+
+    /// Decrypts the file with the released key.
+    pub(super) fn open(&self, key: &str) -> Result<String> {
+        let malformed = || {
+            CliError::Demo(format!(
+                "the released key for {} does not match the stored key",
+                self.name
+            ))
+        };
+        let bytes = STANDARD.decode(key).map(Zeroizing::new).map_err(|_| malformed())?;
+        let key = AesKey::from_bytes(bytes.as_slice().try_into().map_err(|_| malformed())?)?;
+        let sealed = std::fs::read(&self.file).map_err(CliError::file(&self.file))?;
+        let data = key.open_blob(self.name.as_bytes(), &sealed)?;
+        String::from_utf8(data.to_vec()).map_err(|_| malformed())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn training_improves_the_model() {
+        let trained = train(&vitals(), BASE_MODEL).unwrap();
+        let Trained { before, after, .. } = &trained;
+        assert_eq!((trained.patients, before.cases), (240, after.cases));
+        assert!(before.cases > 10 && before.found < after.found, "{before:?} {after:?}");
+        assert!(after.false_alarms * 10 < 80, "{after:?}");
+        assert_ne!(trained.adapter.0.map(|weight| (weight * 1000.0).round()), [0.0; 4]);
+    }
+
+    #[test]
+    fn other_files_are_refused() {
+        assert!(train("a\n1,2\n", BASE_MODEL).is_err());
+        assert!(train(&vitals(), "a\n").is_err());
+    }
+
+    #[test]
+    fn a_file_opens_with_its_own_key_only() {
+        let directory = tempfile::tempdir().unwrap();
+        let (one, key) = DataSet::protect("one", "a,b\n1,2\n", directory.path()).unwrap();
+        let (_, other) = DataSet::protect("two", "c", directory.path()).unwrap();
+        assert_eq!(one.open(&key).unwrap(), "a,b\n1,2\n");
+        assert!(one.open(&other).is_err() && one.open("?").is_err());
+        assert!(!String::from_utf8_lossy(&std::fs::read(&one.file).unwrap()).contains("1,2"));
+    }
+}

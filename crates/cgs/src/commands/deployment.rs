@@ -1,0 +1,402 @@
+//! `cgs deployment`: the deployment of a contract, generated, checked and voted.
+
+mod answers;
+mod generate;
+mod measure;
+mod status;
+
+use std::path::PathBuf;
+
+use client::{Action, ClientError, Deployment};
+use deployment::{Finding, Level, Plan, standalone};
+use serde_json::{Value, json};
+
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Exit, Result, usage},
+    output::{set_in, short},
+    support::{
+        files,
+        voting::{self, Proposing},
+    },
+};
+use generate::Source;
+use measure::Found;
+
+/// Most proposals that a sentence names.
+const MAX_NAMED: usize = 5;
+
+/// Warns if a contract describes a clean room that cannot be deployed: once it is accepted, its text never changes.
+pub(crate) fn warn_of_mistake(id: &str, data: &Value, context: &Context) {
+    if let Some(finding) = workflows::check::undeployable(id, data) {
+        context.note(finding);
+    }
+}
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum DeploymentCommand {
+    Check(CheckArgs),
+    Generate(generate::GenerateArgs),
+    Status(status::StatusArgs),
+    /// Propose or show a contract's deployment template
+    #[command(subcommand)]
+    Spec(Of),
+    /// Propose or show information about a contract's deployment, such as its URL
+    #[command(subcommand)]
+    Info(Of),
+    Layers(measure::LayersArgs),
+    Measure(measure::DeploymentMeasureArgs),
+}
+
+/// Subcommands of both.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Of {
+    Propose(ProposeArgs),
+    /// Show the accepted document and any open proposals to change it
+    ///
+    ///   cgs deployment spec show trial
+    ///   cgs deployment info show trial
+    #[command(verbatim_doc_comment)]
+    Show {
+        /// Contract ID
+        contract: String,
+    },
+}
+
+/// Propose a deployment document for an accepted contract
+///
+/// The file can contain any JSON document. It is stored in the `data` field of the accepted record.
+///
+///   cgs deployment spec propose trial --file template.json --vote
+///   cgs deployment info propose trial --file where.json
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ProposeArgs {
+    /// ID of an accepted contract
+    contract: String,
+    /// JSON file to propose; use `-` to read from standard input
+    #[arg(long, short, value_name = "FILE")]
+    file: PathBuf,
+    #[command(flatten)]
+    proposing: Proposing,
+}
+
+/// The two documents about a deployment.
+#[derive(Debug, Clone, Copy)]
+enum Kind {
+    Spec,
+    Info,
+}
+
+impl Kind {
+    fn noun(self) -> &'static str {
+        match self {
+            Self::Spec => "spec",
+            Self::Info => "info",
+        }
+    }
+}
+
+pub(crate) async fn run(verb: &DeploymentCommand, context: &Context) -> Result {
+    match verb {
+        DeploymentCommand::Layers(args) => return measure::run_layers(args, context),
+        DeploymentCommand::Measure(args) => return measure::run(args, context),
+        _ => {}
+    }
+    context
+        .online(async |session| match verb {
+            DeploymentCommand::Check(args) => run_check(args, session, context).await,
+            DeploymentCommand::Generate(args) => generate::run(args, session, context).await,
+            DeploymentCommand::Status(args) => status::run(args, session, context).await,
+            DeploymentCommand::Spec(of) => voted_document(Kind::Spec, of, session, context).await,
+            DeploymentCommand::Info(of) => voted_document(Kind::Info, of, session, context).await,
+            DeploymentCommand::Layers(_) | DeploymentCommand::Measure(_) => Ok(()),
+        })
+        .await
+}
+
+async fn voted_document(kind: Kind, of: &Of, session: &Session, context: &Context) -> Result {
+    match of {
+        Of::Propose(args) => propose(kind, args, session, context).await,
+        Of::Show { contract } => show(kind, contract, session, context).await,
+    }
+}
+
+async fn propose(kind: Kind, args: &ProposeArgs, session: &Session, context: &Context) -> Result {
+    let data = files::json(&args.file)?;
+    let id = &args.contract;
+    session.require_accepted(id).await?;
+    for other in voted(kind, id, session).await?.proposal_ids {
+        context.note(format!(
+            "note: another deployment {} for {id} is open for voting. If both are accepted, the one accepted last \
+             takes effect. To review it, run: {}",
+            kind.noun(),
+            context.command(&format!("proposal show {}", short(&other)))
+        ));
+    }
+    let noun = kind.noun();
+    let arguments = json!({ "contractId": id, noun: { "data": data } });
+    let action = Action::new(&format!("set_deployment_{noun}"), arguments);
+    voting::propose(session, context, &[action], args.proposing).await
+}
+
+async fn voted(kind: Kind, contract: &str, session: &Session) -> Result<Deployment> {
+    Ok(match kind {
+        Kind::Spec => session.deployment_spec(contract).await?,
+        Kind::Info => session.deployment_info(contract).await?,
+    })
+}
+
+async fn show(kind: Kind, contract: &str, session: &Session, context: &Context) -> Result {
+    let deployment = voted(kind, contract, session).await?;
+    context.show(&deployment, || text(kind, contract, &deployment, context))
+}
+
+fn text(kind: Kind, contract: &str, deployment: &Deployment, context: &Context) -> String {
+    let noun = kind.noun();
+    let mut text = if deployment.data.as_object().is_some_and(serde_json::Map::is_empty) {
+        let next = context.command(&format!("deployment {noun} propose {contract} --file FILE"));
+        format!("no deployment {noun} has been accepted for {contract}\nnext: {next}\n")
+    } else {
+        text_diff::lines(&deployment.data) + "\n"
+    };
+    for id in &deployment.proposal_ids {
+        text += &format!(
+            "\nproposed: {}\n",
+            context.command(&format!("proposal show {}", short(id)))
+        );
+    }
+    text
+}
+
+/// Check that a deployment does exactly what its contract specifies
+///
+/// Compares the contract with its accepted deployment template and attestation policy, and with any
+/// template or policy in an open proposal. The check covers workloads, data, identities, networking,
+/// the container policy, and this service's address and certificate. Each finding has one of these
+/// levels:
+///
+///   wrong              Contradicts the contract, or provides no protection
+///   cannot be judged   Needs more information; do not treat this as a pass
+///   open               Is left to the operator who deploys the clean room
+///   fits               Matches the contract
+///
+/// Use --sidecars to regenerate the deployment from an Azure release and compare the result. Without
+/// it, the command cannot verify that the digests in the container policy belong to that release.
+///
+/// Use --container-policy to compare the template's container policy with one that another tool
+/// generated for the same template. The template's policy is reported as wrong if it is more permissive
+/// than the other policy.
+///
+///   cgs deployment check trial
+///   cgs deployment check trial --sidecars release
+///   cgs deployment check trial --images images       # a clean room built from your own images
+///   cgs deployment check study --sidecars release    # the query engine of your cgs version
+///   az confcom acipolicygen --template-file template.json --outraw > confcom.rego
+///   cgs deployment check trial --container-policy confcom.rego
+///
+/// Exit codes:
+///   0    Everything was checked and nothing is wrong
+///   12   Something could not be checked
+///   13   Something is wrong
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct CheckArgs {
+    /// Contract ID
+    contract: String,
+    #[command(flatten)]
+    source: Source,
+    #[command(flatten)]
+    release_images: answers::ImagesFile,
+    /// Regenerate the clean room from the image archives or OCI layouts in this directory, and compare the result
+    #[arg(long, value_name = "DIR", conflicts_with = "sidecars")]
+    images: Option<PathBuf>,
+    /// Compare with a container policy from another tool, given as text, as base64 or inside a template
+    #[arg(long, value_name = "FILE")]
+    container_policy: Option<PathBuf>,
+}
+
+async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Result {
+    let answering = args.release_images.read()?;
+    let other = args
+        .container_policy
+        .as_deref()
+        .map(|file| files::text(file).map(|text| (file, text)))
+        .transpose()?;
+    let plans = deployment::plans(session, &args.contract).await?;
+    let release = args.source.read(plans.iter().all(Plan::answers_questions))?;
+    let judge = |plan: Plan| match (&args.images, standalone::references_in(&plan.template)) {
+        (Some(directory), Some([sidecar, evidence])) => {
+            let found = Found::read(directory, &plan.data, [&sidecar, &evidence])?;
+            let findings = plan.check_images(&found.images());
+            Ok(Judged { plan, findings })
+        }
+        _ => {
+            let release = release.as_ref();
+            let findings = match &answering {
+                Some(images) => plan.check_release(release, images),
+                None => plan.check(release),
+            };
+            Ok(Judged { plan, findings })
+        }
+    };
+    let mut judged: Vec<Judged> = plans.into_iter().map(judge).collect::<Result<_>>()?;
+    if let Some((file, text)) = &other {
+        for judged in &mut judged {
+            let findings = deployment::compare(&judged.plan.template, text);
+            let findings = findings.map_err(|why| usage!("{}: {why}", file.display()))?;
+            judged.add(findings);
+        }
+    }
+    let value: Vec<Value> = judged.iter().map(Judged::value).collect();
+    let text = || report(&judged, context.verbose);
+    context.show(&json!({ "contractId": args.contract, "deployments": value }), text)?;
+    for (level, exit) in [
+        (Level::Wrong, Exit::NotAsExpected),
+        (Level::Unknown, Exit::NotVerifiable),
+    ] {
+        if judged.iter().any(|judged| judged.has(level)) {
+            return Err(CliError::Verdict(exit));
+        }
+    }
+    Ok(())
+}
+
+/// Formats the result of a check, followed by the findings. Checks that passed are only counted unless `verbose`
+/// is set.
+fn report(judged: &[Judged], verbose: bool) -> String {
+    let count = |level: Level| {
+        let findings = judged.iter().flat_map(|judged| &judged.findings);
+        findings.filter(|finding| finding.level == level).count()
+    };
+    let [wrong, unknown, open, passed] = [Level::Wrong, Level::Unknown, Level::Open, Level::Fits].map(count);
+    let result = match (wrong, unknown) {
+        (0, 0) => "no problems found",
+        (0, _) => "the check is incomplete",
+        _ => "problems found",
+    };
+    let is_shown = |level| verbose || level != Level::Fits;
+    let findings: Vec<String> = judged.iter().map(|judged| judged.text_of(is_shown)).collect();
+    let hint = if verbose || passed == 0 {
+        ""
+    } else {
+        "\nUse --verbose to list the checks that passed"
+    };
+    format!(
+        "{result}: {wrong} wrong, {unknown} could not be checked, {open} left to the operator, {passed} \
+         passed\n\n{}{hint}",
+        findings.join("\n")
+    )
+}
+
+// Judgements about deployments, as text and as JSON.
+
+/// A deployment with its findings.
+pub(crate) struct Judged {
+    pub(crate) plan: Plan,
+    pub(crate) findings: Vec<Finding>,
+}
+
+/// Judges the deployments that an open proposal would make; none if it is not about deployments. Whether they fit never
+/// decides about a vote, so a refusal of the service only leaves a remark.
+pub(crate) async fn of_proposal(
+    id: &str,
+    actions: &[Action],
+    session: &Session,
+    context: &Context,
+) -> Result<Vec<Judged>> {
+    match deployment::plans_of(session, id, actions).await {
+        Ok(plans) => Ok(plans.into_iter().map(|plan| Judged::new(plan, None)).collect()),
+        Err(refused @ ClientError::Refused { .. }) => {
+            context.note(format!("note: the deployment could not be checked: {refused}"));
+            Ok(Vec::new())
+        }
+        Err(other) => Err(other.into()),
+    }
+}
+
+impl Judged {
+    pub(crate) fn new(plan: Plan, release: Option<&deployment::Release>) -> Self {
+        let findings = plan.check(release);
+        Self { plan, findings }
+    }
+
+    /// Adds findings, the most urgent first.
+    pub(crate) fn add(&mut self, findings: Vec<Finding>) {
+        self.findings.extend(findings);
+        self.findings.sort_by_key(|finding| finding.level);
+    }
+
+    /// Whether any finding has this level.
+    pub(crate) fn has(&self, level: Level) -> bool {
+        self.findings.iter().any(|finding| finding.level == level)
+    }
+
+    pub(crate) fn value(&self) -> Value {
+        let finding =
+            |finding: &Finding| json!({ "level": finding.level.name(), "place": finding.place, "text": finding.text });
+        let findings: Vec<Value> = self.findings.iter().map(finding).collect();
+        json!({ "contractId": self.plan.contract, "proposalIds": self.plan.proposals, "findings": findings })
+    }
+
+    /// All findings by urgency, each on its own line.
+    pub(crate) fn text(&self) -> String {
+        self.missing_template().unwrap_or_else(|| self.text_of(|_| true))
+    }
+
+    /// Returns a note if the only finding is that the contract has no template.
+    fn missing_template(&self) -> Option<String> {
+        let template = &self.plan.template;
+        let is_missing = template.is_null() || template.as_object().is_some_and(serde_json::Map::is_empty);
+        (is_missing && self.findings.len() == 1).then(|| {
+            format!(
+                "note: {} has no deployment template, so cgs cannot check which workload will run\n",
+                self.plan.contract
+            )
+        })
+    }
+
+    /// The findings that speak against the deployment, with the number of the others; `None` without any.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let is_doubt = |level: Level| level <= Level::Unknown;
+        let others = self.findings.iter().filter(|finding| !is_doubt(finding.level)).count();
+        let has_doubt = self.findings.iter().any(|finding| is_doubt(finding.level));
+        let others = match others {
+            0 => String::new(),
+            1 => "(1 other finding)\n".to_owned(),
+            _ => format!("({others} other findings)\n"),
+        };
+        self.missing_template()
+            .or_else(|| has_doubt.then(|| self.text_of(is_doubt) + &others))
+    }
+
+    fn text_of(&self, is_shown: impl Fn(Level) -> bool) -> String {
+        let mut text = self.head();
+        let mut last = None;
+        for finding in self.findings.iter().filter(|finding| is_shown(finding.level)) {
+            if last.replace(finding.level) != Some(finding.level) {
+                text += &format!("{}:\n", finding.level.name());
+            }
+            text += &format!("  - {}\n", set_in(&format!("{}: {}", finding.place, finding.text), 4));
+        }
+        text
+    }
+
+    fn head(&self) -> String {
+        let contract = &self.plan.contract;
+        match self.plan.proposals.as_slice() {
+            [] => format!("Deployment of {contract}, as accepted\n"),
+            [one] => format!("Deployment of {contract}, if proposal {} is accepted\n", short(one)),
+            several => {
+                let more = several.len().saturating_sub(MAX_NAMED);
+                let ids = several.iter().take(MAX_NAMED).map(|id| short(id).to_owned());
+                let ids: Vec<String> = ids.chain((more > 0).then(|| format!("{more} more"))).collect();
+                format!(
+                    "Deployment of {contract}, if proposals {} are accepted\n",
+                    ids.join(" and ")
+                )
+            }
+        }
+    }
+}

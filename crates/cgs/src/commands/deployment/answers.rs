@@ -1,0 +1,88 @@
+//! `cgs deployment generate --answers`: the clean room that answers questions.
+
+use std::path::PathBuf;
+
+use crypto::{shell_path, shell_word};
+use deployment::{
+    Generated, Order, Release,
+    answers::{self, ReleaseImages},
+};
+
+use crate::{
+    context::Context,
+    error::{Result, usage},
+    support::files,
+};
+
+/// Options for the clean room that answers questions.
+#[derive(Debug, clap::Args)]
+pub(super) struct AnswersRoom {
+    /// Generate a clean room that runs the query engine, using the cgs images in this registry
+    #[arg(long, value_name = "HOST/PATH", conflicts_with = "images")]
+    answers: Option<String>,
+    #[command(flatten)]
+    images: ImagesFile,
+}
+
+/// Names the file with the digests of a release's images.
+#[derive(Debug, clap::Args)]
+pub(super) struct ImagesFile {
+    /// Read the query engine's image digests from this cgs-*.images.json file [default: the digests of the installed
+    /// cgs version]
+    #[arg(long, value_name = "FILE")]
+    release_images: Option<PathBuf>,
+}
+
+impl ImagesFile {
+    /// Reads the file; `None` if none is named.
+    pub(super) fn read(&self) -> Result<Option<ReleaseImages>> {
+        let read = |file: &PathBuf| {
+            let images = ReleaseImages::read(&files::text(file)?);
+            images.map_err(|why| usage!("{}: {why}", file.display()))
+        };
+        self.release_images.as_ref().map(read).transpose()
+    }
+}
+
+impl AnswersRoom {
+    /// Returns the images of the clean room; `None` if it is not wanted.
+    pub(super) fn images(&self) -> Result<Option<ReleaseImages>> {
+        if self.answers.is_none() {
+            return Ok(None);
+        }
+        let images = self.images.read()?.or_else(|| ReleaseImages::installed().cloned());
+        let missing = || {
+            usage!(
+                "this installation of cgs does not include the query engine's image digests. Install the Debian \
+                 package, or use --release-images with the cgs-*.images.json file produced by `cargo xtask dist`"
+            )
+        };
+        images.ok_or_else(missing).map(Some)
+    }
+
+    /// Generates the clean room, if it is wanted, and says which release of `cgs` it has. `release` has the agent for evidence.
+    pub(super) fn generate(
+        &self,
+        order: &Order<'_>,
+        images: Option<&ReleaseImages>,
+        release: &Release,
+        context: &Context,
+    ) -> Result<Option<Generated>> {
+        let (Some(registry), Some(images)) = (&self.answers, images) else {
+            return Ok(None);
+        };
+        let generated = answers::generate(order, images, registry, release);
+        let generated = generated.map_err(|why| usage!("{}: {why}", order.contract))?;
+        let version = &images.version;
+        context.note(format!("note: using the images from cgs version {version}"));
+        Ok(Some(generated))
+    }
+
+    /// Returns the options for the next command.
+    pub(super) fn options(&self) -> Option<String> {
+        let answers = format!("--answers {}", shell_word(self.answers.as_ref()?));
+        let images = self.images.release_images.as_deref();
+        let images = images.map_or_else(String::new, |file| format!(" --release-images {}", shell_path(file)));
+        Some(answers + &images)
+    }
+}

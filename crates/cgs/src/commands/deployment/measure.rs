@@ -1,0 +1,420 @@
+//! `cgs deployment measure`: the claims of pods and of virtual machines of one's own.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use attestation::uvm::{AZURE_FEED, AZURE_ISSUER};
+use deployment::{
+    Generated, INFRASTRUCTURE_VERSION, Order,
+    standalone::{self, Images},
+};
+use measurement::images::Image;
+use measurement::machines::{Guest, Hypervisor, Platform, Pod, PodSpec};
+use serde_json::{Map, Value, json};
+
+use crate::{
+    context::Context,
+    error::{CliError, Result, argument, bail, usage},
+    output::{Table, one_line},
+    support::files,
+};
+
+/// Parameter of the kernel by which the agent in a Kata guest learns what its port answers.
+const REST_API: &str = "agent.guest_components_rest_api";
+
+/// What firmware puts before the measured command line if there is an initial file system, so that it is in a copy of `/proc/cmdline`.
+const OF_FIRMWARE: &str = "initrd=initrd ";
+
+/// Compute the attestation policy for a pod or your own virtual machine
+///
+/// Prints the claims that the machine will attest to, in the format used by `cgs policy propose`.
+///
+/// A pod attests to its container policy, which is stored in an annotation: cc_init_data for Kata
+/// Containers, or ccepolicy for Azure virtual nodes. An SEV-SNP guest attests to its firmware, kernel,
+/// initrd and kernel command line, provided that the hypervisor boots the kernel directly (in QEMU,
+/// -kernel and kernel-hashes=on). For Kata Containers, you must measure both the pod and the guest,
+/// because anyone could start a different guest with the same pod:
+///
+///   cgs deployment measure --pod pod.yaml --firmware AMDSEV.fd --kernel vmlinuz \
+///       --append "$(cat command-line)" --cpu-model EPYC-v4 > policy.json
+///   cgs policy propose trial --file policy.json
+///
+/// The measurement also depends on the number of vCPUs. The number is derived from the pod's resource
+/// limits if the pod uses the kata-qemu-snp or kata-qemu-snp-runtime-rs runtime class with Kata's
+/// default settings. Otherwise, list every possible vCPU count with --cpus.
+///
+/// Pass the complete kernel command line to --append, ending with any `kernel_params` that the pod
+/// adds. Kata versions before 3.29 also require --initrd.
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+#[command(group(clap::ArgGroup::new("processors").multiple(true).args(["pod", "cpus"])))]
+#[command(group(clap::ArgGroup::new("measured").required(true).multiple(true).args(["pod", "firmware"])))]
+pub(crate) struct DeploymentMeasureArgs {
+    /// YAML or JSON manifest of a pod, or of a resource that creates pods; use `-` to read from standard input
+    #[arg(long, value_name = "FILE")]
+    pod: Option<PathBuf>,
+    /// Firmware image for the virtual machine (OVMF for AMD SEV)
+    #[arg(long, value_name = "FILE", requires_all = ["processors", "cpu_model"])]
+    firmware: Option<PathBuf>,
+    /// Kernel image
+    #[arg(long, value_name = "FILE", requires = "firmware")]
+    kernel: Option<PathBuf>,
+    /// Initial RAM disk
+    #[arg(long, value_name = "FILE", requires = "kernel")]
+    initrd: Option<PathBuf>,
+    /// Kernel command line
+    #[arg(long, value_name = "TEXT", requires = "kernel", allow_hyphen_values = true)]
+    append: Option<String>,
+    /// Number of vCPUs; can be repeated or comma-separated [default: derived from the pod]
+    #[arg(long, value_name = "NUMBER", value_delimiter = ',', requires = "firmware")]
+    cpus: Vec<u32>,
+    /// QEMU CPU model, such as EPYC-v4
+    #[arg(long, value_name = "MODEL", requires = "firmware")]
+    cpu_model: Option<String>,
+    /// Guest features (SEV_FEATURES) as a number: 1 enables only SEV-SNP, and 33 adds debug swap
+    #[arg(long, value_name = "NUMBER", default_value_t = 1, requires = "firmware")]
+    guest_features: u64,
+    /// Hypervisor that starts the virtual machine
+    #[arg(long, value_enum, default_value_t = Starter::Qemu, requires = "firmware")]
+    hypervisor: Starter,
+}
+
+/// Programs that start virtual machines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Starter {
+    /// QEMU, including when used by Kata Containers
+    Qemu,
+    /// Amazon EC2
+    Ec2,
+    /// libkrun
+    Krun,
+}
+
+pub(super) fn run(args: &DeploymentMeasureArgs, context: &Context) -> Result {
+    let mut claims = Map::new();
+    let mut processors = args.cpus.clone();
+    let mut put = |name: &str, values: Value| drop(claims.insert(name.to_owned(), values));
+    if let Some(file) = &args.pod {
+        let failed = |why: measurement::machines::Error| usage!("{}: {why}", file.display());
+        let manifest = files::text(file)?;
+        let pod = Pod::read(&manifest).map_err(failed)?;
+        let specs = PodSpec::read_all(&manifest).map_err(failed)?;
+        put("x-ms-sevsnpvm-hostdata", json!([hex::encode(pod.host_data)]));
+        warn_of_policy(&pod, context);
+        match (pod.platform, &args.firmware) {
+            (Platform::VirtualNode, Some(_)) => {
+                return Err(argument!(
+                    "--firmware does not apply to this pod, because it runs on an Azure virtual node whose machines \
+                     Microsoft endorses"
+                ));
+            }
+            (Platform::VirtualNode, None) => {
+                put("uvm_endorsements-did", json!([AZURE_ISSUER]));
+                put("uvm_endorsements-feed", json!([AZURE_FEED]));
+            }
+            (_, None) => context.note(
+                "warning: the service will reject this pod if the policy contains only its host data, because a \
+                 machine's owner can run any software with that host data. Add the launch measurement with \
+                 --firmware, --kernel, --initrd, --append, --cpus and --cpu-model",
+            ),
+            (_, Some(_)) => {
+                processors = processors_of(&specs, args, context)?;
+                let has_sidecar = specs.is_empty() || specs.iter().any(PodSpec::has_sidecar);
+                warn_of_command_line(&pod, has_sidecar, args.append.as_deref().unwrap_or_default(), context);
+            }
+        }
+    }
+    if let Some(firmware) = &args.firmware {
+        put(
+            "x-ms-sevsnpvm-launchmeasurement",
+            measurements(args, firmware, &processors, context)?.into(),
+        );
+    }
+    put("x-ms-sevsnpvm-is-debuggable", json!([false]));
+    Ok(context.output.json(&claims)?)
+}
+
+/// Warns of a pod in which any program may run.
+fn warn_of_policy(pod: &Pod, context: &Context) {
+    match pod.policy() {
+        Some(policy) if deployment::allows_all(policy) => context.note(
+            "warning: this pod's policy allows any program to run, so the cluster operator can obtain everything \
+             that the contract grants to clean rooms",
+        ),
+        Some(_) => {}
+        None => context.note(
+            "warning: the pod's annotation contains no policy.rego, so the guest uses the policy built into its \
+             image, which usually allows any program to run",
+        ),
+    }
+}
+
+/// Returns the numbers of processors that the guests of pods may have: those in the arguments, or those that their limits give.
+fn processors_of(specs: &[PodSpec], args: &DeploymentMeasureArgs, context: &Context) -> Result<Vec<u32>> {
+    let counts: Result<BTreeSet<u32>, _> = specs.iter().map(PodSpec::processors).collect();
+    let unknown = match counts {
+        Ok(counts) if !counts.is_empty() => {
+            let missing: Vec<String> = counts
+                .iter()
+                .filter(|count| !args.cpus.contains(count))
+                .map(u32::to_string)
+                .collect();
+            let missing = missing.join(" or ");
+            if args.cpus.is_empty() {
+                context.note(format!(
+                    "note: based on the pod's limits, the guest has {missing} vCPUs"
+                ));
+                return Ok(counts.into_iter().collect());
+            }
+            if !missing.is_empty() {
+                context.note(format!(
+                    "warning: based on the pod's limits, the guest has {missing} vCPUs, which --cpus does not \
+                     include. With the default Kata Containers settings, the guest will not match this measurement"
+                ));
+            }
+            return Ok(args.cpus.clone());
+        }
+        Ok(_) => "the file contains no pod spec".to_owned(),
+        Err(why) => why.to_string(),
+    };
+    if args.cpus.is_empty() {
+        return Err(argument!(
+            "{}. Use --cpus to list the possible vCPU counts for the guest",
+            one_line(&unknown)
+        ));
+    }
+    Ok(args.cpus.clone())
+}
+
+/// Warns of a command line that the guest of a pod will not have, or with which it gives no evidence to a sidecar.
+fn warn_of_command_line(pod: &Pod, has_sidecar: bool, append: &str, context: &Context) {
+    let words: Vec<&str> = append.split_ascii_whitespace().collect();
+    let is_missing = |parameter: &&String| !words.contains(&parameter.as_str());
+    let missing: Vec<&str> = pod
+        .kernel_parameters
+        .iter()
+        .filter(is_missing)
+        .map(String::as_str)
+        .collect();
+    if !missing.is_empty() {
+        context.note(format!(
+            "warning: no guest will match this measurement, because the pod adds {} to the kernel command line and \
+             --append does not include it. Kata Containers adds these parameters at the end",
+            one_line(&missing.join(" "))
+        ));
+        return;
+    }
+    let is_answering = |word: &&str| {
+        word.split_once('=')
+            .is_some_and(|(name, value)| name == REST_API && value != "resource")
+    };
+    if has_sidecar && !words.iter().any(is_answering) {
+        context.note(format!(
+            "warning: with this kernel command line, the guest will not provide evidence to the sidecar. Add \
+             {REST_API}=all to both --append and the pod's io.katacontainers.config.hypervisor.kernel_params \
+             annotation"
+        ));
+    }
+}
+
+/// Returns one measurement for each number of processors.
+fn measurements(
+    args: &DeploymentMeasureArgs,
+    firmware: &Path,
+    processors: &[u32],
+    context: &Context,
+) -> Result<Vec<String>> {
+    let measured = args
+        .append
+        .as_deref()
+        .and_then(|append| append.strip_prefix(OF_FIRMWARE));
+    if measured.is_some() {
+        context.note(
+            "note: ignoring initrd=initrd at the start of --append, because the firmware adds it and it is not \
+             measured",
+        );
+    }
+    let command_line = measured.or(args.append.as_deref()).map(str::to_owned);
+    let measure = |processors: &u32| {
+        let guest = Guest {
+            firmware: firmware.to_path_buf(),
+            kernel: args.kernel.clone(),
+            initrd: args.initrd.clone(),
+            command_line: command_line.clone(),
+            processors: *processors,
+            model: args.cpu_model.clone().unwrap_or_default(),
+            features: args.guest_features,
+            hypervisor: match args.hypervisor {
+                Starter::Qemu => Hypervisor::Qemu,
+                Starter::Ec2 => Hypervisor::Ec2,
+                Starter::Krun => Hypervisor::Krun,
+            },
+        };
+        guest.measurement().map_err(|why| CliError::usage(why.to_string()))
+    };
+    processors.iter().map(measure).collect()
+}
+
+// `cgs deployment layers`: measures an image.
+
+/// Compute the layer hashes of a container image
+///
+/// Azure container policies identify image layers by these hashes. They match the output of Microsoft's
+/// `dmverity-vhd roothash`, and computing them does not require Docker, a registry or network access.
+/// FILE can be an archive from `docker save`, or an OCI layout stored as an archive or a directory:
+///
+///   skopeo copy --preserve-digests docker://registry.example.com/hello:1 oci-archive:hello.tar
+///   cgs deployment layers hello.tar
+///   cgs deployment layers hello.tar --output json | jq .layers
+///
+/// The image is rejected if its content does not match its digests.
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct LayersArgs {
+    /// Archive or directory that contains the image
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Name or digest of the image to use if the file contains several
+    #[arg(long, value_name = "NAME")]
+    image: Option<String>,
+}
+
+pub(super) fn run_layers(args: &LayersArgs, context: &Context) -> Result {
+    let failed = |why: measurement::images::Error| usage!("{}: {why}", args.file.display());
+    let image = Image::read(&args.file, args.image.as_deref()).map_err(failed)?;
+    let config = &image.config;
+    let value = json!({
+        "layers": image.root_hashes(),
+        "digests": image.digests,
+        "names": image.names,
+        "command": image.config.command(),
+        "variables": config.env,
+        "workingDir": config.working_dir,
+        "user": config.user,
+    });
+    context.show(&value, || text(&image))
+}
+
+fn text(image: &Image) -> String {
+    let mut table = Table::pairs();
+    let or_none = |text: String| if text.is_empty() { "none".to_owned() } else { text };
+    table.pair("names", or_none(image.names.join(", ")));
+    table.pair("digests", or_none(image.digests.join("\n")));
+    table.pair(
+        "command",
+        or_none(one_line(&image.config.command().join(" ")).into_owned()),
+    );
+    table.pair("layers", image.root_hashes().join("\n"));
+    table.to_string()
+}
+
+// Images for a small clean room of one's own.
+
+/// Maximum number of files in the directory.
+const MAX_FILES: usize = 1000;
+
+/// Options for a clean room whose programs are measured containers.
+#[derive(Debug, clap::Args)]
+pub(super) struct OwnImages {
+    /// Generate a minimal clean room from the image archives or OCI layouts in this directory
+    #[arg(long, value_name = "DIR", conflicts_with = "sidecars", requires_all = ["sidecar_image", "evidence_image"])]
+    images: Option<PathBuf>,
+    /// Image that contains `cgs`, as NAME@sha256:DIGEST
+    #[arg(long, value_name = "REFERENCE", requires = "images")]
+    sidecar_image: Option<String>,
+    /// Image of Microsoft's attestation agent (skr), as NAME@sha256:DIGEST
+    #[arg(long, value_name = "REFERENCE", requires = "images")]
+    evidence_image: Option<String>,
+    /// Minimum version of the Azure infrastructure containers that the host can add (`minimum_svn` in the
+    /// infrastructure fragment)
+    #[arg(long, value_name = "VERSION", default_value_t = INFRASTRUCTURE_VERSION, requires = "images")]
+    infrastructure_svn: u32,
+}
+
+impl OwnImages {
+    pub(super) fn is_given(&self) -> bool {
+        self.images.is_some()
+    }
+
+    /// Generates the clean room.
+    pub(super) fn generate(&self, order: &Order<'_>) -> Result<Generated> {
+        let directory = self.images.as_deref().unwrap_or(Path::new("."));
+        let [sidecar, evidence] =
+            [&self.sidecar_image, &self.evidence_image].map(|image| image.as_deref().unwrap_or_default());
+        let found = Found::read(directory, order.data, [sidecar, evidence])?;
+        let images = Images {
+            infrastructure: self.infrastructure_svn,
+            ..found.images()
+        };
+        standalone::generate(order, &images).map_err(|why| usage!("{}: {why}", order.contract))
+    }
+}
+
+/// The images of a clean room, measured.
+pub(super) struct Found {
+    sidecar: standalone::Image,
+    evidence: standalone::Image,
+    programs: Vec<standalone::Image>,
+}
+
+impl Found {
+    /// Finds the images of the programs in a contract, and of the sidecar and the agent for evidence.
+    pub(super) fn read(directory: &Path, data: &Value, [sidecar, evidence]: [&str; 2]) -> Result<Self> {
+        // A layout in the directory itself.
+        let mut files = vec![directory.to_path_buf()];
+        for entry in fs::read_dir(directory).map_err(CliError::file(directory))? {
+            files.push(entry.map_err(CliError::file(directory))?.path());
+            if files.len() > MAX_FILES {
+                bail!("{} contains more than {MAX_FILES} files", directory.display());
+            }
+        }
+        let programs = standalone::references(data).map_err(CliError::usage)?;
+        let programs = programs
+            .iter()
+            .map(|reference| find(&files, reference))
+            .collect::<Result<_, _>>()?;
+        Ok(Self {
+            sidecar: find(&files, sidecar)?,
+            evidence: find(&files, evidence)?,
+            programs,
+        })
+    }
+
+    pub(super) fn images(&self) -> Images<'_> {
+        Images {
+            sidecar: &self.sidecar,
+            evidence: &self.evidence,
+            programs: &self.programs,
+            infrastructure: INFRASTRUCTURE_VERSION,
+        }
+    }
+}
+
+/// Finds an image by the digest in its reference, and measures it.
+fn find(files: &[PathBuf], reference: &str) -> Result<standalone::Image> {
+    if !reference.contains("@sha256:") {
+        bail!("the image reference {reference:?} has no digest; expected NAME@sha256:DIGEST");
+    }
+    // Files of other kinds have no images.
+    let file = files.iter().find(|file| Image::is_in(file, reference).unwrap_or(false));
+    let file = file.ok_or_else(|| {
+        usage!(
+            "the image {reference} was not found in the directory. To download it, run: skopeo copy \
+             --preserve-digests docker://{reference} oci-archive:DIR/NAME.tar"
+        )
+    })?;
+    let image = Image::read(file, Some(reference));
+    let image = image.map_err(|why| usage!("{}: {why}", file.display()))?;
+    Ok(standalone::Image {
+        reference: reference.to_owned(),
+        layers: image.root_hashes(),
+        command: image.config.command(),
+        variables: image.config.env,
+        working_dir: image.config.working_dir,
+        user: image.config.user,
+        stop_signal: image.config.stop_signal,
+    })
+}

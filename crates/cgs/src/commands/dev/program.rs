@@ -1,0 +1,120 @@
+//! The program that `cgs dev` runs, with the terminal of this process.
+
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    os::unix::{
+        fs::PermissionsExt as _,
+        process::{CommandExt as _, ExitStatusExt as _},
+    },
+    path::Path,
+    process::{Child, Command, ExitCode, ExitStatus},
+    time::Duration,
+};
+
+use rustix::process::{Signal, set_parent_process_death_signal};
+
+use super::POLL_INTERVAL;
+use crate::{
+    error::{CliError, Result, bail, usage},
+    support::local_service::this_program,
+};
+
+/// Time that a program has to end by itself after Ctrl-C, which it gets too.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// First argument of a process that becomes the program, and ends with its parent, however that ends.
+pub(crate) const WITH_PARENT: &str = "run-with-parent";
+
+/// Becomes the program in the arguments. Returns only if it cannot be started.
+pub(crate) fn run_with_parent(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
+    let program = arguments.next().unwrap_or_default();
+    let _ = set_parent_process_death_signal(Some(Signal::TERM));
+    let why = Command::new(&program).args(arguments).exec();
+    crate::logging::line(&format!("cgs: failed to start {}: {why}", program.display()));
+    ExitCode::from(127)
+}
+
+/// Returns why a program cannot be started; `None` if it can, as far as its file shows.
+fn obstacle(program: &OsStr) -> Option<&'static str> {
+    let can_run = |file: &Path| {
+        let found = file.metadata().ok().filter(std::fs::Metadata::is_file)?;
+        Some(found.permissions().mode() & 0o111 != 0)
+    };
+    let path = env::var_os("PATH").unwrap_or_default();
+    let found = if Path::new(program).components().count() > 1 {
+        can_run(Path::new(program))
+    } else {
+        env::split_paths(&path).find_map(|folder| can_run(&folder.join(program)))
+    };
+    match found {
+        Some(true) => None,
+        Some(false) => Some("the file is not executable"),
+        None => Some("command not found"),
+    }
+}
+
+/// A program of the caller, with the terminal of this one.
+pub(super) struct Program {
+    name: String,
+    pub(super) child: Child,
+}
+
+impl Program {
+    pub(super) fn start(words: &[OsString], settings: &[(&str, String)]) -> Result<Self> {
+        let (program, arguments) = words
+            .split_first()
+            .ok_or_else(|| CliError::usage("no command was given"))?;
+        let name = program.display().to_string();
+        if let Some(why) = obstacle(program) {
+            bail!("failed to start {name}: {why}");
+        }
+        let child = this_program()
+            .arg(WITH_PARENT)
+            .arg(program)
+            .args(arguments)
+            .envs(settings.iter().map(|(name, value)| (name, value)))
+            .spawn()
+            .map_err(|why| usage!("failed to start {name}: {why}"))?;
+        Ok(Self { name, child })
+    }
+
+    pub(super) fn outcome(&self, status: ExitStatus) -> Result {
+        if status.success() {
+            return Ok(());
+        }
+        // As shells tell of a signal.
+        let by_signal = || status.signal().map(|signal| 128 + signal);
+        let code = status.code().or_else(by_signal);
+        Err(CliError::Program {
+            text: format!("{} failed ({status})", self.name),
+            code: code.and_then(|code| u8::try_from(code).ok()).unwrap_or(1),
+        })
+    }
+
+    /// Waits for the end of the program, which has got the same signal from the terminal, and kills it after a while.
+    pub(super) async fn stop(mut self) {
+        let ending = async {
+            while matches!(self.child.try_wait(), Ok(None)) {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        if tokio::time::timeout(GRACE, ending).await.is_err() {
+            let _ = self.child.kill();
+            let _ = self.child.wait();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_that_cannot_run_is_named_before_it_is_started() {
+        assert_eq!(obstacle("sh".as_ref()), None);
+        assert_eq!(obstacle("/bin/sh".as_ref()), None);
+        assert_eq!(obstacle("/etc/passwd".as_ref()), Some("the file is not executable"));
+        assert_eq!(obstacle("no-such-program".as_ref()), Some("command not found"));
+    }
+}

@@ -1,0 +1,89 @@
+//! `cgs dev --answers`: the program that answers questions, with the budget and the parties that it needs.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use super::program::WITH_PARENT;
+use crate::{
+    error::{CliError, Result},
+    support::{
+        local_service::{Process, end_of_log, this_program},
+        new_file::make_directory,
+        query_engine::Answers,
+    },
+};
+
+/// Parties, if fewer are named. A question about the rows of one party is of use for another.
+const PARTIES: [&str; 2] = ["ada", "birch"];
+/// The budget, if none is named. The page proposes it for each table.
+const BUDGET: &str = "privacy of people: 8; only approved analyses";
+const LOG: &str = "answers.log";
+
+/// What the parties agree on.
+const TEXT: &str = "\
+Each party describes a table of records about people. A clean room joins the tables and answers questions about them.
+
+The clean room runs only approved analyses. Each answer is a figure for a group of people, with random noise that \
+limits what it can reveal about any one person (differential privacy).
+
+The first party reviews each answer before it is released to all parties.
+
+This contract is for testing on a single machine.
+";
+
+/// Adds parties until there are two.
+pub(super) fn with_usual_parties(mut parties: Vec<String>) -> Vec<String> {
+    for usual in PARTIES {
+        if parties.len() < PARTIES.len() && !parties.iter().any(|party| party == usual) {
+            parties.push(usual.to_owned());
+        }
+    }
+    parties
+}
+
+/// Returns the budgets that were named, or the usual one.
+pub(super) fn with_usual_budget(budgets: &[String]) -> Vec<String> {
+    if budgets.is_empty() {
+        vec![BUDGET.to_owned()]
+    } else {
+        budgets.to_vec()
+    }
+}
+
+/// Returns the text of the contract and its terms for results: the first party reviews them, and all receive them.
+pub(super) fn contract(recipients: &[Value], reviewer: Option<&&str>) -> (Value, Value) {
+    let results = json!({ "reviewers": [reviewer], "needs": 1, "recipients": recipients });
+    (TEXT.into(), results)
+}
+
+/// Starts the program in a directory of its own, with the port of the sidecar.
+pub(super) fn start(answers: &Answers, directory: &Path, port: u16) -> Result<Process> {
+    make_directory(directory)?;
+    let mut command = this_program();
+    command.arg(WITH_PARENT).args(answers.words()).envs(answers.variables());
+    command.env("GOVERNANCE_PORT", port.to_string());
+    Process::start(command, &directory.join(LOG), None)
+}
+
+/// Explains that the program has ended.
+pub(super) fn ended(directory: &Path, status: std::process::ExitStatus) -> CliError {
+    let log = end_of_log(&directory.join(LOG));
+    CliError::Node(format!(
+        "the query engine exited unexpectedly ({status}). Last lines of its log:\n{log}"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn there_are_two_parties_at_least() {
+        let parties = |named: &[&str]| with_usual_parties(named.iter().map(ToString::to_string).collect());
+        assert_eq!(parties(&["ada"]), ["ada", "birch"]);
+        assert_eq!(parties(&["birch"]), ["birch", "ada"]);
+        assert_eq!(parties(&["carl"]), ["carl", "ada"]);
+        assert_eq!(parties(&["carl", "dora", "emil"]), ["carl", "dora", "emil"]);
+    }
+}

@@ -1,0 +1,152 @@
+use client::{Inbox, InboxItem, InboxKind};
+use serde_json::{Value, json};
+use workflows::check::{Severity, check_actions};
+
+use crate::{
+    context::{Context, Session},
+    error::Result,
+    output::{one_line, short},
+    support::dates::{minute, timestamp},
+};
+
+/// List proposals, results and other items that need your attention
+///
+/// Shows pending proposals, clean room results, invitations and restarts, newest first. Each item is
+/// followed by the commands to run next. Times come from the service's clock.
+///
+///   cgs inbox
+///   cgs inbox --output json
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct InboxArgs {}
+
+pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let inbox = session.inbox().await?;
+            let value: Vec<Value> = inbox.items.iter().map(|item| value(item, context)).collect();
+            context.show(&value, || match inbox.items.as_slice() {
+                [] => "your inbox is empty".into(),
+                _ => text(&inbox, usize::MAX, context),
+            })?;
+            for item in &inbox.items {
+                warn_about(item, session, context).await?;
+            }
+            Ok(())
+        })
+        .await
+}
+
+/// Says what an item means for the clean rooms of contracts, where its summary does not.
+async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> Result {
+    if item.kind == InboxKind::ServiceCertificate {
+        context.remark(&format!("note: {}", workflows::PODS_AFTER_RENEWAL));
+    }
+    if item.kind != InboxKind::Proposal {
+        return Ok(());
+    }
+    let actions = session.proposal_actions(&item.id).await?;
+    let findings = check_actions(&actions, session).await?;
+    for finding in findings.iter().filter(|finding| finding.severity != Severity::Note) {
+        context.note(format!("warning: proposal {}: {}", short(&item.id), finding.text));
+    }
+    Ok(())
+}
+
+/// An item as JSON, with the next commands.
+pub(crate) fn value(item: &InboxItem, context: &Context) -> Value {
+    let mut value = json!(item);
+    if let Some(members) = value.as_object_mut() {
+        members.remove("since");
+        members.extend(item.since.map(|since| ("since".to_owned(), timestamp(since).into())));
+        members.insert("next".into(), json!(commands(item, context)));
+    }
+    value
+}
+
+/// The first items with their commands, newest first.
+pub(crate) fn text(inbox: &Inbox, most: usize, context: &Context) -> String {
+    let mut text: String = inbox
+        .items
+        .iter()
+        .take(most)
+        .map(|item| describe(item, context))
+        .collect();
+    if let Some(more) = inbox.items.len().checked_sub(most).filter(|more| *more > 0) {
+        text += &format!("and {more} more: {}\n", context.command("inbox"));
+    }
+    text
+}
+
+fn describe(item: &InboxItem, context: &Context) -> String {
+    let task = match item.kind {
+        InboxKind::Membership => "activate your membership",
+        InboxKind::Invitation => "accept the invitation",
+        InboxKind::Proposal => "vote:",
+        InboxKind::UserDocument => "approve or reject:",
+        InboxKind::Review | InboxKind::Rollback => "review:",
+        InboxKind::Result => "open:",
+        InboxKind::Resume => "confirm:",
+        InboxKind::Certificate | InboxKind::ServiceCertificate | InboxKind::CaBundle => "renew:",
+        InboxKind::Recovery => "acknowledge the recovery:",
+        InboxKind::OwnRemoval => "contest:",
+
+        InboxKind::Software => "now running in clean rooms:",
+        InboxKind::Withdrawal => "key releases stopped:",
+        InboxKind::TokenIssuer => "fix:",
+        InboxKind::Date => "sign again:",
+        InboxKind::Rules => "update the constitution:",
+        InboxKind::Rehearsal => "run a drill:",
+        _ => "notice:",
+    };
+    let subject = match item.kind {
+        InboxKind::Membership => String::new(),
+        InboxKind::Invitation => format!(" {}", item.id),
+        _ => format!(" {}", item.summary),
+    };
+    let of = match (&item.contract, item.kind) {
+        (
+            Some(contract),
+            InboxKind::Review
+            | InboxKind::Result
+            | InboxKind::UserDocument
+            | InboxKind::Software
+            | InboxKind::Budget
+            | InboxKind::Limit
+            | InboxKind::Withdrawal,
+        ) => format!(" in {contract}"),
+        _ => String::new(),
+    };
+    let by = item
+        .by_name
+        .as_ref()
+        .map(|name| format!(", from {name}"))
+        .unwrap_or_default();
+    let since = item
+        .since
+        .map(|since| format!(", {}", minute(since)))
+        .unwrap_or_default();
+    let head = format!("{task}{subject}{of}{by}{since}");
+    let next: String = commands(item, context)
+        .iter()
+        .map(|command| format!("  {command}\n"))
+        .collect();
+    format!("{}\n{next}", one_line(&head))
+}
+
+/// The commands that come next. They select the profile of the caller.
+fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
+    let show = item.command();
+    let other = |from: &str, to: &str| show.replacen(from, to, 1);
+    let words = match item.kind {
+        InboxKind::Membership => vec![show, "member activate".into()],
+        InboxKind::Recovery | InboxKind::Date => vec![show, "service acknowledge".into()],
+        InboxKind::Rollback => vec![show, "member confirm".into()],
+        InboxKind::Rules => vec![show, "constitution propose --vote".into()],
+        InboxKind::Invitation => vec![other("show", "accept")],
+        InboxKind::Proposal => vec![show.clone(), format!("{} --accept", other("show", "vote"))],
+        InboxKind::UserDocument => vec![show.clone(), format!("{} --accept", other("show", "vote"))],
+        _ => vec![show],
+    };
+    words.iter().map(|words| context.command(words)).collect()
+}

@@ -1,0 +1,378 @@
+//! `cgs jwt-issuer`: trusted issuers of JSON Web Tokens.
+
+#![allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
+
+use std::{
+    collections::BTreeMap,
+    io::{self, IsTerminal as _},
+    path::PathBuf,
+};
+
+use client::{Action, TokenIssuers};
+use governance::jwt::{is_entra, is_github};
+use serde_json::{Value, json};
+
+use crate::{
+    context::Context,
+    error::{Result, bail},
+    output::Table,
+    support::{
+        files, key_set,
+        voting::{self, Proposing},
+    },
+};
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum JwtIssuerCommand {
+    /// List the trusted token issuers, their keys and how the keys are refreshed
+    ///
+    ///   cgs jwt-issuer list
+    #[command(verbatim_doc_comment)]
+    List,
+    Add(AddArgs),
+    /// Propose replacing an issuer's keys
+    ///
+    ///   cgs jwt-issuer set-keys https://login.example --jwks keys.json --vote
+    #[command(verbatim_doc_comment)]
+    SetKeys {
+        /// The issuer, as shown by `cgs jwt-issuer list`
+        issuer: String,
+        /// A file containing a JSON Web Key Set: {"keys": [...]}
+        #[arg(long, value_name = "FILE")]
+        jwks: PathBuf,
+        #[command(flatten)]
+        proposing: Proposing,
+    },
+    /// Propose the list of accepted audiences for an issuer's tokens
+    ///
+    /// A token's `aud` claim identifies the service it is intended for. Without a list of audiences, cgs
+    /// also accepts tokens that were issued for other services. The operator of any such service could then
+    /// replay its users' tokens against this service.
+    ///
+    ///   cgs jwt-issuer set-audiences https://login.example api://cgs --vote
+    ///   cgs jwt-issuer set-audiences https://login.example --any --vote
+    #[command(verbatim_doc_comment)]
+    SetAudiences {
+        /// The issuer, as shown by `cgs jwt-issuer list`
+        issuer: String,
+        /// The audiences to accept. A token must contain at least one of them
+        #[arg(required_unless_present = "any", value_name = "AUDIENCE")]
+        audiences: Vec<String>,
+        /// Accept tokens for any audience
+        #[arg(long, conflicts_with = "audiences")]
+        any: bool,
+        #[command(flatten)]
+        proposing: Proposing,
+    },
+    /// Propose removing a trusted token issuer
+    ///
+    ///   cgs jwt-issuer remove https://login.example --vote
+    #[command(verbatim_doc_comment)]
+    Remove {
+        /// The issuer, as shown by `cgs jwt-issuer list`
+        issuer: String,
+        #[command(flatten)]
+        proposing: Proposing,
+    },
+}
+
+/// Propose trusting a token issuer
+///
+/// You can provide the issuer's keys in a file, or let the service fetch them over TLS. In the latter
+/// case, the issuer's server certificate must chain to a CA bundle (see `cgs ca-bundle set`). Any keys
+/// in the file that cannot verify tokens are skipped with a warning.
+///
+///   cgs jwt-issuer add https://login.example --jwks keys.json --audience api://cgs --vote
+///   cgs jwt-issuer add https://login.example --auto-refresh --ca-bundle example \
+///       --audience api://cgs --vote
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct AddArgs {
+    /// The issuer, as it appears in the `iss` claim of its tokens
+    issuer: String,
+    #[command(flatten)]
+    entry: IssuerEntry,
+    #[command(flatten)]
+    proposing: Proposing,
+}
+
+/// What the members agree on about an issuer.
+#[derive(Debug, clap::Args)]
+pub(crate) struct IssuerEntry {
+    /// A file containing the issuer's JSON Web Key Set: {"keys": [...]}
+    #[arg(long, value_name = "FILE", required_unless_present = "auto_refresh")]
+    pub(crate) jwks: Option<PathBuf>,
+    /// Refresh the issuer's keys periodically
+    #[arg(long, requires = "ca_bundle")]
+    pub(crate) auto_refresh: bool,
+    /// The CA bundle used to verify the issuer's TLS certificate
+    #[arg(long, value_name = "NAME")]
+    pub(crate) ca_bundle: Option<String>,
+    /// Accept tokens with this `aud` claim (can be repeated). For a new issuer, pass either this option or
+    /// --any-audience. If you omit both, the command fails in an interactive terminal, and otherwise continues with a
+    /// warning
+    #[arg(long = "audience", value_name = "AUDIENCE")]
+    pub(crate) audiences: Vec<String>,
+    /// Accept tokens for any audience. This allows other services to replay their users' tokens against this service
+    #[arg(long, conflicts_with = "audiences")]
+    pub(crate) any_audience: bool,
+}
+
+pub(crate) async fn run(verb: &JwtIssuerCommand, context: &Context) -> Result {
+    match verb {
+        JwtIssuerCommand::List => list(context).await,
+        JwtIssuerCommand::Add(args) => add(args, context).await,
+        JwtIssuerCommand::SetKeys {
+            issuer,
+            jwks,
+            proposing,
+        } => {
+            let keys = key_set::read(jwks, issuer, context.output)?;
+            let action = Action::new("set_jwt_public_signing_keys", json!({ "issuer": issuer, "jwks": keys }));
+            change(action, issuer, *proposing, context).await
+        }
+        JwtIssuerCommand::SetAudiences {
+            issuer,
+            audiences,
+            proposing,
+            ..
+        } => change(audiences_action(issuer, audiences), issuer, *proposing, context).await,
+        JwtIssuerCommand::Remove { issuer, proposing } => {
+            let action = Action::new("remove_jwt_issuer", json!({ "issuer": issuer }));
+            change(action, issuer, *proposing, context).await
+        }
+    }
+}
+
+async fn add(args: &AddArgs, context: &Context) -> Result {
+    let AddArgs {
+        issuer,
+        entry,
+        proposing,
+    } = args;
+    let mut actions = vec![Action::new("set_jwt_issuer", arguments(issuer, entry, context)?)];
+    context
+        .online(async |session| {
+            let known = session.token_issuers().await?;
+            let is_known = known.issuers.contains_key(issuer);
+            if !is_known && entry.audiences.is_empty() && !entry.any_audience {
+                ask_for_audience(issuer, context)?;
+            }
+            // A new issuer has no audiences, and constitutions of other services do not know the action.
+            if !entry.audiences.is_empty() || (is_known && entry.any_audience) {
+                actions.push(audiences_action(issuer, &entry.audiences));
+            }
+            if let Some(bundle) = &entry.ca_bundle
+                && !known.ca_cert_bundles.contains_key(bundle)
+            {
+                bail!("CA bundle {bundle:?} not found. To create it, run `cgs ca-bundle set {bundle} --file PEM`");
+            }
+            voting::propose(session, context, &actions, *proposing).await?;
+            let fetched_with = entry.ca_bundle.as_deref().filter(|_| entry.auto_refresh);
+            context.remark(&requirements(issuer, fetched_with, &entry.audiences));
+            Ok(())
+        })
+        .await
+}
+
+/// Refuses a new issuer without audiences. Scripts of earlier releases go on with a warning.
+fn ask_for_audience(issuer: &str, context: &Context) -> Result {
+    const CHOICE: &str = "pass --audience with the `aud` claim that identifies this service, or --any-audience to also \
+                          accept tokens issued for other services";
+    if io::stdin().is_terminal() && io::stderr().is_terminal() {
+        bail!("no audience was specified for {issuer}: {CHOICE}");
+    }
+    context.note(format!(
+        "note: no audience was specified for {issuer}. To make the choice explicit, {CHOICE}"
+    ));
+    Ok(())
+}
+
+impl IssuerEntry {
+    /// Returns an error for an issuer whose keys the service could not fetch.
+    pub(crate) fn check(&self, issuer: &str) -> Result {
+        if self.auto_refresh && !issuer.starts_with("https://") {
+            bail!("{issuer:?} must start with https:// for the service to fetch its keys");
+        }
+        Ok(())
+    }
+}
+
+fn arguments(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Value> {
+    entry.check(issuer)?;
+    let keys = entry.jwks.as_deref();
+    let keys = keys
+        .map(|file| key_set::read(file, issuer, context.output))
+        .transpose()?;
+    Ok(files::given(json!({
+        "issuer": issuer,
+        "auto_refresh": entry.auto_refresh.then_some(true),
+        "ca_cert_bundle_name": entry.ca_bundle,
+        "jwks": keys,
+    })))
+}
+
+/// Proposes a change of an issuer that is trusted already.
+async fn change(action: Action, issuer: &str, proposing: Proposing, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            if !session.token_issuers().await?.issuers.contains_key(issuer) {
+                bail!("issuer {issuer:?} not found. See `cgs jwt-issuer list`");
+            }
+            voting::propose(session, context, &[action], proposing).await
+        })
+        .await
+}
+
+async fn list(context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let known = session.token_issuers().await?;
+            let audiences = session.token_audiences().await?;
+            let value = json!({ "issuers": known.issuers, "keys": known.keys, "audiences": audiences });
+            context.show(&value, || table(&known, &audiences, context))
+        })
+        .await
+}
+
+fn table(known: &TokenIssuers, audiences: &BTreeMap<String, Vec<String>>, context: &Context) -> String {
+    if known.issuers.is_empty() {
+        return context.complete(
+            "no token issuers are trusted. To propose one, run `cgs jwt-issuer add ISSUER --jwks FILE --audience \
+             AUDIENCE`",
+        );
+    }
+    let mut table = Table::new(["ISSUER", "KEYS", "REFRESHED", "AUDIENCE"]);
+    for (issuer, how) in &known.issuers {
+        let of_issuer = |key: &&client::TokenKey| key.issuer.as_deref() == Some(issuer);
+        let ids = known
+            .keys
+            .iter()
+            .filter(|(_, keys)| keys.iter().any(|key| of_issuer(&key)));
+        let ids: Vec<&str> = ids.map(|(id, _)| id.as_str()).collect();
+        let refreshed = match (&how.ca_cert_bundle_name, how.auto_refresh) {
+            (Some(bundle), true) => format!("automatically, with CA bundle {bundle}"),
+            (None, true) => "automatically".into(),
+            (_, false) => "by vote".into(),
+        };
+        let ids = if ids.is_empty() {
+            "none yet".into()
+        } else {
+            ids.join(", ")
+        };
+        let audience = audiences.get(issuer).filter(|voted| !voted.is_empty());
+        table.row([
+            issuer.clone(),
+            ids,
+            refreshed,
+            audience.map_or_else(|| "any".into(), |voted| voted.join(", ")),
+        ]);
+    }
+    table.to_string()
+}
+
+/// The action that sets the audiences of an issuer.
+fn audiences_action(issuer: &str, audiences: &[String]) -> Action {
+    Action::new(
+        "set_jwt_issuer_audiences",
+        json!({ "issuer": issuer, "audiences": audiences }),
+    )
+}
+
+// Requirements for a token issuer. They are printed with the proposal, since otherwise the first refused user would discover
+// them.
+
+/// The requirements for an issuer. `bundle` is the CA bundle if the service fetches the keys.
+fn requirements(issuer: &str, bundle: Option<&str>, audiences: &[String]) -> String {
+    let mut lines = vec![
+        format!(
+            "tokens from {issuer} must be signed with RS256 or ES256, and must include a key ID (kid) and an \
+             expiration time (exp)"
+        ),
+        format!(
+            "users are identified by the oid and tid claims, or by the sub claim if there is no oid. To add a user, \
+             run `cgs user identity add --id OID --tenant TID` or `cgs user identity add --subject {} --issuer \
+             {issuer}`",
+            if is_github(issuer) {
+                "repo:OWNER@ID/REPOSITORY@ID:ref:refs/heads/BRANCH"
+            } else {
+                "SUB"
+            }
+        ),
+    ];
+    if let Some(other) = audiences
+        .iter()
+        .filter(|_| is_entra(issuer))
+        .find_map(|one| other_name(one, audiences))
+    {
+        lines.push(format!(
+            "a Microsoft Entra token can use either the application's ID or its URI as the audience. To also accept \
+             {other}, run `cgs jwt-issuer set-audiences {issuer} {} {other} --vote`",
+            audiences.join(" ")
+        ));
+    }
+    if let Some(bundle) = bundle {
+        let document = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+        lines.push(format!(
+            "the service fetches the issuer's keys through {document}. The server certificate must be issued by a CA \
+             in the bundle {bundle}"
+        ));
+    }
+    if audiences.is_empty() {
+        lines.push(format!(
+            "to restrict the token audience (aud), run `cgs jwt-issuer set-audiences {issuer} AUDIENCE --vote`"
+        ));
+    }
+    lines.join("\n")
+}
+
+/// The other audience of an Entra application, whose URI is `api://ID` unless it was changed; `None` if it was voted too.
+fn other_name(audience: &str, voted: &[String]) -> Option<String> {
+    let other = audience
+        .strip_prefix("api://")
+        .map_or_else(|| format!("api://{audience}"), str::to_owned);
+    (!audience.contains("://") || audience.starts_with("api://"))
+        .then_some(other)
+        .filter(|other| !voted.contains(other))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_requirements_depend_on_the_settings_of_the_issuer() {
+        let given = requirements("https://i.example/", None, &["api://cgs".into()]);
+        assert!(
+            given.contains("RS256 or ES256") && !given.contains("openid-configuration"),
+            "{given}"
+        );
+        assert!(!given.contains("warning"), "{given}");
+        let fetched = requirements("https://i.example/", Some("roots"), &[]);
+        assert!(fetched.contains("https://i.example/.well-known/openid-configuration. ") && fetched.contains("roots"));
+        assert!(
+            fetched.contains("cgs jwt-issuer set-audiences https://i.example/ AUDIENCE --vote"),
+            "{fetched}"
+        );
+    }
+
+    #[test]
+    fn an_application_of_entra_has_two_audiences() {
+        let entra = "https://login.microsoftonline.com/t/v2.0";
+        let both = "cgs jwt-issuer set-audiences https://login.microsoftonline.com/t/v2.0";
+        assert!(requirements(entra, None, &["api://4711".into()]).contains(&format!("{both} api://4711 4711 --vote")));
+        assert!(requirements(entra, None, &["4711".into()]).contains(&format!("{both} 4711 api://4711 --vote")));
+        for (issuer, audiences) in [
+            (entra, "4711 api://4711"),
+            (entra, "https://cgs.example"),
+            ("https://i.example", "4711"),
+        ] {
+            let audiences: Vec<String> = audiences.split(' ').map(str::to_owned).collect();
+            assert!(
+                !requirements(issuer, None, &audiences).contains("can use either"),
+                "{issuer} {audiences:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! `cgs key-release`: secrets, tokens and certificates that clean rooms received.
+
+use client::Release;
+
+use crate::{
+    context::Context,
+    error::Result,
+    output::short,
+    support::history::{self, Entry, FollowOptions, RangeArgs},
+};
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ReleaseCommand {
+    /// List the key releases to a contract's clean rooms, oldest first
+    ///
+    /// Includes secrets, tokens, certificates, signatures and consent checks. The list is complete, because
+    /// each key release is recorded in the ledger before anything is sent. The released values themselves
+    /// are not recorded.
+    ///
+    ///   cgs key-release list trial
+    ///   cgs receipt get 2.41 --file receipt.json            # get proof of a key release
+    #[command(verbatim_doc_comment)]
+    List {
+        /// Contract ID
+        contract: String,
+        #[command(flatten)]
+        range: RangeArgs,
+    },
+    /// Stream key releases to a contract's clean rooms as they happen
+    ///
+    /// Runs until you press Ctrl-C. If the connection drops, the command resumes after the last key release
+    /// it printed, so none are missed. With --output json, each line is a separate JSON document.
+    ///
+    ///   cgs key-release follow trial
+    ///   cgs key-release follow trial --from 1 --count 1
+    #[command(verbatim_doc_comment)]
+    Follow {
+        /// Contract ID
+        contract: String,
+        #[command(flatten)]
+        following: FollowOptions,
+    },
+}
+
+impl Entry for Release {
+    const HEAD: [&'static str; 4] = ["TRANSACTION", "EVIDENCE", "POLICY", "RELEASED"];
+
+    fn row(&self) -> [String; 4] {
+        let subject = self
+            .subject
+            .as_ref()
+            .map(|subject| format!(" for {subject}"))
+            .unwrap_or_default();
+        let released = format!("{} {}{subject}", self.kind, self.item);
+        [
+            self.transaction_id.clone(),
+            short(&self.evidence_digest).to_owned(),
+            self.policy.clone(),
+            released,
+        ]
+    }
+}
+
+pub(crate) async fn run(verb: &ReleaseCommand, context: &Context) -> Result {
+    context
+        .online(async |session| match verb {
+            ReleaseCommand::List { contract, range } => {
+                let releases = session.releases(contract, range.range())?;
+                let none = format!("no key releases have been recorded for {contract}");
+                history::list(releases, contract, &none, session, context).await
+            }
+            ReleaseCommand::Follow { contract, following } => {
+                history::require_contract(contract, session).await?;
+                let releases = session.follow_releases(contract, following.from).await?;
+                history::follow(releases, *following, context).await
+            }
+        })
+        .await
+}

@@ -1,0 +1,453 @@
+#![allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
+
+use std::path::{Path, PathBuf};
+
+use client::{ClientError, Connection, Identity, Invitation, Names, NodePolicy, Profile, Service};
+use serde_json::json;
+use signer::KeyReference;
+
+use crate::{
+    commands::profile::tell_switch,
+    context::Context,
+    error::{CliError, Result, argument, usage},
+    support::key_files,
+};
+
+/// Save a service's URL and your identity as a profile
+///
+/// The profile trusts only the service certificate that you provide, so get the certificate from an
+/// invitation or over a trusted channel. The profile stores the path to your key, not the key itself.
+///
+/// Nodes on SEV-SNP must present attestation evidence before cgs sends them any data. The evidence must
+/// match the invitation or the --expect-* options. If you provide neither, cgs asks the service on
+/// first use which policy the members voted for, and checks the evidence against that policy.
+///
+///   cgs login ada --url https://10.0.0.5:8080 --service-cert service_cert.pem \
+///       --member-cert ada_cert.pem --member-key ada_privk.pem
+///   cgs login ada --invitation invitation.json --member-cert ada_cert.pem --member-key ada_privk.pem
+///
+/// If the key is protected by a passphrase, each command prompts for it. In scripts, set
+/// CGS_PASSPHRASE_FILE to a file that contains the passphrase, or set CGS_PASSPHRASE.
+///
+/// To use a key in a PKCS#11 token or Azure Key Vault, pass its URI. The certificate is read from the
+/// same place unless you pass --member-cert.
+///
+///   cgs login ada --url https://10.0.0.5:8080 --service-cert service_cert.pem \
+///       --member-cert ada_cert.pem --member-key 'pkcs11:token=cgs;object=ada'
+///   cgs login ada --invitation invitation.json \
+///       --member-key https://ada.vault.azure.net/certificates/ada
+///
+/// When you update an existing profile, any settings that you omit are kept. If the service has moved,
+/// for example after a recovery, pass only the new URL. The service at that URL must be the original
+/// service or one that was recovered from it. You do not need to log in again when the service
+/// certificate is renewed.
+///
+///   cgs login ada --url https://10.0.0.6:8080
+///
+/// Users with a certificate log in the same way as members. Users with a token pass a file that
+/// contains a valid token. Every command rereads that file.
+///
+///   cgs login ana --url https://10.0.0.5:8080 --service-cert service_cert.pem --token-file token.jwt
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct LoginArgs {
+    /// Profile name
+    name: String,
+    /// Service URL
+    #[arg(long, required_unless_present_any = ["invitation", "service_cert"])]
+    url: Option<String>,
+    /// Service certificate in PEM format [default: the certificate in the existing profile]
+    #[arg(long, value_name = "PEM")]
+    service_cert: Option<PathBuf>,
+    /// Invitation file that contains the service URL and certificate
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["url", "service_cert"])]
+    invitation: Option<PathBuf>,
+    /// Your member certificate in PEM, DER or PKCS#12 format
+    #[arg(long, value_name = "FILE", requires = "member_key")]
+    member_cert: Option<PathBuf>,
+    /// Your private key: a file (which can also contain the certificate), a PKCS#11 URI (pkcs11:…) or an Azure Key
+    /// Vault URL (https://…)
+    #[arg(long, value_name = "FILE")]
+    member_key: Option<PathBuf>,
+    /// Require this SEV-SNP launch measurement from the nodes (96 hex digits). For containers, the measurement does not
+    /// identify the software, so also pass --expect-host-data
+    #[arg(long, value_name = "HEX", value_parser = hex::<96>, conflicts_with = "invitation")]
+    expect_measurement: Option<String>,
+    /// Require this host data from the nodes (64 hex digits). On Azure, host data is the SHA-256 hash of the container
+    /// policy
+    #[arg(long, value_name = "HEX", value_parser = hex::<64>, conflicts_with = "invitation")]
+    expect_host_data: Option<String>,
+    /// File containing a user's JSON Web Token
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["member_cert", "member_key"])]
+    token_file: Option<PathBuf>,
+    /// Replace an existing profile even if it is for a different service. This discards the profile's node attestation
+    /// requirements
+    #[arg(long)]
+    replace: bool,
+}
+
+impl LoginArgs {
+    /// Certificate and key of the member: absolute paths or references.
+    fn member(&self) -> Result<(Option<PathBuf>, Option<PathBuf>)> {
+        let key = self.member_key.as_deref();
+        let certificate = match (&self.member_cert, key) {
+            (None, Some(key)) if KeyReference::parse(key).is_none() => {
+                let text = "--member-cert is required when --member-key is a file. If one file contains both the \
+                            key and the certificate, pass it to both options";
+                return Err(CliError::Argument(text.into()));
+            }
+            (certificate, key) => certificate.as_deref().or(key),
+        };
+        Ok((absolute(certificate)?, absolute(key)?))
+    }
+
+    /// Reads the identity of a profile. One that was named now is stored with its version in the vault: a vault makes new versions of
+    /// keys and certificates by itself, and each is another identity.
+    fn identity(&self, profile: Profile) -> Result<(Option<Identity>, Profile)> {
+        let identity = profile.identity()?;
+        if self.member_key.is_none() {
+            return Ok((identity, profile));
+        }
+        let reference = identity.as_ref().and_then(Identity::key_reference);
+        let key = reference
+            .map(|reference| reference.to_string().into())
+            .or(profile.member_key_file.clone());
+        let is_one = profile.member_certificate_file == profile.member_key_file;
+        let certificate = match profile.member_certificate_file.as_deref() {
+            Some(certificate) if !is_one => Some(key_files::with_version(certificate)?),
+            _ => key.clone(),
+        };
+        Ok((
+            identity,
+            Profile {
+                member_certificate_file: certificate,
+                member_key_file: key,
+                ..profile
+            },
+        ))
+    }
+}
+
+pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
+    if let (Some(url), None) = (&args.url, &args.service_cert) {
+        return change(args, url, context).await;
+    }
+    let mut profile = profile(args, context)?;
+    if let Some(before) = before(args, context, &profile)? {
+        // Otherwise a man in the middle could have the client require less than was promised.
+        profile.nodes = profile.nodes.or(before.nodes);
+        if profile.member_key_file.is_none() && profile.token_file.is_none() {
+            profile.member_certificate_file = before.member_certificate_file;
+            profile.member_key_file = before.member_key_file;
+            profile.token_file = before.token_file;
+        }
+    }
+    warn_of_readable(&profile, context);
+    // A service that cannot be used now gets no profile: every later command would fail, and the selected profile may be one that
+    // works.
+    let refused = |error: ClientError| {
+        context.note(format!(
+            "could not connect to {}, so no profile was saved or selected",
+            profile.url
+        ));
+        if let (ClientError::ServiceChanged { .. }, Some(file)) = (&error, &args.service_cert)
+            && profile.service().is_ok_and(|given| !given.may_sign_certificates())
+        {
+            context.note(format!(
+                "note: {} does not look like a service certificate. Check that you did not pass a member or user \
+                 certificate to --service-cert",
+                file.display()
+            ));
+        }
+        CliError::from(error)
+    };
+    let nodes = match &profile.nodes {
+        None => first_sight(&profile, context).await.map_err(refused)?,
+        known => known.clone(),
+    };
+    let profile = Profile {
+        nodes,
+        ..profile.clone()
+    };
+    let (identity, profile) = args.identity(profile)?;
+    let member = identity.as_ref().map(Identity::id);
+    let service = Service::without_pin(profile.connection()?);
+    let answer = match service.network().await {
+        Err(error) if is_unusable(&error) => return Err(refused(error)),
+        answer => answer,
+    };
+    if member.is_none() && profile.token_file.is_none() {
+        context.note(
+            "warning: this profile has no credentials, so it can read only public information. To log in as a \
+             member, pass --member-cert and --member-key. Users can also log in with --token-file",
+        );
+    }
+    let profiles = context.profiles()?;
+    let selected = profiles.current()?;
+    profiles.save(&args.name, &profile)?;
+    tell_switch(context, selected.as_deref(), &args.name);
+    let members = if answer.is_ok() {
+        service.members().await.unwrap_or_default()
+    } else {
+        Vec::new()
+    };
+    let status = answer.map_or_else(|error| error.to_string(), |network| network.service_status);
+    let value = json!({ "profile": args.name, "url": profile.url, "memberId": member, "service": status });
+    context.show(&value, || {
+        let who = match (member, &profile.token_file) {
+            (Some(id), _) => Names::new(&members).of(id).to_owned(),
+            (None, Some(_)) => "the token's user".into(),
+            (None, None) => "an anonymous caller".into(),
+        };
+        let verify = match &args.invitation {
+            Some(file) => format!("service verify --invitation {}", crypto::shell_path(file)),
+            None => "service verify".to_owned(),
+        };
+        format!(
+            "saved profile {}: {} as {who}\nservice: {status}\nnext: {}",
+            args.name,
+            profile.url,
+            context.follow_up().command_as(&args.name, &verify)
+        )
+    })
+}
+
+/// Changes the address of an existing profile, and what else is given. The service there must continue the one that the
+/// profile knows.
+async fn change(args: &LoginArgs, url: &str, context: &Context) -> Result {
+    let profiles = context.profiles()?;
+    let name = &args.name;
+    let before = match profiles.load(name) {
+        Err(ClientError::NoProfile { .. }) => {
+            let text = format!("profile {name} does not exist yet. To create it, also pass --service-cert");
+            return Err(CliError::Argument(text));
+        }
+        before => before?,
+    };
+    let url = Connection::new(url, before.service()?, None)?.url().to_owned();
+    let promised = NodePolicy::promised(args.expect_measurement.as_deref(), args.expect_host_data.as_deref());
+    let (certificate, key) = args.member()?;
+    let profile = Profile {
+        url,
+        service_certificate: before.service_certificate.clone(),
+        member_certificate_file: certificate.or(before.member_certificate_file.clone()),
+        member_key_file: key.or(before.member_key_file.clone()),
+        nodes: promised.or(before.nodes.clone()),
+        token_file: absolute(args.token_file.as_deref())?.or(before.token_file.clone()),
+    };
+    if args.member_key.is_some() || args.token_file.is_some() {
+        warn_of_readable(&profile, context);
+    }
+    let (identity, profile) = args.identity(profile)?;
+    let member = identity.as_ref().map(Identity::id);
+    let selected = profiles.current()?;
+    client::recovery::check_address(profiles, name, &profile.url).await?;
+    profiles.save(name, &profile)?;
+    let opened = match Service::open(profiles, name, context.pin()).await {
+        Err(ClientError::ServiceChanged { .. }) if return_from_rehearsal(name, &profile, context).await? => {
+            Service::open(profiles, name, context.pin()).await
+        }
+        opened => opened,
+    };
+    let (status, next) = match opened {
+        Ok(service) => {
+            context.tell_recovered(service.recovered());
+            service.keep_pin().await?;
+            (service.network().await?.service_status, "service info")
+        }
+        Err(error @ ClientError::Recovering { .. }) => (error.to_string(), "member recover"),
+        // The node may start later.
+        Err(error @ ClientError::Unreachable { .. }) => (error.to_string(), "service info"),
+        Err(error) => {
+            profiles.save(name, &before)?;
+            if let Some(selected) = selected.filter(|selected| selected != name) {
+                profiles.save(&selected, &profiles.load(&selected)?)?;
+            }
+            return Err(error.into());
+        }
+    };
+    tell_switch(context, selected.as_deref(), name);
+    let value = json!({ "profile": name, "url": profile.url, "memberId": member, "service": status });
+    context.show(&value, || {
+        let next = context.follow_up().command_as(name, next);
+        format!(
+            "profile {name} now uses {}\nservice: {status}\nnext: {next}",
+            profile.url
+        )
+    })
+}
+
+/// Has a profile trust the service again that it knew before a recovery, if that one answers at the new address. This is right after the
+/// rehearsal of a recovery, whose copy the profile has followed.
+async fn return_from_rehearsal(name: &str, profile: &Profile, context: &Context) -> Result<bool> {
+    let profiles = context.profiles()?;
+    for earlier in profiles.earlier_services(name)? {
+        let candidate = Profile {
+            service_certificate: earlier.service_certificate.clone(),
+            ..profile.clone()
+        };
+        if Service::without_pin(candidate.connection()?).network().await.is_err() {
+            continue;
+        }
+        profiles.return_to(name, &candidate, &earlier)?;
+        context.note(format!(
+            "warning: {} is the original service from before the recovery, and profile {name} now trusts it again. \
+             This is expected after a recovery drill. If the recovery was real, this is an outdated copy, and you \
+             should log in with the recovered service's URL",
+            profile.url
+        ));
+        return Ok(true);
+    }
+    Ok(false)
+}
+
+/// Whether an error means that the address is wrong, or that the service there is another one or does not answer.
+fn is_unusable(error: &ClientError) -> bool {
+    matches!(
+        error,
+        ClientError::Url { .. }
+            | ClientError::ServiceChanged { .. }
+            | ClientError::NotProven { .. }
+            | ClientError::TlsCertificate { .. }
+            | ClientError::Unreachable { .. }
+    )
+}
+
+/// Trust on first use: without a promise, reads the voted node policy from the service, whose nodes must meet it.
+async fn first_sight(profile: &Profile, context: &Context) -> Result<Option<NodePolicy>, ClientError> {
+    match client::trust_on_first_use(&profile.url, &profile.service()?).await {
+        Err(error) if is_unusable(&error) => Err(error),
+        Err(why) => {
+            context.note(format!(
+                "warning: could not fetch the nodes' attestation policy ({why}). Log in again to enable attestation \
+                 checks"
+            ));
+            Ok(None)
+        }
+        Ok(policy) => {
+            if policy.is_some() {
+                context.note(
+                    "the nodes' attestation policy came from the service itself, not from an invitation. Review the \
+                     policy before you rely on it",
+                );
+            }
+            Ok(policy)
+        }
+    }
+}
+
+/// Parses a value of `DIGITS` hexadecimal digits.
+pub(crate) fn hex<const DIGITS: usize>(text: &str) -> Result<String, String> {
+    let valid = text.len() == DIGITS && text.chars().all(|c| c.is_ascii_hexdigit());
+    if valid {
+        Ok(text.to_ascii_lowercase())
+    } else {
+        Err(format!("expected {DIGITS} hex digits"))
+    }
+}
+
+fn profile(args: &LoginArgs, context: &Context) -> Result<Profile> {
+    let promised = NodePolicy::promised(args.expect_measurement.as_deref(), args.expect_host_data.as_deref());
+    let (url, service_certificate, nodes) = match (&args.invitation, &args.url, &args.service_cert) {
+        (Some(file), _, _) => {
+            let invitation = Invitation::read(file)?;
+            // Normalised PEM, so that profiles of the same service compare equal.
+            (
+                invitation.url,
+                crypto::Certificate::from_pem(&invitation.service_certificate)?.to_pem(),
+                invitation.nodes,
+            )
+        }
+        (None, url, Some(file)) => {
+            let url = match (url, context.profiles()?.load(&args.name)) {
+                (Some(url), _) => url.clone(),
+                (None, Ok(before)) => before.url,
+                (None, Err(_)) => return Err(argument!("--url is required to create a profile")),
+            };
+            (url, service_certificate(file, args)?.to_pem(), promised)
+        }
+        _ => return Err(argument!("pass either --invitation, or both --url and --service-cert")),
+    };
+    let (member_certificate_file, member_key_file) = args.member()?;
+    Ok(Profile {
+        url,
+        service_certificate,
+        member_certificate_file,
+        member_key_file,
+        nodes,
+        token_file: absolute(args.token_file.as_deref())?,
+    })
+}
+
+/// Reads the file of `--service-cert`, which must not be the member's own certificate.
+fn service_certificate(file: &Path, args: &LoginArgs) -> Result<crypto::Certificate> {
+    let certificate = key_files::of_service(file)?;
+    // The member's file may need a passphrase or be a key reference, so only PEM is compared.
+    let own = args.member_cert.as_deref().filter(|own| own.is_file());
+    let own = own.and_then(|own| std::fs::read_to_string(own).ok());
+    if own.is_some_and(|own| crypto::Certificate::from_pem(&own).is_ok_and(|own| own == certificate)) {
+        return Err(argument!(
+            "{} is your member certificate, not the service certificate. Pass the service certificate (usually \
+             service_cert.pem) to --service-cert",
+            file.display()
+        ));
+    }
+    Ok(certificate)
+}
+
+/// Makes a path independent of the directory. References are already.
+fn absolute(path: Option<&Path>) -> Result<Option<PathBuf>> {
+    let absolute = |path: &Path| match KeyReference::parse(path) {
+        Some(reference) => reference
+            .map(|_| path.to_path_buf())
+            .map_err(|why| ClientError::from(why).into()),
+        None => std::path::absolute(path).map_err(CliError::file(path)),
+    };
+    path.map(absolute).transpose()
+}
+
+/// The existing profile of this name, unless it is to be replaced. A profile for another service is not replaced silently,
+/// since its pin would be lost.
+fn before(args: &LoginArgs, context: &Context, profile: &Profile) -> Result<Option<Profile>> {
+    let before = match context.profiles()?.load(&args.name) {
+        Err(ClientError::NoProfile { .. }) => return Ok(None),
+        before => before?,
+    };
+    if args.replace {
+        return Ok(None);
+    }
+    if before.has_service_of(profile)? {
+        return Ok(Some(before));
+    }
+    Err(usage!(
+        "profile {0} belongs to a different service (certificate {1}). If the service was recovered, the profile \
+         follows it automatically; if its address also changed, run `cgs login {0} --url URL`. To switch to a \
+         different service, pass --replace, which discards the pinned receipt",
+        args.name,
+        before.service()?.id()
+    ))
+}
+
+/// Warns of files with the caller's secrets that others can read.
+fn warn_of_readable(profile: &Profile, context: &Context) {
+    for secret in [&profile.member_key_file, &profile.token_file].into_iter().flatten() {
+        warn_if_readable(secret, context);
+    }
+}
+
+fn warn_if_readable(key: &Path, context: &Context) {
+    use std::os::unix::fs::PermissionsExt;
+    let reference = KeyReference::parse(key).and_then(Result::ok);
+    let key = match &reference {
+        Some(KeyReference::Token(token)) => token.pin_file().unwrap_or(key),
+        _ => key,
+    };
+    let mode = std::fs::metadata(key).map_or(0, |metadata| metadata.permissions().mode());
+    if mode & 0o077 != 0 {
+        context.note(format!(
+            "warning: {} is readable by other users. To fix this, run: chmod 600 {}",
+            key.display(),
+            crypto::shell_path(key)
+        ));
+    }
+}

@@ -1,0 +1,210 @@
+//! Activation of the caller's membership, and the confirmation of a restart.
+
+use std::path::Path;
+
+use client::{ClientError, assessment, resume::Checked};
+use serde_json::json;
+use signer::KeyReference;
+
+use super::{rollback, spare};
+use crate::{
+    commands::service::verify,
+    context::{Context, Session},
+    error::{CliError, Result},
+    support::{files::extend, key_files::has_passphrase, members::People, restart},
+};
+
+/// Become an active member by acknowledging the service state that you verified
+///
+/// Run `cgs service verify` first, which saves the state that it shows you. This command checks that
+/// nothing relevant has changed since then, and signs a digest of the current state. Once you are
+/// active, your vote counts.
+///
+/// Use --spare to also create a spare key, which can replace your signing key if it is lost or stolen
+/// (see `cgs member spare-key`). If your signing key has a passphrase or is stored in a token or key
+/// vault, the spare key is protected with a passphrase.
+///
+///   cgs service verify
+///   cgs member activate --spare
+///
+/// To acknowledge a later state, run both commands again.
+#[derive(Debug, Default, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct MemberActivateArgs {
+    /// Also create a spare key if you do not have one. Store the file, NAME_spare_privk.pem, separately from your
+    /// signing key
+    #[arg(long)]
+    spare: bool,
+}
+
+pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let digest = accept(session, context).await?;
+            // The member is active, whatever follows.
+            let spare = if args.spare {
+                first_spare_key(session, context).await
+            } else {
+                Ok(None)
+            };
+            let file = spare.as_ref().ok().and_then(Option::as_ref).map(|spare| &spare.file);
+            let mut value = json!({ "memberId": session.me(), "stateDigest": digest });
+            if let Some(file) = file {
+                extend(&mut value, "", json!({ "spareKey": file }));
+            }
+            let is_open = session
+                .network()
+                .await
+                .is_ok_and(|network| network.service_status == "Open");
+            let next = if is_open {
+                "cgs proposal list"
+            } else {
+                "cgs service open, or cgs proposal list"
+            };
+            context.show(&value, || {
+                context.complete(&format!("acknowledged state {digest}\nnext: {next}"))
+            })?;
+            rollback::remind(session, context).await;
+            match spare? {
+                Some(spare) => spare.remarks().for_each(|remark| context.note(remark)),
+                None => advise_spare_key(session, context).await,
+            }
+            Ok(())
+        })
+        .await
+}
+
+/// Makes a spare key and names it to the service, unless the member has one.
+async fn first_spare_key(session: &Session, context: &Context) -> Result<Option<spare::Named>> {
+    let keys = session.members_keys().await?.unwrap_or_default();
+    let has_spare = keys
+        .iter()
+        .any(|keys| session.me() == Some(&keys.member_id) && keys.spare_key.is_some());
+    if has_spare {
+        return Ok(None);
+    }
+    let key_file = context.profiles()?.load(&session.profile)?.member_key_file;
+    let is_protected = !key_file.is_some_and(|file| is_in_the_clear(&file));
+    spare::make_and_name(&spare::MemberSpareArgs::in_file(is_protected), None, session)
+        .await
+        .map(Some)
+}
+
+/// Returns whether everybody who has the file has the key.
+fn is_in_the_clear(key: &Path) -> bool {
+    KeyReference::parse(key).is_none() && has_passphrase(key) == Some(false)
+}
+
+/// Advises a member without a spare key to make one. The service may be of a version that knows none.
+async fn advise_spare_key(session: &Session, context: &Context) {
+    let keys = session.members_keys().await.ok().flatten().unwrap_or_default();
+    let mine = keys.iter().find(|keys| session.me() == Some(&keys.member_id));
+    if mine.is_some_and(|mine| mine.spare_key.is_none()) {
+        context.remark(
+            "you have no spare key, so you cannot replace your signing key if you lose it. To create one, run `cgs \
+             member spare-key`",
+        );
+    }
+}
+
+async fn accept(session: &Session, context: &Context) -> Result<String> {
+    let judged = context
+        .profiles()?
+        .recall::<assessment::Judged>(&session.profile, verify::JUDGED)?
+        .ok_or_else(|| {
+            CliError::usage(
+                "you have not verified the service yet. Run `cgs service verify` (with --invitation FILE, if you \
+                 have one) and review its output",
+            )
+        })?;
+    session.activate(&judged).await?.map_err(|changes| {
+        CliError::NotAsExpected(format!(
+            "nothing was acknowledged, because the service has changed since you verified it: {}. Run `cgs service \
+             verify` again",
+            changes.join("; ")
+        ))
+    })
+}
+
+// Confirmation of a restart.
+
+/// Confirm that a restarted service still has every transaction that you have seen
+///
+/// During a restart, the host could restore an older disk or start a second copy of the service. In the
+/// `witnessed` resume mode, the service therefore blocks key releases and application changes until
+/// every voting member has confirmed the restart. A member agent (`cgs agent`) confirms restarts
+/// automatically.
+///
+/// This command signs only if the ledger contains the last transaction that your profile saw before the
+/// restart. Otherwise, it reports the missing transaction and exits with code 11. You can confirm a
+/// restart only with a profile that connected to the service before the restart. If no confirmation is
+/// needed, the command tells you so.
+///
+/// Use --accept-rollback to sign without this check. None of your data is then released until you run
+/// `cgs member review` and `cgs member confirm`.
+///
+///   cgs member confirm-restart
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct WitnessArgs {}
+
+pub(crate) async fn witness(_: &WitnessArgs, context: &Context) -> Result {
+    context.online(async |session| confirm(session, context).await).await
+}
+
+async fn confirm(session: &Session, context: &Context) -> Result {
+    let service = &session.service;
+    let me = session.me().ok_or(ClientError::NoIdentity)?;
+    let checked = service.check_resume(context.pin()).await?;
+    if let Some(checked) = &checked {
+        context.note(describe(checked));
+        service.witness_resume(checked).await?;
+        rollback::remind(service, context).await;
+    }
+    let (status, members) = tokio::join!(service.resume_status(), service.members());
+    let status = status?;
+    let people = People::new(members?);
+    let value = json!({
+        "counter": status.as_ref().map(|status| status.counter),
+        "transactionId": status.as_ref().map(|status| &status.statement.transaction_id),
+        "previousTransactionId": status.as_ref().map(|status| &status.statement.previous_transaction_id),
+        "lastSeenTransactionId": checked.as_ref().and_then(|checked| checked.last_seen).map(|last| last.to_string()),
+        "hasSigned": checked.is_some(),
+        "awaited": status.as_ref().map_or(&[][..], |status| &status.awaited),
+        "signed": status.as_ref().map_or(&[][..], |status| &status.signed),
+    });
+    let is_known = status
+        .as_ref()
+        .is_some_and(|status| status.signed.iter().any(|id| id == me));
+    let mine = match (&checked, is_known) {
+        (Some(_), _) => "confirmed",
+        (None, true) => "you have already confirmed the last restart",
+        (None, false) => "there is no restart for you to confirm",
+    };
+    let others = status.as_ref().and_then(|status| restart::awaited(status, &people));
+    let others = match others {
+        Some(awaited) => format!("the service is still {awaited}"),
+        None if status.is_some() => {
+            "no more confirmations are needed, and the service is serving clean rooms".to_owned()
+        }
+        None => return context.show(&value, || mine.to_owned()),
+    };
+    context.show(&value, || format!("{mine}\n{others}"))
+}
+
+/// Says what is about to be signed.
+fn describe(checked: &Checked) -> String {
+    let last = &checked.status.statement.previous_transaction_id;
+    match checked.last_seen {
+        Some(seen) => {
+            format!(
+                "the service restarted after transaction {last}. Its ledger contains {seen}, the last transaction \
+                 that you saw"
+            )
+        }
+        None => format!(
+            "the service restarted after transaction {last}. Its ledger was not checked against the last transaction \
+             that you saw"
+        ),
+    }
+}

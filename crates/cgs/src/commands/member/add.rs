@@ -1,0 +1,261 @@
+use std::path::{Path, PathBuf};
+
+use clap::builder::NonEmptyStringValueParser;
+use client::{Action, Member};
+use crypto::Certificate;
+use serde_json::json;
+
+use super::keygen::file_name;
+use crate::{
+    context::Context,
+    error::{Result, bail},
+    output::Printer,
+    support::{
+        files, key_files,
+        members::{self, People},
+        voting::{self, Proposing},
+    },
+};
+
+/// Propose adding a member
+///
+/// Once the proposal is accepted, create an invitation with `cgs member invite`.
+///
+/// The member receives a recovery share if it has an encryption key. Pass the key with
+/// --encryption-key, or place NAME_enc_pubk.pem next to NAME_cert.pem, as `cgs member keygen` does.
+///
+/// The certificate must contain an EC key on P-256, P-384 or P-521. You can generate a suitable
+/// certificate with `cgs member keygen` or request one from a key vault. If the file also contains a
+/// private key, only the certificate is sent.
+///
+///   cgs member add ada --cert ada_cert.pem --vote
+///   cgs member add ops --cert ops_cert.pem --operator
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct MemberAddArgs {
+    /// The member's name in the consortium
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    name: String,
+    #[command(flatten)]
+    entry: MemberEntry,
+    #[command(flatten)]
+    proposing: Proposing,
+}
+
+/// What the members agree on about a new one, beside its name.
+#[derive(Debug, clap::Args)]
+pub(crate) struct MemberEntry {
+    /// The member's certificate, in PEM, DER or PKCS#12 format
+    #[arg(long, value_name = "FILE")]
+    pub(crate) cert: PathBuf,
+    /// The RSA public key used to encrypt the member's recovery share
+    #[arg(long, value_name = "FILE")]
+    pub(crate) encryption_key: Option<PathBuf>,
+    /// Do not give the member a recovery share, even if it has an encryption key
+    #[arg(long, conflicts_with = "encryption_key")]
+    no_recovery_share: bool,
+    /// The member's recovery role [default: Participant if it has an encryption key, otherwise NonParticipant]
+    #[arg(long, value_parser = ["NonParticipant", "Participant", "Owner"], requires = "encryption_key")]
+    recovery_role: Option<String>,
+    /// A file containing additional member data as a JSON object
+    #[arg(long, value_name = "FILE")]
+    pub(crate) data: Option<PathBuf>,
+    /// Add the member as an operator, which runs nodes but does not vote
+    #[arg(long)]
+    operator: bool,
+}
+
+pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
+    let certificate = key_files::of_member(&args.entry.cert, context.output)?;
+    let share_file = args.entry.share_file();
+    let action = args
+        .entry
+        .admission(&args.name, share_file.as_deref(), &certificate, context.output)?;
+    let share_key = action
+        .args
+        .as_ref()
+        .and_then(|arguments| arguments.get("encryption_pub_key"));
+    if share_key.is_none() && !args.entry.operator && !args.entry.no_recovery_share {
+        context.note(format!(
+            "note: {} will not receive a recovery share, because it has no encryption key. `cgs member keygen` \
+             generates one",
+            args.name
+        ));
+    }
+    if let Some(file) = share_file.as_ref().filter(|_| args.entry.encryption_key.is_none()) {
+        context.note(format!(
+            "note: found the encryption key {}, so {} will receive a recovery share",
+            file.display(),
+            args.name
+        ));
+    }
+    context
+        .online(async |session| {
+            let people = People::new(session.members().await?);
+            let asked = Asked {
+                name: &args.name,
+                file: &args.entry.cert,
+                with_share: share_file.is_some(),
+            };
+            if let Some(remark) = asked.check(&certificate, &people)? {
+                context.remark(&remark);
+            }
+            let known = people.iter().find(|member| member.id == certificate.member_id());
+            let new = action
+                .args
+                .as_ref()
+                .and_then(|args| args.get("member_data")?.as_object());
+            if let Some(lost) = known
+                .zip(new)
+                .and_then(|(known, new)| members::removed_fields(&known.member_data, new))
+            {
+                context.note(lost);
+            }
+            voting::propose(session, context, &[action], args.proposing).await
+        })
+        .await
+}
+
+impl MemberEntry {
+    /// Returns the file with the key for a recovery share: the given one, or the one beside the certificate. Operators hold a share
+    /// only if it is asked for, since they have the disks too.
+    fn share_file(&self) -> Option<PathBuf> {
+        let beside = || {
+            let base = self.cert.to_str()?.strip_suffix("_cert.pem")?;
+            Some(PathBuf::from(format!("{base}_enc_pubk.pem"))).filter(|file| file.is_file())
+        };
+        let is_wanted = !self.no_recovery_share && !self.operator;
+        self.encryption_key
+            .clone()
+            .or_else(|| if is_wanted { beside() } else { None })
+    }
+
+    /// Returns the action that admits the member with a recovery share for the key in `share_file`.
+    pub(crate) fn admission(
+        &self,
+        name: &str,
+        share_file: Option<&Path>,
+        certificate: &Certificate,
+        output: Printer,
+    ) -> Result<Action> {
+        let mut data = self.data.as_deref().map(files::object).transpose()?.unwrap_or_default();
+        data.insert("identifier".into(), json!(name));
+        if self.operator {
+            data.insert("isOperator".into(), true.into());
+        }
+        let share_key = share_file.map(|file| key_files::for_share(file, output)).transpose()?;
+        let arguments = json!({
+            "cert": certificate.to_pem(),
+            "member_data": data,
+            "encryption_pub_key": share_key,
+            "recovery_role": self.recovery_role,
+        });
+        Ok(Action::new("set_member", files::given(arguments)))
+    }
+}
+
+/// The member to be added.
+struct Asked<'a> {
+    name: &'a str,
+    file: &'a Path,
+    with_share: bool,
+}
+
+impl Asked<'_> {
+    /// Returns an error if the certificate belongs to a member who would be changed by mistake, since the certificate is the
+    /// member's identity. Returns a remark if the record of a member is replaced.
+    fn check(&self, certificate: &Certificate, people: &People) -> Result<Option<String>> {
+        let id = certificate.member_id();
+        let known = people.iter().find(|member| member.id == id);
+        known
+            .map(|member| self.check_same(member, people.name(&id)))
+            .transpose()
+    }
+
+    /// Checks a certificate that `member` has already.
+    fn check_same(&self, member: &Member, known: &str) -> Result<String> {
+        let name = self.name;
+        let file = self.file.display();
+        if member.name().is_some_and(|known| known != name) {
+            bail!(
+                "nothing was proposed, because {file} belongs to {known}, who is already a member. To generate a \
+                 separate certificate for {name}, run `cgs member keygen {0}`. To rename {known}, see `cgs member \
+                 set-data --help`",
+                file_name(name)
+            );
+        }
+        if member.public_encryption_key.is_some() && !self.with_share {
+            bail!(
+                "nothing was proposed, because {known} is already a member and would lose its recovery share. To \
+                 keep the share, pass --encryption-key. To change other data, see `cgs member set-data --help`"
+            );
+        }
+        Ok(format!(
+            "{known} is already a member. This proposal replaces its record, so it will have to run `cgs member \
+             activate` again"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{
+        Curve, SigningKey,
+        issue::{Validity, self_signed},
+    };
+
+    use super::*;
+
+    #[test]
+    fn the_certificate_of_a_member_is_recognised() {
+        let key = SigningKey::generate(Curve::P256).unwrap();
+        let certificate = |from| self_signed(&key, "uni", &[], Validity { from, days: 1 }).unwrap();
+        let known = certificate(0);
+        let renewed = certificate(86_400);
+        let people = |share: Option<&str>| {
+            let member = json!({
+                "memberId": known.id(), "certificate": known.to_pem(), "memberData": {"identifier": "uni"},
+                "publicEncryptionKey": share, "recoveryRole": "Participant", "status": "Active",
+            });
+            People::new(vec![serde_json::from_value::<Member>(member).unwrap()])
+        };
+        let check = |name, with_share, certificate, share| {
+            let asked = Asked {
+                name,
+                file: Path::new("x.pem"),
+                with_share,
+            };
+            asked.check(certificate, &people(share)).map_err(|why| why.to_string())
+        };
+        let taken = check("bank", false, &known, None).unwrap_err();
+        assert!(
+            taken.contains("x.pem belongs to uni") && taken.contains("keygen bank"),
+            "{taken}"
+        );
+        for (name, command) in [("Öko Bank", "keygen ko-Bank`"), ("銀行", "keygen member`")] {
+            assert!(
+                check(name, false, &known, None).unwrap_err().contains(command),
+                "{name}"
+            );
+        }
+        assert!(
+            check("uni", false, &known, Some("key"))
+                .unwrap_err()
+                .contains("recovery share")
+        );
+        assert!(
+            check("uni", true, &known, Some("key"))
+                .unwrap()
+                .unwrap()
+                .contains("replaces its record")
+        );
+        assert_eq!(check("uni", false, &renewed, None), Ok(None));
+        let other = self_signed(
+            &SigningKey::generate(Curve::P256).unwrap(),
+            "bank",
+            &[],
+            Validity { from: 0, days: 1 },
+        );
+        assert_eq!(check("bank", false, &other.unwrap(), Some("key")), Ok(None));
+    }
+}

@@ -1,0 +1,356 @@
+#![allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
+
+use std::path::{Path, PathBuf};
+
+use crypto::{
+    Certificate, Curve, SigningKey,
+    issue::{Validity, self_signed},
+    shell_path, shell_word,
+};
+use serde_json::json;
+
+use super::files::Files;
+use crate::{
+    context::Context,
+    error::{Result, bail, usage},
+    output::Table,
+    support::{
+        key_files::{self, PlacedKey, has_passphrase},
+        new_file::make_directory,
+    },
+};
+
+/// Generate a member's signing key and certificate
+///
+/// This command writes the private key to NAME_privk.pem and the certificate to NAME_cert.pem. Only you
+/// can read the private key, and it never leaves this machine. Send the certificate to the other
+/// members. Existing files are kept, and only missing files are generated.
+///
+///   cgs member keygen ada
+///   cgs member keygen ada --dir keys
+///
+/// The command also writes NAME_enc_privk.pem and NAME_enc_pubk.pem, the encryption key pair for your
+/// recovery share. You can skip this key pair with --no-encryption-key, but you will then be unable to
+/// help recover the service.
+///
+/// Use --passphrase to encrypt the private keys. You are prompted for the passphrase unless
+/// CGS_PASSPHRASE_FILE points to a file that contains it.
+///
+///   cgs member keygen ada --passphrase
+///
+/// After you join, create a spare key with `cgs member spare-key` and store it separately, in case you
+/// lose your signing key.
+///
+/// Use --key to keep the signing key in a PKCS#11 token or Azure Key Vault. The key is generated there
+/// if it does not already exist, and only the certificate is written to disk. Add --encryption-key to
+/// also generate the encryption key pair, which is always stored in files.
+///
+///   cgs member keygen ada --key 'pkcs11:token=cgs;object=ada'
+///   cgs member keygen ada --key https://ada.vault.azure.net/keys/ada
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct MemberKeygenArgs {
+    /// The member's name, used in the file names and the certificate
+    name: String,
+    /// The directory to write the files to
+    #[arg(long, default_value = ".")]
+    dir: PathBuf,
+    /// Also generate an encryption key pair for a recovery share. This is the default unless you use --key
+    #[arg(long)]
+    encryption_key: bool,
+    /// Do not generate an encryption key pair for a recovery share
+    #[arg(long, conflicts_with = "encryption_key")]
+    no_encryption_key: bool,
+    /// Encrypt the private keys with a passphrase
+    #[arg(long)]
+    passphrase: bool,
+    /// Use a key in a PKCS#11 token (pkcs11:…) or Azure Key Vault (https://…)
+    #[arg(long, value_name = "REFERENCE")]
+    key: Option<PathBuf>,
+    /// The certificate's validity period in days
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    days: u32,
+}
+
+/// The files of a member.
+#[derive(Debug, Clone)]
+pub(crate) struct MemberFiles {
+    pub(crate) id: String,
+    pub(crate) certificate: PathBuf,
+    pub(crate) key: PathBuf,
+    pub(crate) encryption_certificate: Option<PathBuf>,
+}
+
+/// The request for the files of a member.
+#[derive(Debug)]
+struct KeyRequest {
+    files: Files,
+    encryption_key: bool,
+    days: u32,
+}
+
+pub(crate) fn run(args: &MemberKeygenArgs, context: &Context) -> Result {
+    let encryption_key = args.encryption_key || (args.key.is_none() && !args.no_encryption_key);
+    let mut request = KeyRequest::new(&args.name, &args.dir, encryption_key, args.days)?;
+    let has_share_key = request.encryption_key && request.has_share_key()?;
+    if request.encryption_key && !has_share_key && request.files.file("cert").exists() {
+        return request.add_share_key(args.passphrase, context);
+    }
+    request.check()?;
+    let kept = request.kept_key().filter(|_| args.key.is_none());
+    let is_encrypted = args.passphrase || kept.as_deref().and_then(has_passphrase) == Some(true);
+    let writes_key = args.key.is_none() && kept.is_none();
+    let writes_share_key = request.encryption_key && !has_share_key;
+    if args.passphrase && !writes_key && !writes_share_key {
+        bail!("--passphrase cannot be used here, because no private key file will be written");
+    }
+    if is_encrypted && (writes_key || writes_share_key) {
+        let first = if writes_key { "privk" } else { "enc_privk" };
+        request.files.passphrase = Some(key_files::new_passphrase(&request.files.file(first))?);
+    }
+    if let Some(kept) = &kept {
+        context.note(format!(
+            "{} already exists, so the new certificate will use that key",
+            kept.display()
+        ));
+    }
+    let decryption_key = request.files.file("enc_privk");
+    let made = match &args.key {
+        Some(key) => request.certify(key, context)?,
+        None => request.generate()?,
+    };
+    let value = json!({
+        "memberId": made.id,
+        "certificate": made.certificate,
+        "key": made.key,
+        "encryptionKey": made.encryption_certificate,
+    });
+    context.show(&value, || {
+        let mut table = Table::pairs();
+        table.pair("member id", &made.id);
+        table.pair(
+            "certificate",
+            format!("{} (send this to the other members)", made.certificate.display()),
+        );
+        let keep = if args.key.is_some() {
+            "not exported"
+        } else {
+            "keep this secret"
+        };
+        table.pair("private key", format!("{} ({keep})", made.key.display()));
+        if let Some(file) = &made.encryption_certificate {
+            table.pair("encryption key", format!("{} (send this too)", file.display()));
+            table.pair(
+                "decryption key",
+                format!(
+                    "{} (keep this secret; it decrypts your recovery share)",
+                    decryption_key.display()
+                ),
+            );
+        }
+        table.to_string()
+    })
+}
+
+/// Generates the files of a member. Existing files are not overwritten.
+pub(crate) fn generate_files(name: &str, directory: &Path, encryption_key: bool, days: u32) -> Result<MemberFiles> {
+    let request = KeyRequest::new(name, directory, encryption_key, days)?;
+    if encryption_key {
+        request.has_share_key()?;
+    }
+    request.check()?;
+    request.generate()
+}
+
+impl KeyRequest {
+    fn new(name: &str, directory: &Path, encryption_key: bool, days: u32) -> Result<Self> {
+        check_name(name)?;
+        Ok(Self {
+            files: Files::new(directory.to_owned(), name.to_owned()),
+            encryption_key,
+            days,
+        })
+    }
+
+    /// Returns whether the key pair for a recovery share is there. One without the other is an error.
+    fn has_share_key(&self) -> Result<bool> {
+        let [private, public] = ["enc_privk", "enc_pubk"].map(|suffix| self.files.file(suffix));
+        let way_out = match (private.exists(), public.exists()) {
+            (has_private, has_public) if has_private == has_public => return Ok(has_private),
+            (true, _) => format!(
+                "{} is missing. To recreate it, run `openssl pkey -in {} -pubout -out {}`",
+                public.display(),
+                shell_path(&private),
+                shell_path(&public)
+            ),
+            (false, _) => format!(
+                "{} is missing. Restore it, or move {} elsewhere to generate a new key pair",
+                private.display(),
+                shell_path(&public)
+            ),
+        };
+        let found = if private.exists() { private } else { public };
+        Err(usage!("nothing was written: {} exists, but {way_out}", found.display()))
+    }
+
+    /// Returns the file with the member's own key, if it is there.
+    fn kept_key(&self) -> Option<PathBuf> {
+        Some(self.files.file("privk")).filter(|file| file.exists())
+    }
+
+    /// Generates the key pair for a recovery share of a member that has its own key. It has a passphrase if that one has.
+    fn add_share_key(mut self, with_passphrase: bool, context: &Context) -> Result {
+        if with_passphrase || has_passphrase(&self.files.file("privk")) == Some(true) {
+            self.files.passphrase = Some(key_files::new_passphrase(&self.files.file("enc_privk"))?);
+        }
+        let certificate = key_files::of_member(&self.files.file("cert"), context.output)?;
+        self.files.write_share_key()?;
+        let public = self.files.file("enc_pubk");
+        let value =
+            json!({ "memberId": certificate.id(), "certificate": self.files.file("cert"), "encryptionKey": public });
+        let name = shell_word(&self.files.name);
+        let file = self.files.file("cert");
+        context.show(&value, || {
+            format!(
+                "kept the existing {}, and generated an encryption key pair for a recovery share: {} (keep this \
+                 secret) and {} (send this to the other members)\nnext, if {name} is already a member: cgs member \
+                 add {name} --cert {} --vote\nOnce all members have agreed, {name} must run `cgs service verify` and \
+                 `cgs member activate` again",
+                file.display(),
+                self.files.file("enc_privk").display(),
+                public.display(),
+                shell_path(&file),
+            )
+        })
+    }
+
+    /// Checks that the certificate is not there yet: a key in a token cannot be taken back.
+    fn check(&self) -> Result {
+        let certificate = self.files.file("cert");
+        if !certificate.exists() {
+            return Ok(());
+        }
+        Err(usage!(
+            "{} already exists, so nothing was written. To renew a certificate, run `cgs member renew`. To create a \
+             different member, choose another name or use --dir",
+            certificate.display()
+        ))
+    }
+
+    /// Starts an hour ago, so that the certificate is valid for machines whose clocks are behind.
+    fn validity(&self) -> Validity {
+        Validity {
+            from: client::now() - 3600,
+            days: self.days,
+        }
+    }
+
+    fn generate(mut self) -> Result<MemberFiles> {
+        let kept = self.kept_key();
+        let key = match &kept {
+            Some(file) => key_files::of_signer(file)?,
+            None => SigningKey::generate(Curve::P384)?,
+        };
+        let certificate = self_signed(&key, &self.files.name, &[], self.validity())?;
+        make_directory(&self.files.directory)?;
+        if kept.is_none() {
+            self.files.write_private("privk", &key.to_pem()?)?;
+        }
+        let file = self.files.file("privk");
+        self.finish(&certificate, file)
+    }
+
+    /// Creates the certificate of a key in a token or vault. The key is generated if there is none.
+    fn certify(self, place: &Path, context: &Context) -> Result<MemberFiles> {
+        let key = PlacedKey::open_or_generate(place)?;
+        if !key.is_new {
+            context.note("the key already exists, so the new certificate will use it");
+        }
+        let certificate = key.certify(&self.files.name, None, self.validity())?;
+        make_directory(&self.files.directory)?;
+        self.finish(&certificate, key.place)
+    }
+
+    /// Writes the certificate, and the key pair for a recovery share if it is wanted.
+    fn finish(mut self, certificate: &Certificate, key: PathBuf) -> Result<MemberFiles> {
+        self.files.write_public("cert", &certificate.to_pem())?;
+        if self.encryption_key && !self.has_share_key()? {
+            self.files.write_share_key()?;
+        }
+        Ok(MemberFiles {
+            id: certificate.id(),
+            certificate: self.files.file("cert"),
+            key,
+            encryption_certificate: self.encryption_key.then(|| self.files.file("enc_pubk")),
+        })
+    }
+}
+
+pub(crate) fn check_name(name: &str) -> Result {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    if name.is_empty() || name.len() > 64 || name.starts_with('.') || !name.chars().all(allowed) {
+        bail!("{name:?} is not a valid file name. Use at most 64 characters from A-Z a-z 0-9 . _ -");
+    }
+    Ok(())
+}
+
+/// Converts the name of a member to one that [`check_name`] accepts.
+pub(crate) fn file_name(name: &str) -> String {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    let plain: String = name.chars().map(|c| if allowed(c) { c } else { '-' }).collect();
+    match plain.trim_matches(['.', '-']) {
+        "" => "member".into(),
+        plain => plain.chars().take(64).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use crypto::wrap;
+
+    use super::*;
+
+    #[test]
+    fn private_keys_are_for_their_owner_and_are_not_overwritten() {
+        let directory = tempfile::tempdir().unwrap();
+        let made = generate_files("ada", directory.path(), true, 1).unwrap();
+        let mode = |path: &Path| std::fs::metadata(path).unwrap().permissions().mode() & 0o777;
+        assert_eq!(
+            (mode(&made.key), mode(&directory.path().join("ada_enc_privk.pem"))),
+            (0o600, 0o600)
+        );
+        let identity = client::Identity::read(&made.certificate, &made.key).unwrap();
+        assert_eq!(identity.id(), made.id);
+        let public = std::fs::read_to_string(made.encryption_certificate.unwrap()).unwrap();
+        wrap::check_encryption_key(&public).unwrap();
+        let again = generate_files("ada", directory.path(), false, 1)
+            .unwrap_err()
+            .to_string();
+        assert!(again.contains("ada_cert.pem already exists"), "{again}");
+        assert!(generate_files("../x", directory.path(), false, 1).is_err());
+    }
+
+    #[test]
+    fn only_missing_files_are_generated() {
+        let directory = tempfile::tempdir().unwrap();
+        let made = generate_files("ada", directory.path(), true, 1).unwrap();
+        let read = |name: &str| std::fs::read(directory.path().join(name)).unwrap();
+        let keys = || ["ada_privk.pem", "ada_enc_privk.pem", "ada_enc_pubk.pem"].map(read);
+        let before = keys();
+        std::fs::remove_file(&made.certificate).unwrap();
+        generate_files("ada", directory.path(), true, 1).unwrap();
+        assert!(keys() == before, "the keys stay");
+        client::Identity::read(&made.certificate, &made.key).unwrap();
+
+        std::fs::remove_file(&made.certificate).unwrap();
+        std::fs::remove_file(&made.key).unwrap();
+        std::fs::remove_file(directory.path().join("ada_enc_pubk.pem")).unwrap();
+        let half = generate_files("ada", directory.path(), true, 1)
+            .unwrap_err()
+            .to_string();
+        assert!(half.contains("openssl pkey -in "), "{half}");
+        assert!(!made.key.exists(), "nothing was written");
+    }
+}

@@ -1,0 +1,71 @@
+use std::path::PathBuf;
+
+use client::Service;
+use ledger::shares::Share;
+use serde_json::json;
+
+use super::share_key::ShareKey;
+use crate::{
+    context::Context,
+    error::{CliError, Result, usage},
+    support::{
+        members::People,
+        recovery_drills::{Rehearsals, ShareHolder},
+    },
+};
+
+/// Run a recovery drill to prove that you can decrypt your recovery share
+///
+/// Run this command once a year and after every key change, on the machine that stores your encryption
+/// key. It fetches your encrypted share, decrypts it locally, and sends a signed proof to the service.
+/// Neither the share nor the key leaves your machine. Never give them to anyone who asks for them "for
+/// a drill".
+///
+/// The service records the proof for auditors and issues new shares to all members. The previous shares
+/// are no longer accepted.
+///
+///   cgs member rehearse
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct MemberRehearseArgs {
+    /// The private key that decrypts your share [default: NAME_enc_privk.pem next to your signing key]
+    #[arg(long, value_name = "FILE")]
+    encryption_key: Option<PathBuf>,
+}
+
+pub(super) async fn run(args: &MemberRehearseArgs, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let open = |encrypted: &[u8]| -> Result<Share> {
+                // Only now, since members without a share have no such key.
+                let key = ShareKey::find(args.encryption_key.as_deref(), context)?;
+                let share = key.open(encrypted)?;
+                Share::from_bytes(&share).map_err(|why| usage!("the service returned an invalid recovery share: {why}"))
+            };
+            session.service.rehearse_recovery::<CliError>(open).await?;
+            show(&session.service, context).await
+        })
+        .await
+}
+
+async fn show(service: &Service, context: &Context) -> Result {
+    let people = People::new(service.members().await?);
+    let threshold = service.service_info().await?.configuration.recovery_threshold;
+    let dates = service.recoveries().await?.rehearsals;
+    let holders = people
+        .iter()
+        .filter(|member| member.holds_share() || member.holds_recovery_secret());
+    let holders = holders.map(|member| ShareHolder {
+        name: people.name(&member.id).to_owned(),
+        is_owner: member.holds_recovery_secret(),
+        rehearsed: dates.get(&member.id).copied(),
+    });
+    let rehearsals = Rehearsals::new(threshold, holders.collect());
+    let value = json!({ "rehearsed": true, "rehearsals": rehearsals.value() });
+    context.show(&value, || {
+        format!(
+            "your key successfully decrypted your recovery share\nlast drill: {}",
+            rehearsals.text()
+        )
+    })
+}

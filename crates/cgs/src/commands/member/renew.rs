@@ -1,0 +1,324 @@
+use std::path::{Path, PathBuf};
+
+use client::{ClientError, EarlierKey, Identity, Member, MemberKeys, Profile, Service, SpareKey};
+use crypto::{
+    Certificate, Curve, SigningKey,
+    issue::{Validity, member_certificate},
+};
+use serde_json::json;
+use signer::KeyReference;
+
+use super::{
+    files::Files,
+    keygen::file_name,
+    spare::{find_change, find_owner, read_spare},
+};
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result, bail, usage},
+    output::{Table, date},
+    support::{
+        key_files::{self, PlacedKey, has_passphrase, login_command, without_number},
+        new_file::make_directory,
+    },
+};
+
+/// Endings of the files of a member, as `cgs member keygen` names them.
+const ENDINGS: [&str; 4] = ["cert", "privk", "enc_privk", "enc_pubk"];
+
+/// Renew your certificate and signing key
+///
+/// Member certificates usually expire after a year. Renewal needs no vote, and you keep your member ID,
+/// contracts, consents, proposals, votes and secrets. The service stops accepting the old certificate
+/// immediately, and the change appears in `cgs log`.
+///
+///   cgs member renew
+///
+/// The new files are written next to the old ones, for example as ada-2_cert.pem and ada-2_privk.pem,
+/// and your profile is updated to use them. If you hold a recovery share, your encryption key is also
+/// renewed.
+///
+/// Use --same-key to renew only the certificate. This is the default for a key in a PKCS#11 token or
+/// Azure Key Vault. To switch to a different key in a token or vault, pass it with --key. The key is
+/// generated if it does not exist.
+///
+///   cgs member renew --same-key
+///   cgs member renew --key 'pkcs11:token=cgs;object=ada-2027'
+///
+/// If your signing key is lost or stolen, sign the renewal with your spare key (see `cgs member
+/// spare-key`). On a new machine, first log in without a key.
+///
+///   cgs login ada --url https://10.0.0.5:8080 --service-cert service_cert.pem
+///   cgs member renew --spare-key /media/safe/ada_spare_privk.pem
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct MemberRenewArgs {
+    /// Keep the current key and renew only the certificate
+    #[arg(long, conflicts_with_all = ["key", "spare_key"])]
+    same_key: bool,
+    /// Use a new key in a PKCS#11 token (pkcs11:…) or Azure Key Vault (https://…)
+    #[arg(long, value_name = "REFERENCE")]
+    key: Option<PathBuf>,
+    /// Sign with this spare key (a file or key reference) if your signing key is lost or stolen
+    #[arg(long, value_name = "FILE")]
+    spare_key: Option<PathBuf>,
+    /// The directory to write the new files to [default: the directory of the current files]
+    #[arg(long)]
+    dir: Option<PathBuf>,
+    /// Encrypt the new private keys with a passphrase, even if the current keys are unencrypted
+    #[arg(long)]
+    passphrase: bool,
+    /// The certificate's validity period in days
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    days: u32,
+}
+
+pub(crate) async fn run(args: &MemberRenewArgs, context: &Context) -> Result {
+    let Some(spare) = &args.spare_key else {
+        return context
+            .online(async |session| renew(args, None, session, context).await)
+            .await;
+    };
+    let spare = read_spare(spare).await?;
+    context
+        .online_without_key(async |session| renew(args, Some(&spare), session, context).await)
+        .await
+}
+
+async fn renew(args: &MemberRenewArgs, spare: Option<&SpareKey>, session: &Session, context: &Context) -> Result {
+    let service = &session.service;
+    let keys = service.members_keys().await?.ok_or_else(|| {
+        CliError::usage(
+            "this service runs a cgs version that does not support certificate renewal. Propose the new certificate \
+             with `cgs member add`, then run `cgs contract extend --new-id` for each contract",
+        )
+    })?;
+    let me = match spare {
+        Some(spare) => find_owner(&keys, spare)?.to_owned(),
+        None => session.me().ok_or(ClientError::NoIdentity)?.to_owned(),
+    };
+    let members = service.members().await?;
+    let member = members
+        .iter()
+        .find(|member| member.id == me)
+        .ok_or_else(|| usage!("{me} is not a member of this service. See `cgs member list`"))?;
+    let profile = context.profiles()?.load(&session.profile)?;
+    let mut files = find(args, &profile, member)?;
+    let made = make(&mut files, args, &profile, member).inspect_err(|_| files.remove())?;
+    let sent = service
+        .renew_certificate(&me, &made.identity, made.encryption_key.as_deref(), spare)
+        .await;
+    if let Err(why) = sent {
+        let fingerprint = made.identity.certificate().id();
+        let is_taken =
+            |keys: &MemberKeys| keys.member_id == me && keys.certificate.as_deref() == Some(fingerprint.as_str());
+        let unknown = || {
+            let login = made.login(&session.profile, service);
+            format!(
+                "could not determine whether the service accepted the new certificate ({why}). If it rejects the old \
+                 certificate, log in with the new one: {login}"
+            )
+        };
+        if find_change(service, &why, is_taken, unknown).await?.is_none() {
+            files.remove();
+            return Err(why.into());
+        }
+    }
+    let moved = follow(context, &session.profile, &profile, &made).map_err(|why| {
+        let login = made.login(&session.profile, service);
+        let text = format!(
+            "the certificate was renewed and the old one is no longer accepted, but your profile could not be \
+             updated: {why}. Fix the problem, then log in with the new files: {login}"
+        );
+        CliError::done(text, &why)
+    })?;
+    let has_spare = keys.iter().any(|keys| keys.member_id == me && keys.spare_key.is_some());
+    show(&me, &made, &moved, has_spare, context)?;
+    advise(&profile, &made, has_spare, context);
+    Ok(())
+}
+
+/// New certificate and keys, on the disk.
+struct Made {
+    identity: Identity,
+    certificate: PathBuf,
+    key: PathBuf,
+    /// The public key for the recovery share, PEM.
+    encryption_key: Option<String>,
+}
+
+impl Made {
+    /// Returns the command that has a profile use the new files.
+    fn login(&self, profile: &str, service: &Service) -> String {
+        login_command(profile, service.connection().url(), &self.certificate, &self.key)
+    }
+}
+
+/// Finds the first free name after that of the present files: `ada-2` after `ada`.
+fn find(args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<Files> {
+    let files = [&profile.member_certificate_file, &profile.member_key_file];
+    let earlier = files
+        .into_iter()
+        .flatten()
+        .find(|file| KeyReference::parse(file).is_none());
+    let directory = args.dir.clone().or_else(|| earlier?.parent().map(Path::to_path_buf));
+    let directory =
+        std::path::absolute(directory.unwrap_or_default().join(".")).map_err(CliError::file(Path::new(".")))?;
+    let directory = directory.components().collect();
+    let name = earlier.and_then(|file| file.file_name()?.to_str());
+    let name = name.and_then(|name| {
+        ENDINGS
+            .iter()
+            .find_map(|ending| name.strip_suffix(&format!("_{ending}.pem")))
+    });
+    let name = name.map_or_else(|| file_name(member.name().unwrap_or("member")), str::to_owned);
+    let base = without_number(&name).to_owned();
+    let mut files = Files::new(directory, base.clone());
+    // The key for the recovery share is in a file also if the member's own key is in a token.
+    let mut is_encrypted = profile.member_key_file.as_deref().and_then(has_passphrase) == Some(true);
+    for number in 2.. {
+        is_encrypted |= has_passphrase(&files.file("enc_privk")) == Some(true);
+        files.name = format!("{base}-{number}");
+        if !ENDINGS.iter().any(|ending| files.file(ending).exists()) {
+            break;
+        }
+    }
+    let writes_key = !args.same_key && placed_key(args, profile).is_none();
+    let writes_share_key = has_new_share_key(args, member);
+    let private = if writes_key { "privk" } else { "enc_privk" };
+    if args.passphrase && !writes_key && !writes_share_key {
+        bail!(
+            "--passphrase cannot be used here, because no private key file will be written. Omit --passphrase, or \
+             renew the key as well as the certificate"
+        );
+    }
+    if (writes_key || writes_share_key) && (args.passphrase || is_encrypted) {
+        files.passphrase = Some(key_files::new_passphrase(&files.file(private))?);
+    }
+    Ok(files)
+}
+
+/// Writes all new files.
+fn make(files: &mut Files, args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<Made> {
+    make_directory(&files.directory)?;
+    let (identity, key) = make_identity(files, args, profile, member)?;
+    files.write_public("cert", &identity.certificate().to_pem())?;
+    let has_new_share_key = has_new_share_key(args, member);
+    Ok(Made {
+        identity,
+        certificate: files.file("cert"),
+        key,
+        encryption_key: has_new_share_key.then(|| files.write_share_key()).transpose()?,
+    })
+}
+
+/// Creates the certificate, and a key unless the present one is kept. Also returns the place of the key.
+fn make_identity(
+    files: &mut Files,
+    args: &MemberRenewArgs,
+    profile: &Profile,
+    member: &Member,
+) -> Result<(Identity, PathBuf)> {
+    let name = member.name().unwrap_or("member");
+    let validity = Validity {
+        from: client::now() - 3600,
+        days: args.days,
+    };
+    if let Some(place) = placed_key(args, profile) {
+        let placed = PlacedKey::open_or_generate(place)?;
+        let certificate = placed.certify(name, Some(&member.id), validity)?;
+        return Ok((Identity::with_external_key(certificate, placed.key)?, placed.place));
+    }
+    let kept = profile.member_key_file.as_deref().filter(|_| args.same_key);
+    let key = kept.map_or_else(|| Ok(SigningKey::generate(Curve::P384)?), key_files::of_signer)?;
+    let sign = |data: &[u8]| key.sign(data).ok();
+    let certificate = member_certificate(key.public(), name, Some(&member.id), validity, sign)?;
+    if kept.is_none() {
+        files.write_private("privk", &key.to_pem()?)?;
+    }
+    let file = kept.map_or_else(|| files.file("privk"), Path::to_path_buf);
+    Ok((Identity::new(certificate, key)?, file))
+}
+
+/// Returns the place of the key if that is a token or vault: the named one, or that of the present key unless it is lost.
+fn placed_key<'a>(args: &'a MemberRenewArgs, profile: &'a Profile) -> Option<&'a Path> {
+    let present = profile.member_key_file.as_deref().filter(|_| args.spare_key.is_none());
+    args.key.as_deref().or(present.filter(|file| is_placed(file)))
+}
+
+fn is_placed(key: &Path) -> bool {
+    KeyReference::parse(key).is_some()
+}
+
+/// Returns whether the key for the recovery share is renewed too.
+fn has_new_share_key(args: &MemberRenewArgs, member: &Member) -> bool {
+    member.public_encryption_key.is_some() && !args.same_key
+}
+
+/// Has the profile use the new files, and all others for the same service that used the earlier ones. Returns their names.
+fn follow(context: &Context, name: &str, before: &Profile, made: &Made) -> Result<Vec<String>> {
+    let profiles = context.profiles()?;
+    let mut moved = Vec::new();
+    for other in profiles.names()? {
+        let profile = profiles.load(&other)?;
+        let is_same = before.member_certificate_file.is_some()
+            && profile.member_certificate_file == before.member_certificate_file
+            && profile.has_service_of(before)?;
+        if other == name || is_same {
+            let renewed = Profile {
+                member_certificate_file: Some(made.certificate.clone()),
+                member_key_file: Some(made.key.clone()),
+                ..profile
+            };
+            EarlierKey::remember(profiles, &other)?;
+            profiles.replace(&other, &renewed)?;
+            moved.push(other);
+        }
+    }
+    Ok(moved)
+}
+
+fn show(me: &str, made: &Made, profiles: &[String], has_spare: bool, context: &Context) -> Result {
+    let certificate: &Certificate = made.identity.certificate();
+    let value = json!({
+        "memberId": me, "certificate": made.certificate, "key": made.key, "ends": date(certificate.not_after()),
+        "profiles": profiles, "hasNewRecoveryKey": made.encryption_key.is_some(), "hasSpareKey": has_spare,
+    });
+    context.show(&value, || {
+        let mut table = Table::pairs();
+        table.pair("member id", format!("{me} (unchanged)"));
+        table.pair(
+            "certificate",
+            format!(
+                "{}, valid until {}",
+                made.certificate.display(),
+                date(certificate.not_after())
+            ),
+        );
+        table.pair("private key", made.key.display());
+        table.pair("profiles", profiles.join(", "));
+        table.to_string()
+    })?;
+    Ok(())
+}
+
+/// Says what remains to be done elsewhere.
+fn advise(before: &Profile, made: &Made, has_spare: bool, context: &Context) {
+    let mut text =
+        "the service no longer accepts the old certificate. Update any other programs that use it, such as `cgs \
+         agent`"
+            .to_owned();
+    if before.member_key_file.as_ref() != Some(&made.key) {
+        text += ". Keep the old key for now, because you need it to open any existing results that await your review";
+    }
+    context.note(text);
+    if before.member_key_file.as_deref().is_some_and(is_placed) && !is_placed(&made.key) {
+        context.remark(
+            "unlike the old key, the new key is stored in a file. To switch back to a token or key vault, run `cgs \
+             member renew --key REFERENCE`",
+        );
+    }
+    if !has_spare {
+        context.remark("next: cgs member spare-key (creates a second key in case you lose this one)");
+    }
+}

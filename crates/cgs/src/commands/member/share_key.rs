@@ -1,0 +1,69 @@
+//! The private key that opens the recovery share of a member.
+
+use std::path::{Path, PathBuf};
+
+use client::ClientError;
+use crypto::Zeroizing;
+use signer::KeyReference;
+
+use crate::{
+    context::Context,
+    error::{Result, usage},
+    support::key_files,
+};
+
+/// The ending of the file with the member's key, and that of the key for its share, as `cgs member keygen` names them.
+const KEY: &str = "_privk.pem";
+/// The ending of the certificate's file, which tells the name if the key is in a token or vault.
+const CERTIFICATE: &str = "_cert.pem";
+const SHARE_KEY: &str = "_enc_privk.pem";
+
+/// The key, with the file that it was read from.
+pub(super) struct ShareKey {
+    file: PathBuf,
+    pem: Zeroizing<String>,
+}
+
+impl ShareKey {
+    /// Reads the given file, or that beside the key of the member.
+    pub(super) fn find(given: Option<&Path>, context: &Context) -> Result<Self> {
+        let file = match given {
+            Some(file) => file.to_owned(),
+            None => beside_member_key(context)?,
+        };
+        let pem = key_files::of_share(&file)?;
+        Ok(Self { file, pem })
+    }
+
+    /// Decrypts a share.
+    pub(super) fn open(&self, encrypted: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
+        crypto::wrap::rsa_oaep_decrypt(&self.pem, encrypted).map_err(|_| {
+            usage!(
+                "{} cannot decrypt your recovery share, which was encrypted with a different key. Pass the matching \
+                 private key with --encryption-key",
+                self.file.display()
+            )
+        })
+    }
+}
+
+/// Finds the key for the share beside the key of the member.
+fn beside_member_key(context: &Context) -> Result<PathBuf> {
+    let profile = context.profiles()?.load(&context.profile()?)?;
+    let member_key = profile.member_key_file.ok_or(ClientError::NoIdentity)?;
+    let (near, ending) = match profile.member_certificate_file {
+        // The key is in a token or vault.
+        Some(certificate) if KeyReference::parse(&member_key).is_some() => (certificate, CERTIFICATE),
+        _ => (member_key, KEY),
+    };
+    let name = near.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let file = name
+        .strip_suffix(ending)
+        .map(|name| near.with_file_name(format!("{name}{SHARE_KEY}")));
+    file.filter(|file| file.exists()).ok_or_else(|| {
+        let beside = near.parent().unwrap_or(Path::new(".")).display();
+        usage!(
+            "could not find the private key for your recovery share in {beside}. Pass its path with --encryption-key"
+        )
+    })
+}

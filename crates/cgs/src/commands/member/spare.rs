@@ -1,0 +1,292 @@
+use std::path::{Path, PathBuf};
+
+use client::{ClientError, MemberKeys, Service, SpareKey};
+use crypto::{Curve, SigningKey, shell_path};
+use serde_json::json;
+use signer::KeyReference;
+
+use super::keygen::file_name;
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result, bail},
+    output::Table,
+    support::{
+        dates::minute,
+        key_files::{self, PlacedKey},
+        new_file::make_directory,
+    },
+};
+
+/// Create a spare key that can replace your signing key if it is lost or stolen
+///
+/// No one else can sign for you, so without a spare key, losing your signing key ends your membership.
+/// A spare key can be used only to renew your certificate (`cgs member renew --spare-key`). The renewal
+/// takes effect immediately, needs no vote, and locks out anyone who has stolen your signing key.
+///
+///   cgs member spare-key
+///
+/// The command writes NAME_spare_privk.pem and registers the key with the service. Move the file off
+/// this machine. For example, store it in a password manager or on a drive in a safe, or give it to a
+/// trusted colleague. Alternatively, generate the key in a second hardware token.
+///
+///   cgs member spare-key --key 'pkcs11:token=safe;object=ada'
+///
+/// To replace a spare key, you must sign with the current spare key.
+///
+///   cgs member spare-key --spare-key /media/safe/ada_spare_privk.pem
+///
+/// If you have lost the spare key, use --lost to register a new one with your signing key. The new key
+/// takes effect after 30 days, unless the old spare key signs a request first. This delay prevents
+/// someone who steals your signing key from locking you out.
+///
+///   cgs member spare-key --lost
+#[derive(Debug, Default, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct MemberSpareArgs {
+    /// Use a key in a PKCS#11 token (pkcs11:…), Azure Key Vault (https://…) or an existing file
+    #[arg(long, value_name = "KEY")]
+    key: Option<PathBuf>,
+    /// The current spare key to replace (a file or key reference)
+    #[arg(long, value_name = "FILE")]
+    spare_key: Option<PathBuf>,
+    /// Replace a lost spare key. The new key takes effect after 30 days
+    #[arg(long, conflicts_with = "spare_key")]
+    lost: bool,
+    /// The directory to write the key file to
+    #[arg(long, default_value = ".")]
+    dir: PathBuf,
+    /// Encrypt the key file with a passphrase
+    #[arg(long, conflicts_with = "key")]
+    passphrase: bool,
+}
+
+impl MemberSpareArgs {
+    /// Returns the arguments for a file in the working directory.
+    pub(super) fn in_file(passphrase: bool) -> Self {
+        Self {
+            passphrase,
+            ..Self::default()
+        }
+    }
+}
+
+pub(crate) async fn run(args: &MemberSpareArgs, context: &Context) -> Result {
+    let Some(earlier) = &args.spare_key else {
+        return context
+            .online(async |session| name(args, None, session, context).await)
+            .await;
+    };
+    let earlier = read_spare(earlier).await?;
+    context
+        .online_without_key(async |session| name(args, Some(&earlier), session, context).await)
+        .await
+}
+
+/// A spare key that the service knows.
+pub(super) struct Named {
+    pub(super) keys: MemberKeys,
+    pub(super) file: PathBuf,
+    is_new: bool,
+}
+
+impl Named {
+    /// Returns what to do with a new file, and from when on the key counts if it replaces a lost one.
+    pub(super) fn remarks(&self) -> impl Iterator<Item = String> {
+        let file = self.file.display();
+        let place = format!("move {file} to a safe place off this machine, and delete the local copy");
+        let from = self.keys.next_spare_key.as_ref().map(|next| {
+            format!(
+                "the new spare key will replace the lost one on {}, unless the lost key signs a request first",
+                minute(next.from)
+            )
+        });
+        self.is_new.then_some(place).into_iter().chain(from)
+    }
+}
+
+async fn name(args: &MemberSpareArgs, earlier: Option<&SpareKey>, session: &Session, context: &Context) -> Result {
+    let named = make_and_name(args, earlier, session).await?;
+    let next = named.keys.next_spare_key.as_ref().map(|next| &next.spare_key);
+    let public = next.or(named.keys.spare_key.as_ref());
+    let key = if named.is_new {
+        "FILE".into()
+    } else {
+        shell_path(&named.file)
+    };
+    let value = json!({ "memberId": named.keys.member_id, "spareKey": named.file, "publicKey": public });
+    context.show(&value, || {
+        let mut table = Table::pairs();
+        table.pair("spare key", named.file.display());
+        table.pair("use", format!("cgs member renew --spare-key {key}"));
+        table.to_string()
+    })?;
+    named.remarks().for_each(|remark| context.note(remark));
+    Ok(())
+}
+
+/// Makes a spare key, or opens the given one, and names it to the service.
+pub(super) async fn make_and_name(
+    args: &MemberSpareArgs,
+    earlier: Option<&SpareKey>,
+    session: &Session,
+) -> Result<Named> {
+    let service = &session.service;
+    let keys = service.members_keys().await?;
+    let keys =
+        keys.ok_or_else(|| CliError::usage("this service runs a cgs version that does not support spare keys"))?;
+    let me = match earlier {
+        Some(earlier) => find_owner(&keys, earlier)?.to_owned(),
+        None => session.me().ok_or(ClientError::NoIdentity)?.to_owned(),
+    };
+    let has_spare = keys.iter().any(|keys| keys.member_id == me && keys.spare_key.is_some());
+    if has_spare && earlier.is_none() && !args.lost {
+        bail!(
+            "you already have a spare key. To replace it, pass it with --spare-key, or use --lost if you have lost \
+             it. This requirement prevents someone who steals your signing key from locking you out"
+        );
+    }
+    let members = service.members().await?;
+    let member = members.iter().find(|member| member.id == me);
+    let name = file_name(member.and_then(|member| member.name()).unwrap_or("member"));
+    let (spare, file, is_new) = make(args, &name)?;
+    let named = match args.lost {
+        true => service.replace_lost_spare_key(&me, &spare).await,
+        false => service.name_spare_key(&me, &spare, earlier).await,
+    };
+    let why = match named {
+        Ok(keys) => return Ok(Named { keys, file, is_new }),
+        Err(why) => why,
+    };
+    let public = spare.public().to_pem();
+    let is_named = |keys: &MemberKeys| {
+        let next = keys.next_spare_key.as_ref().map(|next| &next.spare_key);
+        keys.member_id == me && [keys.spare_key.as_ref(), next].contains(&Some(&public))
+    };
+    let unknown = || {
+        format!(
+            "could not determine whether the service registered {} as your spare key ({why}). Check with `cgs member \
+             show`. If you have no spare key, that file was not registered, and you should run this command again",
+            file.display()
+        )
+    };
+    if let Some(keys) = find_change(service, &why, is_named, unknown).await? {
+        return Ok(Named { keys, file, is_new });
+    }
+    if is_new {
+        std::fs::remove_file(&file).map_err(CliError::file(&file))?;
+    }
+    Err(why.into())
+}
+
+/// Finds out whether a change of keys took effect although its request failed with `why`. Returns the keys for which `is_changed` holds;
+/// `None` if there was no change, so that the new files are worth nothing.
+///
+/// # Errors
+/// The text of `unknown`, if the service does not tell. The files must stay then.
+pub(super) async fn find_change(
+    service: &Service,
+    why: &ClientError,
+    is_changed: impl Fn(&MemberKeys) -> bool,
+    unknown: impl FnOnce() -> String,
+) -> Result<Option<MemberKeys>> {
+    if is_without_effect(why) {
+        return Ok(None);
+    }
+    let keys = service.members_keys().await;
+    match keys.map(|keys| keys.into_iter().flatten().find(is_changed)) {
+        Ok(None) if is_undecided(why) => Err(CliError::usage(unknown())),
+        Ok(found) => Ok(found),
+        Err(_) => Err(CliError::usage(unknown())),
+    }
+}
+
+/// Returns whether a failed change of keys has certainly had no effect. It is sent once, and unreachable nodes have not received it.
+fn is_without_effect(why: &ClientError) -> bool {
+    matches!(
+        why,
+        ClientError::Refused { status: 400..500, .. } | ClientError::Unreachable { .. }
+    )
+}
+
+/// Returns whether a failed request may still be carried out, so that its absence in the records proves nothing.
+fn is_undecided(why: &ClientError) -> bool {
+    !matches!(why, ClientError::Refused { .. }) || why.is_outcome_unknown()
+}
+
+/// Returns the key, its place, and whether its file was written now.
+fn make(args: &MemberSpareArgs, name: &str) -> Result<(SpareKey, PathBuf, bool)> {
+    if let Some(place) = &args.key {
+        if KeyReference::parse(place).is_none() {
+            return Ok((SpareKey::read(place)?, place.clone(), false));
+        }
+        let placed = PlacedKey::open_or_generate(place)?;
+        return Ok((SpareKey::external(placed.key), placed.place, false));
+    }
+    let key = SigningKey::generate(Curve::P384)?;
+    let names = (1..).map(|number| {
+        if number == 1 {
+            String::new()
+        } else {
+            format!("-{number}")
+        }
+    });
+    let mut files = names.map(|number| args.dir.join(format!("{name}{number}_spare_privk.pem")));
+    let file = files.find(|file| !file.exists()).unwrap_or_default();
+    let passphrase = args.passphrase.then(|| key_files::new_passphrase(&file)).transpose()?;
+    make_directory(&args.dir)?;
+    key_files::write_private(&file, &key.to_pem()?, passphrase.as_deref().map(String::as_str))?;
+    Ok((SpareKey::new(key), file, true))
+}
+
+/// Reads a spare key. It can be in a token that waits for a touch.
+pub(super) async fn read_spare(file: &Path) -> Result<SpareKey> {
+    let file = file.to_owned();
+    let read = tokio::task::spawn_blocking(move || SpareKey::read(&file)).await;
+    Ok(read.map_err(|why| CliError::usage(why.to_string()))??)
+}
+
+/// Returns the member with this spare key.
+pub(super) fn find_owner<'a>(keys: &'a [MemberKeys], spare: &SpareKey) -> Result<&'a str> {
+    let public = spare.public().to_pem();
+    let owner = keys
+        .iter()
+        .find(|keys| keys.spare_key.as_deref() == Some(public.as_str()));
+    owner.map(|owner| owner.member_id.as_str()).ok_or_else(|| {
+        CliError::usage(
+            "this spare key does not belong to any member of this service. To see which members have a spare key, \
+             run `cgs member list`",
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_key_is_given_up_only_if_the_service_has_certainly_not_taken_it() {
+        let refused = |status, code: &str| ClientError::Refused {
+            status,
+            code: code.into(),
+            message: String::new(),
+        };
+        let lost = ClientError::OutcomeUnknown {
+            url: String::new(),
+            request: String::new(),
+            why: String::new(),
+            look: None,
+        };
+        for (why, is_certain, is_open) in [
+            (refused(409, "KeyChangeMismatch"), true, false),
+            (refused(503, "ServiceResuming"), false, false),
+            (refused(503, "TransactionReplicationFailed"), false, true),
+            (lost, false, true),
+        ] {
+            assert_eq!(
+                (is_without_effect(&why), is_undecided(&why)),
+                (is_certain, is_open),
+                "{why}"
+            );
+        }
+    }
+}

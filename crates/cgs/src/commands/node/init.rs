@@ -1,0 +1,536 @@
+//! Writes the configuration of a new service, or of a further node for an existing one.
+
+use std::{
+    io::{self, BufRead, IsTerminal, Read},
+    net::{IpAddr, Ipv6Addr},
+    path::{Path, PathBuf},
+};
+
+use crypto::{Certificate, shell_path};
+use serde_json::{Value, json};
+
+use crate::{
+    commands::member::file_name,
+    context::Context,
+    error::{CliError, Result, bail, usage},
+    support::{files, key_files, new_file::make_directory},
+};
+
+/// Longest name that is read from a terminal.
+const MAX_NAME_BYTES: u64 = 256;
+
+const README: &str = include_str!("init/new_service.md");
+
+/// Difference between the ports for clients and for other nodes.
+const NODE_PORT_DISTANCE: u16 = 10;
+
+/// File with the configuration.
+const CONFIGURATION: &str = "node.json";
+
+/// Name of the founding member if nobody gives one.
+const FOUNDER: &str = "member0";
+
+/// File with the pinned certificate of the service.
+const CERTIFICATE: &str = "service_cert.pem";
+
+/// Create a configuration for a new service, or for a node that joins an existing service
+///
+/// In an interactive terminal, you are prompted for the founding member's name unless you pass
+/// --founder.
+///
+///   cgs node init my-service --founder ada --address 10.0.0.5:8080
+///   cgs node init my-service --address 0.0.0.0:8080 --published-address cgs.example.com:8080
+///   cgs node init second-node --address 10.0.0.6:8080 --join 10.0.0.5:8080 \
+///       --service-cert service_cert.pem
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct NodeInitArgs {
+    /// The directory to write the configuration to
+    #[arg(default_value = ".")]
+    dir: PathBuf,
+    /// The address for the node to listen on, as HOST:PORT
+    #[arg(long, default_value = "127.0.0.1:8080", value_parser = address)]
+    address: String,
+    /// The address that clients use to reach the node, as HOST:PORT [default: --address]
+    #[arg(long, value_name = "ADDRESS", value_parser = address)]
+    published_address: Option<String>,
+    /// The founding member's name [default: member0]
+    #[arg(long, value_name = "NAME", value_parser = founder_name)]
+    founder: Option<String>,
+    /// Hide members, proposals and contracts from unauthenticated callers. They can still verify the service
+    #[arg(long, conflicts_with = "join")]
+    members_only: bool,
+    /// Configure the node to join the service at this address (HOST:PORT or a URL)
+    #[arg(long, value_name = "ADDRESS", conflicts_with = "founder")]
+    join: Option<String>,
+    /// The certificate of the service to join [default: the certificate in your profile]
+    #[arg(long, value_name = "FILE", requires = "join")]
+    service_cert: Option<PathBuf>,
+}
+
+/// The founding member.
+struct Founder {
+    name: String,
+    /// Its name in files.
+    file: String,
+}
+
+impl Founder {
+    fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            file: file_name(name),
+        }
+    }
+
+    /// The given founder, or the one that the user names at a terminal.
+    fn of(args: &NodeInitArgs, context: &Context) -> Result<Self> {
+        if let Some(name) = &args.founder {
+            return Ok(Self::new(name));
+        }
+        let has_user = io::stdin().is_terminal() && io::stderr().is_terminal() && !context.output.is_json();
+        if !has_user {
+            return Ok(Self::new(FOUNDER));
+        }
+        eprint!("founding member's name, for example ada [{FOUNDER}]: ");
+        let mut name = String::new();
+        if io::stdin().lock().take(MAX_NAME_BYTES).read_line(&mut name)? == 0 {
+            eprintln!();
+        }
+        match name.trim() {
+            "" => Ok(Self::new(FOUNDER)),
+            name => founder_name(name).map(|name| Self::new(&name)).map_err(CliError::usage),
+        }
+    }
+}
+
+fn founder_name(text: &str) -> Result<String, String> {
+    match text.trim() {
+        "" => Err("the name must not be empty".into()),
+        name if name.chars().any(char::is_control) => Err("the name must not contain control characters".into()),
+        name => Ok(name.to_owned()),
+    }
+}
+
+/// Parses `HOST:PORT`. The host is a name or an IP address, of which one with colons is in brackets.
+pub(crate) fn address(text: &str) -> Result<String, String> {
+    let valid = text
+        .rsplit_once(':')
+        .is_some_and(|(host, port)| is_host(host) && port.parse::<u16>().is_ok());
+    if valid {
+        Ok(text.to_owned())
+    } else {
+        Err("expected HOST:PORT, such as 10.0.0.5:8080 or [2001:db8::5]:8080".into())
+    }
+}
+
+fn is_host(text: &str) -> bool {
+    match text.strip_prefix('[') {
+        Some(ip) => ip.strip_suffix(']').is_some_and(|ip| ip.parse::<Ipv6Addr>().is_ok()),
+        None => {
+            !text.is_empty() && !text.contains(|c: char| ":/@[]".contains(c) || c.is_whitespace() || c.is_control())
+        }
+    }
+}
+
+pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
+    let directory = &args.dir;
+    let existing = directory.join(CONFIGURATION);
+    if existing.symlink_metadata().is_ok() {
+        bail!("{} already exists, so nothing was written", existing.display());
+    }
+    if let Some(target) = &args.join {
+        return write_joining(args, target, context);
+    }
+    let founder = Founder::of(args, context)?;
+    let published = args.published_address.as_ref().unwrap_or(&args.address);
+    let mut configuration = with_founder(published_at(&args.address, published), &founder.file);
+    if let Some(start) = configuration
+        .pointer_mut("/command/start")
+        .and_then(Value::as_object_mut)
+    {
+        start.insert("members_only_governance".into(), args.members_only.into());
+    }
+    let text = serde_json::to_string_pretty(&configuration).unwrap_or_default() + "\n";
+    let readme = README.replace("ADDRESS", published).replace("FOUNDER", &founder.file);
+    let member = json!({ "identifier": founder.name }).to_string() + "\n";
+    let data = data_file(&founder.file);
+    let files = [
+        (CONFIGURATION, text.as_str()),
+        ("constitution.js", sandbox::DEFAULT_CONSTITUTION),
+        (data.as_str(), &member),
+        ("README.md", &readme),
+    ];
+    write_files(directory, &files)?;
+    let value = json!({ "directory": directory, "files": files.map(|(name, _)| name), "founder": founder.name });
+    context.show(&value, || {
+        format!(
+            "created {0}/node.json (see {0}/README.md for details)\nnext: cd {1} && cgs member keygen {2} && cgs \
+             node --config node.json",
+            directory.display(),
+            shell_path(directory),
+            founder.file,
+        )
+    })?;
+    let unverifiable = node::config::Config::parse(&text).map(|config| config.unverifiable_addresses());
+    for warning in unverifiable.unwrap_or_default() {
+        context.note(format!(
+            "warning: {warning}. Use --published-address to set the address that clients connect to"
+        ));
+    }
+    Ok(())
+}
+
+/// The configuration of a node whose clients use the address at which it listens.
+pub(crate) fn configuration(address: &str) -> Value {
+    with_founder(published_at(address, address), FOUNDER)
+}
+
+fn data_file(founder: &str) -> String {
+    format!("{founder}_data.json")
+}
+
+/// Names the files of the founding member, which `cgs member keygen` writes.
+fn with_founder(mut configuration: Value, founder: &str) -> Value {
+    if let Some(member) = configuration
+        .pointer_mut("/command/start/members/0")
+        .and_then(Value::as_object_mut)
+    {
+        member.insert("certificate_file".into(), format!("{founder}_cert.pem").into());
+        member.insert(
+            "encryption_public_key_file".into(),
+            format!("{founder}_enc_pubk.pem").into(),
+        );
+        member.insert("data_json_file".into(), data_file(founder).into());
+    }
+    configuration
+}
+
+fn published_at(address: &str, published: &str) -> Value {
+    let host = |address: &str| {
+        address
+            .rsplit_once(':')
+            .map_or(address, |(host, _)| host)
+            .trim_matches(['[', ']'])
+            .to_owned()
+    };
+    let name = |host: String| match host.parse::<IpAddr>() {
+        Ok(ip) => format!("iPAddress:{ip}"),
+        Err(_) => format!("dNSName:{host}"),
+    };
+    // Unspecified addresses cannot be reached.
+    let hosts = [host(address), host(published)]
+        .into_iter()
+        .filter(|host| !is_unspecified(host));
+    let mut names: Vec<String> = hosts.map(name).collect();
+    names.extend(["iPAddress:127.0.0.1", "dNSName:localhost"].map(str::to_owned));
+    names.sort_unstable();
+    names.dedup();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let mut configuration = node::config::example(address, &names);
+    let interface = "/network/rpc_interfaces/primary_rpc_interface";
+    if let Some(interface) = configuration.pointer_mut(interface).and_then(Value::as_object_mut) {
+        interface.insert("published_address".into(), published.into());
+    }
+    if let Some(network) = configuration.pointer_mut("/network").and_then(Value::as_object_mut) {
+        let port = node_port(address);
+        let at = |address: &str| format!("{}:{port}", address.rsplit_once(':').map_or(address, |(host, _)| host));
+        let published = if port == 0 { address } else { published };
+        let addresses = json!({ "bind_address": at(address), "published_address": at(published) });
+        network.insert("node_to_node_interface".into(), addresses);
+    }
+    if let Some(start) = configuration
+        .pointer_mut("/command/start")
+        .and_then(Value::as_object_mut)
+    {
+        // Without this setting the node uses the shipped constitution.
+        start.remove("constitution_files");
+    }
+    if let Some(configuration) = configuration.as_object_mut() {
+        configuration.insert("admin".into(), json!({ "bind_address": admin_address(address) }));
+    }
+    configuration
+}
+
+/// Returns the port for other nodes. On the loopback interface the operating system chooses it, since several services may run
+/// there.
+fn node_port(address: &str) -> u16 {
+    let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
+    let is_local = host
+        .trim_matches(['[', ']'])
+        .parse::<IpAddr>()
+        .is_ok_and(|ip| ip.is_loopback())
+        || host == "localhost";
+    let port = port.parse::<u16>().ok().filter(|port| *port > 0 && !is_local);
+    port.map_or(0, |port| {
+        port.checked_add(NODE_PORT_DISTANCE)
+            .unwrap_or_else(|| port - NODE_PORT_DISTANCE)
+    })
+}
+
+fn is_unspecified(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+}
+
+/// The port after the one for clients, on the loopback interface.
+fn admin_address(address: &str) -> String {
+    let port = address
+        .rsplit_once(':')
+        .and_then(|(_, port)| port.parse::<u16>().ok())
+        .unwrap_or_default();
+    let next = if port == 0 {
+        0
+    } else {
+        port.checked_add(1).unwrap_or(port - 1)
+    };
+    format!("127.0.0.1:{next}")
+}
+
+/// Writes all files, or none if another one is in the way. Those with the same content stay, so that an interrupted command can be
+/// repeated: the configuration comes first in the list, and is written last.
+fn write_files(directory: &Path, files: &[(&str, &str)]) -> Result {
+    let is_there = |name: &str| directory.join(name).symlink_metadata().is_ok();
+    let is_same = |name: &str, content: &str| {
+        let found = files::text(&directory.join(name)).unwrap_or_default();
+        let certificate = |text: &str| Certificate::from_pem(text).ok();
+        found.trim_end() == content.trim_end()
+            || certificate(&found).is_some_and(|found| Some(found) == certificate(content))
+    };
+    if let Some((name, _)) = files
+        .iter()
+        .find(|(name, content)| is_there(name) && !is_same(name, content))
+    {
+        bail!(
+            "{} already exists with different contents, so nothing was written. Move the file or choose another \
+             directory",
+            directory.join(name).display()
+        );
+    }
+    make_directory(directory)?;
+    for (name, content) in files.iter().rev().filter(|(name, _)| !is_there(name)) {
+        key_files::write_new(&directory.join(name), content.as_bytes(), 0o666)?;
+    }
+    Ok(())
+}
+
+// A further node for an existing service.
+
+const JOINING_README: &str = include_str!("init/further_node.md");
+
+/// Writes the configuration, and the certificate beside it.
+fn write_joining(args: &NodeInitArgs, target: &str, context: &Context) -> Result {
+    let target = target_address(target)?;
+    let certificate = certificate(args.service_cert.as_deref(), context)?;
+    let directory = &args.dir;
+    let published = args.published_address.as_ref().unwrap_or(&args.address);
+    let text = serde_json::to_string_pretty(&joining_configuration(&args.address, published, &target))
+        .unwrap_or_default()
+        + "\n";
+    let readme = JOINING_README.replace("TARGET", &target);
+    let files = [
+        (CONFIGURATION, text.as_str()),
+        (CERTIFICATE, &certificate),
+        ("README.md", &readme),
+    ];
+    write_files(directory, &files)?;
+    let value = json!({ "directory": directory, "files": files.map(|(name, _)| name), "joins": target });
+    context.show(&value, || {
+        format!(
+            "created {0}/node.json (see {0}/README.md for details)\nnext: cd {1} && cgs node --config node.json",
+            directory.display(),
+            shell_path(directory),
+        )
+    })?;
+    Ok(())
+}
+
+/// Accepts `HOST:PORT`, or the URL of a profile.
+fn target_address(target: &str) -> Result<String> {
+    let target = target.strip_prefix("https://").unwrap_or(target).trim_end_matches('/');
+    let with_port = if target.rsplit_once(':').is_some() {
+        target.to_owned()
+    } else {
+        format!("{target}:443")
+    };
+    address(&with_port).map_err(|why| usage!("--join: {why}"))
+}
+
+/// Reads the certificate of the service: the given one, or that of the profile.
+fn certificate(file: Option<&Path>, context: &Context) -> Result<String> {
+    let Some(file) = file else {
+        let missing = |why: &CliError| usage!("pass the service certificate with --service-cert FILE ({why})");
+        let name = context.profile().map_err(|why| missing(&why))?;
+        return Ok(context.profiles()?.load(&name)?.service_certificate);
+    };
+    key_files::of_service(file).map(|certificate| certificate.to_pem())
+}
+
+fn joining_configuration(bind: &str, published: &str, target: &str) -> Value {
+    let mut configuration = published_at(bind, published);
+    if let Some(members) = configuration.as_object_mut() {
+        let join = json!({ "target_rpc_address": target });
+        members.insert(
+            "command".into(),
+            json!({ "type": "Join", "service_certificate_file": CERTIFICATE, "join": join }),
+        );
+    }
+    configuration
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use node::config::{CommandKind, Config};
+
+    use super::*;
+
+    #[test]
+    fn the_certificate_names_the_address() {
+        let names = |address| configuration(address)["node_certificate"]["subject_alt_names"].clone();
+        assert_eq!(
+            names("10.0.0.5:1"),
+            json!(["dNSName:localhost", "iPAddress:10.0.0.5", "iPAddress:127.0.0.1"])
+        );
+        assert_eq!(
+            names("127.0.0.1:1"),
+            json!(["dNSName:localhost", "iPAddress:127.0.0.1"])
+        );
+        assert_eq!(
+            names("node.example:1"),
+            json!(["dNSName:localhost", "dNSName:node.example", "iPAddress:127.0.0.1"])
+        );
+        assert_eq!(
+            names("[::1]:1"),
+            json!(["dNSName:localhost", "iPAddress:127.0.0.1", "iPAddress:::1"])
+        );
+    }
+
+    #[test]
+    fn an_address_is_a_host_with_a_port() {
+        for good in ["10.0.0.5:8080", "[::1]:0", "node.example:1", "größe.example:1"] {
+            assert_eq!(address(good).as_deref(), Ok(good));
+        }
+        for bad in [
+            "host",
+            ":1",
+            "h:x",
+            "https://10.0.0.5:8080",
+            "::1:8080",
+            "[node]:1",
+            "a b:1",
+            "10.0.0.5/x:1",
+        ] {
+            assert!(address(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn files_are_written_together_or_not_at_all() {
+        let scratch = tempfile::tempdir().unwrap();
+        let files = [("node.json", "{}\n"), ("service_cert.pem", "a\n"), ("README.md", "b\n")];
+        let write = || write_files(scratch.path(), &files).map_err(|why| why.to_string());
+        std::fs::write(scratch.path().join("README.md"), "mine").unwrap();
+        assert!(
+            write()
+                .unwrap_err()
+                .contains("README.md already exists with different contents")
+        );
+        assert_eq!(std::fs::read_dir(scratch.path()).unwrap().count(), 1);
+        std::fs::remove_file(scratch.path().join("README.md")).unwrap();
+        // As an editor on Windows saves it.
+        std::fs::write(scratch.path().join("service_cert.pem"), "\u{feff}a\r\n").unwrap();
+        assert_eq!((write(), write()), (Ok(()), Ok(())));
+        assert_eq!(
+            std::fs::read_to_string(scratch.path().join("node.json")).unwrap(),
+            "{}\n"
+        );
+    }
+
+    #[test]
+    fn other_nodes_have_a_port_of_their_own() {
+        let of = |address, published| published_at(address, published)["network"]["node_to_node_interface"].clone();
+        let addresses = |bind: &str, published: &str| json!({ "bind_address": bind, "published_address": published });
+        assert_eq!(
+            of("0.0.0.0:8080", "cgs.example.com:443"),
+            addresses("0.0.0.0:8090", "cgs.example.com:8090")
+        );
+        assert_eq!(
+            of("10.0.0.5:65535", "10.0.0.5:65535"),
+            addresses("10.0.0.5:65525", "10.0.0.5:65525")
+        );
+        assert_eq!(
+            of("127.0.0.1:8080", "cgs.example.com:443"),
+            addresses("127.0.0.1:0", "127.0.0.1:0")
+        );
+    }
+
+    #[test]
+    fn an_address_for_clients_is_published_and_certified() {
+        let configuration = published_at("0.0.0.0:8080", "cgs.example.com:443");
+        let names = &configuration["node_certificate"]["subject_alt_names"];
+        assert_eq!(
+            *names,
+            json!(["dNSName:cgs.example.com", "dNSName:localhost", "iPAddress:127.0.0.1"])
+        );
+        let warnings = |configuration: &Value| {
+            node::config::Config::parse(&configuration.to_string())
+                .unwrap()
+                .unverifiable_addresses()
+        };
+        assert!(warnings(&configuration).is_empty());
+        assert!(warnings(&published_at("0.0.0.0:8080", "0.0.0.0:8080"))[0].contains("wildcard address"));
+    }
+
+    #[test]
+    fn the_files_of_the_founder_have_its_name() {
+        assert!(founder_name("a\u{1b}[2K").is_err() && founder_name(" ").is_err());
+        let founder = Founder::new("Öko Bank");
+        let configuration = with_founder(published_at("127.0.0.1:1", "127.0.0.1:1"), &founder.file);
+        assert_eq!(
+            configuration["command"]["start"]["members"][0]["certificate_file"],
+            "ko-Bank_cert.pem"
+        );
+    }
+
+    #[test]
+    fn d38_the_written_configuration_has_long_validity_periods() {
+        let text = configuration("127.0.0.1:8080").to_string();
+        let config = node::config::Config::parse(&text).unwrap();
+        assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+        assert_eq!(config.node_certificate.initial_validity_days, 90);
+        assert_eq!(config.admin_address.as_deref(), Some("127.0.0.1:8081"));
+        let CommandKind::Start(start) = config.command.kind else {
+            panic!("not a start")
+        };
+        assert_eq!(start.initial_service_certificate_validity_days, 365);
+        assert_eq!(admin_address("[::]:0"), "127.0.0.1:0");
+        assert_eq!(admin_address("h:65535"), "127.0.0.1:65534");
+    }
+
+    #[test]
+    fn the_configuration_joins_the_target() {
+        let text = joining_configuration("10.0.0.6:8080", "10.0.0.6:8080", "10.0.0.5:8080").to_string();
+        let config = Config::parse(&text).unwrap();
+        assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+        assert_eq!(config.command.service_certificate_file, PathBuf::from(CERTIFICATE));
+        let CommandKind::Join(join) = config.command.kind else {
+            panic!("not a join")
+        };
+        assert_eq!(join.target_rpc_address, "10.0.0.5:8080");
+        assert_eq!(config.network.node_to_node.published, "10.0.0.6:8090");
+    }
+
+    #[test]
+    fn a_target_is_an_address_or_a_url() {
+        for (target, expected) in [
+            ("h:1", "h:1"),
+            ("https://h:1/", "h:1"),
+            ("https://h", "h:443"),
+            ("[::1]:8080", "[::1]:8080"),
+        ] {
+            assert_eq!(target_address(target).unwrap(), expected);
+        }
+        assert!(target_address("h:x").is_err());
+    }
+}

@@ -1,0 +1,482 @@
+//! Replaces a node by another one, step by step.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
+};
+
+use attestation::{Trail, snp::Report};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use client::{API_VERSION, Action, Ballot, ClientError, NODES_INTERVAL, NodeRecord, Proposal, Service};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{
+    admin::{self, LIST},
+    list::{addresses, is_current},
+};
+use crate::{
+    commands::service::set::Validity,
+    context::{Context, Session},
+    error::{CliError, Result, bail, usage},
+    output::short,
+    support::voting::{self, Outcome},
+};
+
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Time for which no node may answer, as while the primary changes.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Replace a node without interrupting the service
+///
+/// Start the new node on any machine, with the cgs version you want and its own join configuration.
+/// This command proposes trusting the new node, waits for it to replicate the ledger, proposes removing
+/// the old node, and then deletes the old node's record. The old node hands over its role and stops
+/// automatically.
+///
+/// The command shows each step and any votes that are still needed. If you interrupt it with Ctrl-C,
+/// run it again to continue.
+///
+/// On SEV-SNP, the members must approve a new launch measurement before the new node can join. Use
+/// --measurement to propose it. If no trusted node still uses the old node's measurement or host data,
+/// the final step removes those values from the join policy.
+///
+///   cgs node replace 9b1c04                         # use the pending node, or wait for one
+///   cgs node replace 9b1c04 --with 77aa01
+///   cgs node replace 9b1c04 --measurement 5e1f...   # upgrade a node on SEV-SNP
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(super) struct NodeReplaceArgs {
+    /// The old node's ID, ID prefix or address
+    id: String,
+    /// The new node's ID, ID prefix or address [default: the pending node, or the next node to join]
+    #[arg(long, value_name = "ID")]
+    with: Option<String>,
+    /// First propose allowing this launch measurement for the new node's software
+    #[arg(long, value_name = "HEX", value_parser = measurement)]
+    measurement: Option<String>,
+}
+
+pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
+    let (old, new) = context
+        .online(async |session| Replacement { session, context }.add(args).await)
+        .await?;
+    // The profile has the address of the new node now, in case that the old one was the only one.
+    context
+        .online(async |session| Replacement { session, context }.remove(&old, new.as_deref()).await)
+        .await
+}
+
+/// Parses a launch measurement of SEV-SNP: 48 bytes.
+fn measurement(text: &str) -> Result<String, String> {
+    let is_valid = text.len() == 96 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
+    if is_valid {
+        Ok(text.to_ascii_lowercase())
+    } else {
+        Err("a launch measurement must be 96 hex digits".into())
+    }
+}
+
+struct Replacement<'a> {
+    session: &'a Session,
+    context: &'a Context,
+}
+
+impl Replacement<'_> {
+    /// Adds the new node. Returns the record of the old one, and the id of the new one, unless an earlier call has done all
+    /// this and the new one is not named.
+    async fn add(&self, args: &NodeReplaceArgs) -> Result<(NodeRecord, Option<String>)> {
+        let before = self.service().nodes().await?;
+        let old = admin::find_leaving(&before, &args.id, self.context.follow_up())?;
+        let new = args
+            .with
+            .as_deref()
+            .map(|who| self.replacement(&before, &old.id, who))
+            .transpose()?;
+        if new.as_ref() == Some(&old.id) {
+            bail!("a node cannot replace itself. Specify a different node with --with");
+        }
+        if old.status == "Retired" {
+            return Ok((old.clone(), new));
+        }
+        if let Some(measurement) = &args.measurement {
+            self.require(Action::new(
+                "add_snp_measurement",
+                json!({ "measurement": measurement }),
+            ))
+            .await?;
+        }
+        let new = match new {
+            Some(new) => new,
+            None => self.joined(&before).await?,
+        };
+        self.trust(&new).await?;
+        self.until("waiting for the new node to replicate the ledger", async || {
+            let group = self.service().consensus().await?;
+            Ok(is_current(&new, &group).then_some(()))
+        })
+        .await?;
+        Ok((old.clone(), Some(new)))
+    }
+
+    /// Finds the named new node, which may be at the address of the old one.
+    fn replacement(&self, nodes: &[NodeRecord], old: &str, who: &str) -> Result<String> {
+        let others: Vec<NodeRecord> = nodes.iter().filter(|node| node.id != old).cloned().collect();
+        let follow_up = self.context.follow_up();
+        let found = admin::find(&others, who, follow_up).or_else(|why| match why {
+            CliError::Ambiguous(_) => Err(why),
+            _ => admin::find(nodes, who, follow_up),
+        });
+        found.map(str::to_owned)
+    }
+
+    /// Removes the old node, and its record once it has left.
+    async fn remove(&self, old: &NodeRecord, new: Option<&str>) -> Result {
+        if old.status != "Retired" {
+            self.until_clients_know_another(&old.id).await?;
+            self.require(Action::new("remove_node", json!({ "node_id": old.id })))
+                .await?;
+        }
+        self.until("waiting for the old node to leave the service", async || {
+            let is_gone = !self.service().nodes().await?.iter().any(|node| node.id == old.id);
+            let has_left = is_gone || self.service().removable_nodes().await?.contains(&old.id);
+            Ok(has_left.then_some(()))
+        })
+        .await?;
+        self.keep_address(old)?;
+        // Before the record with the evidence is deleted, so that this can be repeated.
+        self.refuse_software(old).await?;
+        match self.service().remove_node_record(&old.id).await {
+            // Someone else has removed it.
+            Err(ClientError::Refused { status: 404, .. }) => {}
+            done => done?,
+        }
+        let value = json!({ "replaced": old.id, "by": new });
+        self.context.show(&value, || {
+            let new = new.map_or("another node".into(), |new| format!("node {}", short(new)));
+            format!(
+                "{new} has replaced {}, which has stopped. You can delete the old node's directories. If you started \
+                 the new node in the same directories, delete only the ones ending in .earlier",
+                short(&old.id)
+            )
+        })
+    }
+
+    /// Waits until running clients have learned the address of the new node, if it will be the only one.
+    async fn until_clients_know_another(&self, old: &str) -> Result {
+        let nodes = self.service().nodes().await?;
+        let staying = nodes.iter().filter(|node| node.status == "Trusted" && node.id != old);
+        if staying.count() <= 1 {
+            self.context
+                .note("waiting for clients to discover the new node's address …");
+            tokio::time::sleep(NODES_INTERVAL + PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Has the members admit no further node with the software of the old one, if no trusted node runs it any more.
+    async fn refuse_software(&self, old: &NodeRecord) -> Result {
+        let actions = Admitted::by(self.service())
+            .await?
+            .without(old, &self.service().nodes().await?);
+        if actions.is_empty() {
+            return Ok(());
+        }
+        self.context
+            .note("no trusted node runs the old node's software any more, so it will be removed from the join policy");
+        let closed = self.decide(&actions).await?;
+        if closed.state != "Accepted" {
+            self.context.note(format!(
+                "{} is {}, so nodes can still join with the old software",
+                names(&actions),
+                closed.state
+            ));
+        }
+        Ok(())
+    }
+
+    fn service(&self) -> &Service {
+        &self.session.service
+    }
+
+    /// Returns the only node that waits to join, or waits for one that was not there before.
+    async fn joined(&self, before: &[NodeRecord]) -> Result<String> {
+        let mut pending = before.iter().filter(|node| node.status == "Pending");
+        match (pending.next(), pending.next()) {
+            (Some(node), None) => return Ok(node.id.clone()),
+            (Some(_), Some(_)) => {
+                bail!("several nodes are waiting to join. Choose one with --with (see `{LIST}`)");
+            }
+            (None, _) => {}
+        }
+        let what = "waiting for the new node. Start it now, with command.type set to Join in its configuration";
+        self.until(what, async || {
+            let nodes = self.service().nodes().await?;
+            let is_new = |node: &NodeRecord| before.iter().all(|known| known.id != node.id);
+            Ok(nodes.into_iter().find(is_new).map(|node| node.id))
+        })
+        .await
+    }
+
+    async fn trust(&self, new: &str) -> Result {
+        let nodes = self.service().nodes().await?;
+        match nodes
+            .iter()
+            .find(|node| node.id == new)
+            .map(|node| node.status.as_str())
+        {
+            Some("Trusted") => Ok(()),
+            Some("Pending") => self.require(Validity::default().trusting(new)?).await,
+            _ => Err(usage!("node {} has been removed. See `{LIST}`", short(new))),
+        }
+    }
+
+    /// Has the members decide on an action without which the node cannot be replaced.
+    async fn require(&self, action: Action) -> Result {
+        let closed = self.decide(std::slice::from_ref(&action)).await?;
+        match closed.state.as_str() {
+            "Accepted" => Ok(()),
+            state => {
+                let show = self.context.command(&format!("proposal show {}", short(&closed.id)));
+                Err(usage!(
+                    "{} is {state}, so the node was not replaced. For details, run: {show}",
+                    action.name
+                ))
+            }
+        }
+    }
+
+    /// Has the members decide on actions: votes for the open proposal with them, or makes one, and waits for the others. Returns
+    /// the closed proposal.
+    async fn decide(&self, actions: &[Action]) -> Result<Proposal> {
+        let made = match self.pending(actions).await? {
+            Some(proposal) => proposal,
+            None => self.service().propose(actions).await?,
+        };
+        let me = self.session.me().unwrap_or_default();
+        let votes = made.is_open() && self.service().ballot(&made.id, me).await?.is_none();
+        let voted = if votes {
+            self.service().vote(&made.id, &Ballot::Accept).await?
+        } else {
+            made
+        };
+        let outcome = Outcome::of(self.session, voted).await?;
+        self.context
+            .note(format!("{}: {}", names(actions), outcome.text(self.context)));
+        let id = outcome.proposal.id.clone();
+        if !outcome.proposal.is_open() {
+            return Ok(outcome.proposal);
+        }
+        self.until("waiting for votes", async || {
+            let proposal = self.service().proposal(&id).await?;
+            Ok((!proposal.is_open()).then_some(proposal))
+        })
+        .await
+    }
+
+    /// Finds an open proposal with only these actions. The dates of a certificate may differ.
+    async fn pending(&self, actions: &[Action]) -> Result<Option<Proposal>> {
+        let subject = |action: &Action| {
+            let args = action.args.clone().unwrap_or_default();
+            let named = ["node_id", "measurement", "host_data"];
+            (
+                action.name.clone(),
+                named.map(|name| args.get(name).cloned().unwrap_or(Value::Null)),
+            )
+        };
+        let is_same = |open: &[Action]| open.iter().map(subject).eq(actions.iter().map(subject));
+        voting::find_open(self.service(), is_same).await
+    }
+
+    /// Announces a step, and asks until it is done. The service may be without a primary for a moment.
+    async fn until<T>(&self, what: &str, look: impl AsyncFn() -> Result<Option<T>>) -> Result<T> {
+        let mut seen = Instant::now();
+        let mut is_announced = false;
+        loop {
+            match look().await {
+                Ok(Some(done)) => return Ok(done),
+                Ok(None) => seen = Instant::now(),
+                Err(CliError::Client(ClientError::Unreachable { .. } | ClientError::Refused { status: 503, .. }))
+                    if seen.elapsed() < PATIENCE => {}
+                Err(why) => return Err(why),
+            }
+            if !std::mem::replace(&mut is_announced, true) {
+                self.context.note(format!("{what} …"));
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Moves the profile to a node that is left, if its address is that of the removed one.
+    fn keep_address(&self, removed: &NodeRecord) -> Result {
+        let profiles = self.context.profiles()?;
+        let url = profiles.load(&self.session.profile)?.url;
+        let current = self.service().connection().url();
+        let is_of = |url: &str| {
+            addresses(removed)
+                .iter()
+                .any(|address| url.ends_with(&format!("//{address}")))
+        };
+        if is_of(&url) && !is_of(current) {
+            profiles.set_address(&self.session.profile, current)?;
+            self.context
+                .note(format!("updated this profile's address to {current}"));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the names of actions.
+fn names(actions: &[Action]) -> String {
+    actions
+        .iter()
+        .map(|action| &*action.name)
+        .collect::<Vec<_>>()
+        .join(" and ")
+}
+
+// The software of nodes on SEV-SNP, and what the join policy still admits.
+
+/// Digests of the software of a node in hexadecimal, as its evidence proves them and the join policy names them.
+#[derive(Debug, PartialEq, Eq)]
+struct Software {
+    measurement: String,
+    host_data: String,
+}
+
+impl Software {
+    /// Reads the evidence of a node, which the service has verified; `None` on other platforms.
+    fn of(node: &NodeRecord) -> Option<Self> {
+        let text = |name: &str| node.quote_info.get(name).and_then(Value::as_str);
+        let report = text("quote").filter(|_| text("format") == Some("AMD_SEV_SNP_v1"))?;
+        let report = Report::parse(&STANDARD.decode(report).ok()?, &mut Trail::new()).ok()?;
+        Some(Self {
+            measurement: hex::encode(report.measurement()),
+            host_data: hex::encode(report.host_data()),
+        })
+    }
+}
+
+/// The software with which further nodes on SEV-SNP may join.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Admitted {
+    host_data: BTreeMap<String, Value>,
+    measurements: BTreeSet<String>,
+}
+
+#[derive(Deserialize)]
+struct JoinPolicy {
+    #[serde(default)]
+    snp: Admitted,
+}
+
+impl Admitted {
+    /// Requests the join policy.
+    async fn by(service: &Service) -> client::Result<Self> {
+        let answer = service
+            .connection()
+            .get(&format!("/gov/service/join-policy?{API_VERSION}"))
+            .await?;
+        answer.json::<JoinPolicy>("the join policy").map(|policy| policy.snp)
+    }
+
+    /// Returns the actions after which no further node joins with the software of `old`, as far as no trusted node has it.
+    fn without(&self, old: &NodeRecord, nodes: &[NodeRecord]) -> Vec<Action> {
+        let others = nodes
+            .iter()
+            .filter(|node| node.id != old.id && node.status == "Trusted")
+            .map(Software::of);
+        // A node whose software is unknown may run this one.
+        let (Some(old), Some(others)) = (Software::of(old), others.collect::<Option<Vec<_>>>()) else {
+            return Vec::new();
+        };
+        let mut actions = Vec::new();
+        if self.measurements.contains(&old.measurement) && others.iter().all(|one| one.measurement != old.measurement) {
+            actions.push(Action::new(
+                "remove_snp_measurement",
+                json!({ "measurement": old.measurement }),
+            ));
+        }
+        if self.host_data.contains_key(&old.host_data) && others.iter().all(|one| one.host_data != old.host_data) {
+            actions.push(Action::new(
+                "remove_snp_host_data",
+                json!({ "host_data": old.host_data }),
+            ));
+        }
+        actions
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_launch_measurement_has_48_bytes() {
+        assert_eq!(measurement(&"aB".repeat(48)), Ok("ab".repeat(48)));
+        for bad in ["", "ab", &"xy".repeat(48), &"ab".repeat(49)] {
+            assert!(measurement(bad).is_err(), "{bad}");
+        }
+    }
+
+    /// Returns a node whose genuine report has another measurement and other host data.
+    fn node(id: &str, measurement: u8, host_data: u8) -> NodeRecord {
+        let mut report = include_bytes!("../../../../../tests/data/attestation/genoa/report.bin").to_vec();
+        report[0x90..0xC0].fill(measurement);
+        report[0xC0..0xE0].fill(host_data);
+        let quote = json!({ "format": "AMD_SEV_SNP_v1", "quote": STANDARD.encode(report) });
+        serde_json::from_value(json!({ "nodeId": id, "status": "Trusted", "quoteInfo": quote })).unwrap()
+    }
+
+    fn admitted(measurements: &[u8], host_data: &[u8]) -> Admitted {
+        Admitted {
+            measurements: measurements.iter().map(|byte| hex::encode([*byte; 48])).collect(),
+            host_data: host_data
+                .iter()
+                .map(|byte| (hex::encode([*byte; 32]), Value::Null))
+                .collect(),
+        }
+    }
+
+    #[test]
+    fn software_is_refused_once_no_trusted_node_runs_it() {
+        let names = |actions: Vec<Action>| actions.into_iter().map(|action| action.name).collect::<Vec<_>>();
+        let old = NodeRecord {
+            status: "Retired".into(),
+            ..node("old", 1, 1)
+        };
+        let policy = admitted(&[1, 2], &[1, 2]);
+        let upgraded = node("new", 2, 1);
+        let other_policy = node("third", 1, 2);
+        let actions = policy.without(&old, &[old.clone(), upgraded.clone()]);
+        assert_eq!(actions[0].args, Some(json!({ "measurement": hex::encode([1; 48]) })));
+        assert_eq!(names(actions), ["remove_snp_measurement"]);
+        assert_eq!(
+            names(policy.without(&old, std::slice::from_ref(&other_policy))),
+            ["remove_snp_host_data"]
+        );
+        assert!(policy.without(&old, &[upgraded, other_policy]).is_empty());
+        let retired = NodeRecord {
+            status: "Retired".into(),
+            ..node("left", 1, 1)
+        };
+        let both = ["remove_snp_measurement", "remove_snp_host_data"];
+        assert_eq!(names(policy.without(&old, &[node("new", 2, 2), retired])), both);
+        // Decided already, or never needed since Microsoft's endorsement admits the system.
+        assert!(admitted(&[2], &[2]).without(&old, &[node("new", 2, 2)]).is_empty());
+    }
+
+    #[test]
+    fn nothing_is_refused_where_evidence_names_no_software() {
+        let quote = json!({ "format": "Insecure_Virtual", "details": { "hostData": "aa" } });
+        let unproven = |id: &str| NodeRecord {
+            quote_info: quote.clone(),
+            ..node(id, 1, 1)
+        };
+        let policy = admitted(&[1], &[1]);
+        assert!(policy.without(&unproven("old"), &[unproven("new")]).is_empty());
+        assert!(policy.without(&node("old", 1, 1), &[unproven("new")]).is_empty());
+    }
+}

@@ -1,0 +1,155 @@
+//! `cgs option`: options that members switch on and off by vote.
+
+use client::{Action, Status, Switch};
+use serde_json::json;
+
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result},
+    output::short,
+    support::voting::{self, Proposing},
+};
+
+/// Options of contracts.
+pub(crate) const OF_CONTRACT: [&str; 2] = ["logging", "telemetry"];
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum OptionCommand {
+    /// Show whether an option is enabled
+    ///
+    ///   cgs option show logging --contract trial
+    ///   cgs option show autoapprove-cleanroompolicy-proposal
+    #[command(verbatim_doc_comment)]
+    Show(OptionArgs),
+    /// Propose enabling an option
+    ///
+    /// The contract options `logging` and `telemetry` control whether a contract's clean rooms can send
+    /// logs and telemetry to their operator. To start or stop key releases for a contract, use `cgs
+    /// consent`.
+    ///
+    /// The following service options let a member with the `contractOperator` or `cgsOperator` role,
+    /// depending on the option, approve a proposal without a vote:
+    /// autoapprove-{constitution,jsapp,deploymentspec,deploymentinfo,cleanroompolicy}-proposal. The service
+    /// option members-only-governance hides members, proposals and contracts from unauthenticated callers.
+    ///
+    ///   cgs option enable logging --contract trial --vote
+    ///   cgs option enable autoapprove-cleanroompolicy-proposal --vote
+    #[command(verbatim_doc_comment)]
+    Enable(OptionChange),
+    /// Propose disabling an option
+    ///
+    /// A single member can disable a contract's logging or telemetry without a vote.
+    ///
+    ///   cgs option disable telemetry --contract trial
+    #[command(verbatim_doc_comment)]
+    Disable(OptionChange),
+}
+
+/// Selects an option.
+#[derive(Debug, clap::Args)]
+pub(crate) struct OptionArgs {
+    /// Option name
+    option: String,
+    /// Contract that the option applies to; omit this for a service option
+    #[arg(long, value_name = "ID")]
+    contract: Option<String>,
+}
+
+/// Selects an option for a proposal.
+#[derive(Debug, clap::Args)]
+pub(crate) struct OptionChange {
+    #[command(flatten)]
+    one: OptionArgs,
+    #[command(flatten)]
+    proposing: Proposing,
+}
+
+pub(crate) async fn run(verb: &OptionCommand, context: &Context) -> Result {
+    context
+        .online(async |session| match verb {
+            OptionCommand::Show(one) => show(one, session, context).await,
+            OptionCommand::Enable(change) => set(change, Switch::Enabled, session, context).await,
+            OptionCommand::Disable(change) => set(change, Switch::Disabled, session, context).await,
+        })
+        .await
+}
+
+impl OptionArgs {
+    /// Returns an error that names the valid choices, before the service refuses with a less specific one.
+    fn check(&self) -> Result {
+        let option = self.option.as_str();
+        let why = match (&self.contract, OF_CONTRACT.contains(&option)) {
+            _ if option == "execution" => {
+                "execution is controlled by consent, not by an option. See `cgs consent --help`".to_owned()
+            }
+            (None, true) => format!("{option} is a contract option, so --contract is required"),
+            (Some(_), false) => format!(
+                "unknown contract option {option:?}; the available options are {}",
+                OF_CONTRACT.join(" and ")
+            ),
+            _ => return Ok(()),
+        };
+        Err(CliError::Argument(why))
+    }
+}
+
+async fn show(one: &OptionArgs, session: &Session, context: &Context) -> Result {
+    one.check()?;
+    let status = match &one.contract {
+        Some(contract) => session.contract_option(contract, &one.option).await?,
+        None => session.service_option(&one.option).await?,
+    };
+    context.show(&status, || context.complete(&text(&one.option, &status)))
+}
+
+async fn set(change: &OptionChange, to: Switch, session: &Session, context: &Context) -> Result {
+    let OptionArgs { option, contract } = &change.one;
+    change.one.check()?;
+    let action = match contract {
+        Some(contract) => {
+            session.require_accepted(contract).await?;
+            let verb = if to == Switch::Enabled { "enable" } else { "disable" };
+            let name = format!("set_contract_runtime_options_{verb}_{option}");
+            Action::new(&name, json!({ "contractId": contract }))
+        }
+        None => Action::new("set_cgs_runtime_options", json!({ "option": option, "status": to })),
+    };
+    voting::propose(session, context, &[action], change.proposing).await
+}
+
+fn text(option: &str, status: &Status) -> String {
+    let mut text = format!("{option} is {}", status.status);
+    if let Some(reason) = &status.reason {
+        text += &format!(": {}", reason.message);
+    }
+    for id in &status.proposal_ids {
+        text += &format!("\nproposed: cgs proposal show {}", short(id));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_of_contracts_and_of_the_service_are_told_apart() {
+        let check = |option: &str, contract: Option<&str>| {
+            let one = OptionArgs {
+                option: option.into(),
+                contract: contract.map(str::to_owned),
+            };
+            one.check().map_err(|why| why.to_string())
+        };
+        assert_eq!(check("logging", Some("trial")), Ok(()));
+        assert_eq!(check("autoapprove-jsapp-proposal", None), Ok(()));
+        assert!(check("logging", None).unwrap_err().contains("--contract"));
+        assert!(check("execution", Some("trial")).unwrap_err().contains("cgs consent"));
+        assert!(
+            check("autoapprove-jsapp-proposal", Some("trial"))
+                .unwrap_err()
+                .contains("logging and telemetry")
+        );
+    }
+}

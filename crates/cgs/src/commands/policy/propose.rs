@@ -1,0 +1,276 @@
+//! `cgs policy propose`: the claims of a file or of host data, and the actions that add or remove them.
+
+use std::path::Path;
+
+use ::attestation::{Rejection, Trail, Verifier};
+use client::Action;
+use serde_json::{Map, Value};
+use workflows::{
+    policy_change::{Operation, PolicyChange},
+    policy_lint::{
+        self,
+        container_policy::{self, ContainerPolicy},
+    },
+};
+
+use super::{Claims, ProposeArgs};
+use crate::{
+    commands::attestation::{self, Beside},
+    context::{Context, Session},
+    error::{Result, argument, bail, usage},
+    support::{files, voting},
+};
+
+pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context) -> Result {
+    let operation = if args.remove { Operation::Remove } else { Operation::Add };
+    let wanted = Wanted::read(&args.claims, &args.kind, operation)?;
+    if let Some(note) = wanted.note {
+        context.note(note);
+    }
+    session.require_accepted(&args.contract).await?;
+    let voted = session.policy(&args.contract).await?.claims;
+    let changes = if wanted.is_host_data {
+        wanted.change.adapted(&voted)
+    } else {
+        vec![wanted.change]
+    };
+    let actions = actions(&args.contract, &voted, changes, context);
+    voting::propose(session, context, &actions, args.proposing).await
+}
+
+/// Returns the actions that admit containers with these host data besides those of the present policy.
+pub(crate) async fn admit(
+    host_data: &str,
+    contract: &str,
+    session: &Session,
+    context: &Context,
+) -> Result<Vec<Action>> {
+    let voted = session.policy(contract).await?.claims;
+    let changes = PolicyChange::of_host_data(host_data).adapted(&voted);
+    Ok(actions(contract, &voted, changes, context))
+}
+
+/// Turns changes of the present policy into actions.
+fn actions(contract: &str, voted: &Map<String, Value>, changes: Vec<PolicyChange>, context: &Context) -> Vec<Action> {
+    if !voted.is_empty() && changes.iter().all(|change| change.operation == Operation::Add) {
+        let replace = context.command(&format!("policy replace {contract}"));
+        context.note(format!(
+            "note: clean rooms that meet the current policy will keep their access. To revoke it, use: {replace}"
+        ));
+    }
+    changes.into_iter().map(|change| change.action(contract)).collect()
+}
+
+/// The proposed claims.
+pub(super) struct Wanted {
+    pub(super) change: PolicyChange,
+    /// Whether it names containers by their host data alone, and has to be completed.
+    pub(super) is_host_data: bool,
+    /// A remark about the source of the claims.
+    pub(super) note: Option<String>,
+}
+
+impl Wanted {
+    /// Reads the claims; `kind` is that of claims in a file that does not say it.
+    pub(super) fn read(from: &Claims, kind: &str, operation: Operation) -> Result<Self> {
+        if let Some(file) = &from.source.evidence {
+            return of_evidence(file, &from.beside, operation);
+        }
+        if from.beside.is_given() {
+            return Err(argument!("--chain and --collateral can only be used with --evidence"));
+        }
+        let source = &from.source;
+        if let Some(file) = &source.statement {
+            let change = PolicyChange::of_statement(&files::bytes(file)?);
+            let change = change.map_err(|why| usage!("{} {why}", file.display()))?;
+            return Ok(Self {
+                change: PolicyChange { operation, ..change },
+                is_host_data: false,
+                note: None,
+            });
+        }
+        let (host_data, note) = match (&source.file, &source.host_data, &source.container_policy) {
+            (Some(file), ..) => {
+                return Ok(Self {
+                    change: of_file(file, kind, operation)?,
+                    is_host_data: false,
+                    note: None,
+                });
+            }
+            (None, Some(digest), _) => (host_data(digest)?, None),
+            (None, None, Some(file)) => of_container_policy(file)?,
+            (None, None, None) => {
+                return Err(argument!(
+                    "one of --file, --host-data, --container-policy, --evidence or --statement is required"
+                ));
+            }
+        };
+        let change = PolicyChange {
+            operation,
+            ..PolicyChange::of_host_data(&host_data)
+        };
+        Ok(Self {
+            change,
+            is_host_data: true,
+            note,
+        })
+    }
+}
+
+/// Returns the host data of a container policy, with a remark on how the file was read.
+fn of_container_policy(file: &Path) -> Result<(String, Option<String>)> {
+    let failed = |why: String| usage!("{}: {why}", file.display());
+    let ContainerPolicy {
+        host_data,
+        form,
+        is_open,
+        of_file,
+        ..
+    } = ContainerPolicy::find(&files::bytes(file)?).map_err(failed)?;
+    let warning = if is_open {
+        "\nwarning: this container policy allows every container, so any program can run"
+    } else {
+        ""
+    };
+    let other = of_file.map(|digest| {
+        format!(
+            "\nnote: if the machine is given the file itself in base64, its host data will be different. In that \
+             case, use --host-data {digest}"
+        )
+    });
+    let other = other.unwrap_or_default();
+    let file = file.display();
+    let note = format!("host data: {host_data}, the SHA-256 hash of the policy in {file} ({form}){other}{warning}");
+    Ok((host_data, Some(note)))
+}
+
+/// Returns the claims that identify the software in evidence, which must verify.
+fn of_evidence(file: &Path, beside: &Beside, operation: Operation) -> Result<Wanted> {
+    let shown = file.display();
+    let failed = |why: Rejection| usage!("{shown}: {why}");
+    let evidence = attestation::read(file, beside)?.map_err(failed)?;
+    let proven = evidence
+        .verify(&mut Verifier::new(0), &mut Trail::new())
+        .map_err(failed)?;
+    let kind = proven.platform.kind();
+    let claims = kind.admitting(&proven.claims);
+    if claims.is_empty() {
+        bail!(
+            "{shown} contains evidence from {}, which attestation policies do not support",
+            kind.holders
+        );
+    }
+    let note = format!("derived a policy for {} from {shown}", kind.holders);
+    Ok(Wanted {
+        change: PolicyChange {
+            operation,
+            kind: kind.name.to_owned(),
+            claims,
+        },
+        is_host_data: false,
+        note: Some(note),
+    })
+}
+
+/// Converts a digest to the form that host data has in evidence.
+fn host_data(text: &str) -> Result<String> {
+    if let Some(digest) = policy_lint::digest(text).filter(|digest| digest.len() == 32) {
+        return Ok(hex::encode(digest));
+    }
+    let hint = match container_policy::in_base64(text) {
+        Some(_) => ". This looks like a container policy; save it to a file and use --container-policy FILE",
+        None => "",
+    };
+    let shown: String = text.chars().take(80).collect();
+    Err(argument!(
+        "invalid host data {shown:?}: expected 64 hexadecimal digits{hint}"
+    ))
+}
+
+/// Reads a file with claims; see [`PolicyChange::read`].
+fn of_file(file: &Path, kind: &str, operation: Operation) -> Result<PolicyChange> {
+    let failed = |why: String| usage!("{} {why}", file.display());
+    let change = PolicyChange::read(files::object(file)?, kind).map_err(failed)?;
+    if operation != Operation::Remove && change.operation == Operation::Remove {
+        let why = "removes claims. Pass --remove, or delete the \"type\" field from the file";
+        return Err(failed(why.into()));
+    }
+    Ok(PolicyChange { operation, ..change })
+}
+
+#[cfg(test)]
+mod tests {
+    use ::attestation::{Document, policy::Policy};
+    use base64::{Engine as _, engine::general_purpose::STANDARD};
+    use serde_json::json;
+    use workflows::{
+        policy_change::{LAUNCH_MEASUREMENT, hole},
+        policy_lint::HOST_DATA,
+    };
+
+    use super::*;
+    use crate::commands::policy::ClaimSource;
+    use crate::error::CliError;
+
+    #[test]
+    fn guests_without_an_endorsement_are_admitted_by_their_measurement() {
+        let encoded = |name: &str| {
+            let bytes = std::fs::read(format!("../../tests/data/attestation/genoa/{name}")).unwrap();
+            STANDARD.encode(bytes)
+        };
+        let evidence = json!({"evidence": encoded("report.bin"), "endorsements": encoded("chain.pem")});
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), evidence.to_string()).unwrap();
+        let claims = of_evidence(file.path(), &Beside::default(), Operation::Add)
+            .unwrap()
+            .change
+            .claims;
+        assert!(claims[LAUNCH_MEASUREMENT].is_array());
+        assert_eq!(hole(&claims), None);
+    }
+
+    #[test]
+    fn a_file_that_removes_claims_needs_the_option_for_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), r#"{"type": "remove", "claims": {"pcr4": ["x"]}}"#).unwrap();
+        let read = |operation: Operation| of_file(file.path(), "snp-cvm", operation);
+        assert!(read(Operation::Add).unwrap_err().to_string().contains("--remove"));
+        assert_eq!(read(Operation::Remove).unwrap().operation, Operation::Remove);
+    }
+
+    #[test]
+    fn host_data_is_the_digest_of_the_container_policy() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "package policy").unwrap();
+        let of = |host_data: Option<&str>, file: Option<&Path>| {
+            let source = ClaimSource {
+                host_data: host_data.map(str::to_owned),
+                container_policy: file.map(Path::to_owned),
+                ..ClaimSource::default()
+            };
+            let from = Claims {
+                source,
+                beside: Beside::default(),
+            };
+            let wanted = Wanted::read(&from, "snp-caci", Operation::Add)?;
+            Ok::<_, CliError>(wanted.change.completed().claims)
+        };
+        let genuine = std::fs::read("../../tests/data/attestation/caci/encryption/attestation.json").unwrap();
+        let genuine = Document::from_json(&genuine).unwrap();
+        let genuine = Verifier::new(0).verify(&genuine, &mut Trail::new()).unwrap().claims;
+        let proposed = of(genuine[HOST_DATA].as_str(), None).unwrap();
+        assert_eq!(hole(&proposed), None);
+        assert!(Policy::from_json(&proposed).unwrap().is_met(&genuine));
+        let digest = hex::encode(crypto::sha256(b"package policy"));
+        let expected = json!([digest]);
+        assert_eq!(of(None, Some(file.path())).unwrap()[HOST_DATA], expected);
+        assert_eq!(of(Some(&digest.to_uppercase()), None).unwrap()[HOST_DATA], expected);
+        assert_eq!(
+            of(Some(&format!("sha256:{digest}")), None).unwrap()[HOST_DATA],
+            expected
+        );
+        assert!(of(Some("73973b"), None).unwrap_err().to_string().contains("64"));
+        let policy = of(Some("cGFja2FnZSBwb2xpY3k="), None).unwrap_err().to_string();
+        assert!(policy.contains("--container-policy"), "{policy}");
+    }
+}

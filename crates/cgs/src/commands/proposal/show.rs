@@ -1,0 +1,452 @@
+//! Shows a proposal: its actions, its votes, and its effect if it were accepted now.
+
+use std::collections::BTreeSet;
+
+use client::{Action, Ballot, ClientError, Effect, LogEntry, Proposal, Write};
+use serde::Serialize;
+use serde_json::{Value, json};
+use workflows::{
+    Records,
+    check::{Finding, check_actions},
+};
+
+use crate::{
+    commands::{
+        deployment::{self, Judged},
+        member::change,
+    },
+    context::{Context, Session},
+    error::Result,
+    output::{Table, one_line, set_in, short},
+    support::{
+        dates::minute,
+        members::People,
+        personal_data::CheckedPersonalData,
+        review::Text,
+        voting::{self, WrittenTerms, reason},
+    },
+};
+
+/// A proposal with everything that is printed about it.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ShownProposal<'a> {
+    proposal: &'a Proposal,
+    actions: Vec<Action>,
+    votes: Vec<ShownVote>,
+    /// The values that the actions have digests of.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    personal_data: Option<Value>,
+    /// The effect of an open proposal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    effect: Option<Effect>,
+    /// The reason why the effect is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    effect_unknown: Option<String>,
+    /// Contracts and rights that end with the members whom it removes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    leaving: Vec<String>,
+    /// The deployments that it would make.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    deployments: Vec<Value>,
+    #[serde(skip)]
+    judged: Vec<Judged>,
+    /// The actions as text.
+    #[serde(skip)]
+    readable: String,
+    /// The terms of proposed contracts.
+    #[serde(skip)]
+    terms: Vec<WrittenTerms>,
+    /// Whether the signed and recorded forms of these terms are shown, too.
+    #[serde(skip)]
+    has_details: bool,
+    /// Members whose votes count: the parties, or all with a vote.
+    #[serde(skip)]
+    deciders: BTreeSet<String>,
+    /// The signed requests and the decision, with times and reasons.
+    #[serde(skip)]
+    log: Vec<LogEntry>,
+}
+
+/// The vote of an active member; `None` if it has not voted.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ShownVote {
+    member_id: String,
+    vote: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+}
+
+pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Session, context: &Context) -> Result {
+    let people = People::new(session.members().await?);
+    let actions = session.proposal_actions(&proposal.id).await?;
+    let personal = CheckedPersonalData::of(&proposal.id, &actions, session).await?;
+    let terms = voting::all_terms_in_words(&actions, session, &people).await?;
+    let without_terms: Vec<Action> = actions.iter().map(voting::without_terms).collect();
+    let shown_actions = if has_details { &actions } else { &without_terms };
+    let readable = voting::describe_actions(shown_actions, session).await? + &personal.text();
+    let counted = people.iter().filter(|member| member.is_counted());
+    let counted = counted.map(|member| member.id.as_str());
+    let deciders = session.deciders(&actions).await?.among(counted);
+    let log = session.proposal_log(&proposal.id).await?;
+    let mut votes = Vec::new();
+    for member in people.iter().filter(|member| member.is_active()) {
+        let of_member = |entry: &&LogEntry| entry.kind == "ballot" && entry.by.as_ref() == Some(&member.id);
+        // Repeated ballots do not count.
+        let first = log.iter().rfind(of_member);
+        votes.push(ShownVote {
+            member_id: member.id.clone(),
+            vote: vote(session, proposal, &member.id).await?,
+            time: first.and_then(|ballot| ballot.time),
+            reason: first.and_then(|ballot| ballot.reason.clone()),
+        });
+    }
+    let mut shown = ShownProposal {
+        proposal,
+        votes,
+        personal_data: personal.value(),
+        effect: None,
+        effect_unknown: None,
+        leaving: Vec::new(),
+        deployments: Vec::new(),
+        judged: Vec::new(),
+        readable,
+        terms,
+        has_details,
+        deciders,
+        log,
+        actions,
+    };
+    if proposal.is_open() {
+        // A refusal is part of the result, so that the proposal can still be read.
+        match session.effect(&proposal.id).await {
+            Ok(effect) => shown.effect = Some(effect),
+            Err(ClientError::Refused { status: 401, .. }) => {
+                shown.effect_unknown = Some("only members can preview the effect".into());
+            }
+            Err(refused @ ClientError::Refused { .. }) => shown.effect_unknown = Some(refused.to_string()),
+            Err(other) => return Err(other.into()),
+        }
+        shown.judged = deployment::of_proposal(&proposal.id, &shown.actions, session, context).await?;
+        shown.deployments = shown.judged.iter().map(Judged::value).collect();
+        shown.leaving = change::consequences(&shown.actions, &people, session).await?;
+        shown
+            .leaving
+            .extend(voting::decided_removals(&proposal.id, &people, session).await?);
+    }
+    let findings = match proposal.is_open() {
+        true => check_actions(&shown.actions, session).await,
+        false => Ok(Vec::new()),
+    };
+    // The proposal is shown even if the check failed.
+    let warnings = findings.as_deref().unwrap_or_default();
+    context.show(&shown, || shown.text(&people, session.me(), warnings, context))?;
+    findings?.iter().for_each(|finding| context.note(finding));
+    Text::whole(&proposal.id, &json!(shown.actions)).record_read(session, context)?;
+    shown
+        .actions
+        .iter()
+        .filter_map(Text::of)
+        .try_for_each(|text| text.record_read(session, context))
+}
+
+async fn vote(session: &Session, proposal: &Proposal, member: &str) -> Result<Option<String>> {
+    if let Some(decided) = proposal.final_votes.as_ref().and_then(|votes| votes.get(member)) {
+        return Ok(Some(if *decided { "yes" } else { "no" }.to_owned()));
+    }
+    let ballot = session.ballot(&proposal.id, member).await?;
+    Ok(ballot.map(|ballot| match ballot {
+        Ballot::Accept => "yes".to_owned(),
+        Ballot::Reject => "no".to_owned(),
+        Ballot::Script(script) => format!("script: {script}"),
+    }))
+}
+
+impl ShownProposal<'_> {
+    fn text(&self, people: &People, me: Option<&str>, warnings: &[Finding], context: &Context) -> String {
+        let mut text = self.head(people).to_string();
+        for line in &self.leaving {
+            text += &format!("\n{line}");
+        }
+        text += if self.leaving.is_empty() { "" } else { "\n" };
+        for terms in &self.terms {
+            text += &format!("\n{}", terms.text);
+        }
+        text += "\nSigned actions, as reported by the service:\n";
+        text += &people.in_text(&self.readable);
+        if let Some(effect) = &self.effect {
+            let effect = effect_in_words(effect, people, me, warnings, |write| self.is_told(write));
+            text += &format!("\n{effect}");
+        }
+        if let Some(why) = &self.effect_unknown {
+            text += &format!("\nThe effect of this proposal is unknown: {}\n", set_in(why, 2));
+        }
+        for deployment in &self.judged {
+            text += &format!("\n{}", deployment.text());
+        }
+        if !self.terms.is_empty() && !self.has_details {
+            let details = context.command(&format!("proposal show {} --details", short(&self.proposal.id)));
+            text += &format!("\nto see the exact signed terms: {details}\n");
+        }
+        if self.proposal.is_open() {
+            let votes = context.votes(&format!("proposal vote {}", short(&self.proposal.id)));
+            text += &format!("\nvote: {votes}\n");
+        }
+        text
+    }
+
+    /// Whether a record is that of a new contract, or of the one that it replaces, whose text and terms are shown already.
+    fn is_told(&self, write: &Write) -> bool {
+        let tables = ["public:ccf.gov.accepted_contracts", "public:ccf.gov.contract_terms"];
+        let key = write.key.as_ref().and_then(Value::as_str);
+        let is_of =
+            |terms: &WrittenTerms| key == Some(&terms.contract) || (key.is_some() && key == terms.replaces.as_deref());
+        !self.has_details && tables.contains(&write.table.as_str()) && self.terms.iter().any(is_of)
+    }
+
+    fn head(&self, people: &People) -> Table {
+        let mut head = Table::pairs();
+        head.pair("proposal", &self.proposal.id);
+        let at = |kind: &str| {
+            let time = self
+                .log
+                .iter()
+                .find(|entry| entry.kind == kind)
+                .and_then(|entry| entry.time);
+            time.map(|time| format!(", {}", minute(time))).unwrap_or_default()
+        };
+        head.pair(
+            "by",
+            format!("{}{}", people.name(&self.proposal.proposer_id), at("proposal")),
+        );
+        let decided = if self.proposal.state == "Withdrawn" {
+            at("withdrawal")
+        } else {
+            at("decision")
+        };
+        head.pair("state", format!("{}{decided}", self.proposal.state));
+        if let Some(failure) = &self.proposal.failure {
+            head.pair("failure", voting::reason(failure));
+        }
+        let has_say = |one: &&ShownVote| one.vote.is_some() || self.deciders.contains(&one.member_id);
+        for one in self.votes.iter().filter(has_say) {
+            let time = one.time.map(|time| format!(", {}", minute(time))).unwrap_or_default();
+            let reason = one.reason.as_ref();
+            let reason = reason.map(|reason| format!("\nreason: {}", one_line(reason)));
+            let vote = one.vote.as_deref().unwrap_or("has not voted");
+            head.pair(
+                people.name(&one.member_id),
+                format!("{vote}{time}{}", reason.unwrap_or_default()),
+            );
+        }
+        head
+    }
+}
+
+// The effect in words.
+
+/// Formats the effect of an open proposal. `me` is the member id of the caller. Records that `is_told` finds stand elsewhere.
+fn effect_in_words(
+    effect: &Effect,
+    people: &People,
+    me: Option<&str>,
+    warnings: &[Finding],
+    is_told: impl Fn(&Write) -> bool,
+) -> String {
+    let records = Records::new(people.names(), effect);
+    let mut text = String::from("If this proposal were accepted now:\n");
+    if let Some(failure) = &effect.failure {
+        text += &format!("\nit would FAIL and change nothing: {}\n", set_in(&reason(failure), 2));
+    } else if effect.writes.is_empty() && effect.effects.is_empty() {
+        text += "\nnothing would change\n";
+    }
+    for (member, failure) in &effect.vote_failures {
+        let name = one_line(people.name(member));
+        let why = reason(failure);
+        text += &format!(
+            "\nthe ballot script from {name} fails and would not count: {}\n",
+            set_in(&why, 2)
+        );
+    }
+    let told = effect.writes.iter().filter(|write| is_told(write)).count();
+    if told > 0 && effect.failure.is_none() {
+        text += "\nthe text and terms above would come into force\n";
+    }
+    for write in effect.writes.iter().filter(|write| !is_told(write)) {
+        let difference = if is_record_of_leaver(write) {
+            String::new()
+        } else {
+            people.in_text(&text_diff::changes(write.before.as_ref(), write.after.as_ref()))
+        };
+        text += &format!("\n{}\n{difference}{}", records.of(write), remarks(write, warnings));
+    }
+    for name in &effect.effects {
+        text += &format!("\nother effect: {}\n", one_line(workflows::effect(name)));
+    }
+    format!("{text}\n{}\n", agreement(effect, people, me))
+}
+
+/// Whether a record is removed with its member, and only has keys and signatures.
+fn is_record_of_leaver(write: &Write) -> bool {
+    let kept = ["acks", "certs", "encryption_public_keys"];
+    let record = write.table.strip_prefix("public:ccf.gov.members.").unwrap_or_default();
+    write.after.is_none() && kept.contains(&record)
+}
+
+/// Explains a record, with each remark on its own line. Omits remarks that are printed as `warnings`.
+fn remarks(write: &Write, warnings: &[Finding]) -> String {
+    let mut remarks = workflows::remarks(write);
+    remarks.retain(|remark| !warnings.iter().any(|warning| warning.text.contains(remark.as_str())));
+    let contract = write.key.as_ref().and_then(Value::as_str);
+    if let Some(contract) = contract.filter(|_| write.table == "public:ccf.gov.next_policies" && write.after.is_some())
+    {
+        remarks.push(
+            one_line(&format!(
+                "to keep the current policy: cgs policy cancel-replacement {contract}"
+            ))
+            .into_owned(),
+        );
+    }
+    remarks.iter().map(|remark| format!("({remark})\n")).collect()
+}
+
+/// Names the members whose votes are missing.
+fn agreement(effect: &Effect, people: &People, me: Option<&str>) -> String {
+    let name = |id: &String| {
+        let mine = if me == Some(id) { " (you)" } else { "" };
+        format!("{}{mine}", people.name(id))
+    };
+    let waiting = effect
+        .waiting_for
+        .as_ref()
+        .map(|ids| ids.iter().map(name).collect::<Vec<_>>());
+    match (effect.would_be.as_str(), waiting.as_deref()) {
+        ("Accepted" | "Failed", Some([])) => {
+            "No more approvals are needed. The next vote will resolve the proposal.".into()
+        }
+        ("Accepted" | "Failed", Some(names)) => format!("The proposal still needs approval from {}.", names.join(", ")),
+        ("Accepted" | "Failed", None) => {
+            "The proposal needs more approvals, but the service cannot list the members who must give them.".into()
+        }
+        ("Rejected", _) => "With the current votes, the constitution rejects the proposal.".into(),
+        _ => "The proposal would not pass even if all remaining members voted yes, because the constitution has \
+             another requirement. For example, it may require that no member has voted no, or that an invited member \
+             becomes active first (a contract between all members waits up to 7 days for this). Votes cannot be \
+             changed, so create a new proposal if you need to vote again."
+            .into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::support::members::tests::people;
+
+    fn effect(value: Value) -> Effect {
+        let mut whole = json!({"proposalId": "p", "wouldBe": "Accepted", "waitingFor": []});
+        whole
+            .as_object_mut()
+            .unwrap()
+            .extend(value.as_object().unwrap().clone());
+        serde_json::from_value(whole).unwrap()
+    }
+
+    #[test]
+    fn a_changed_record_is_shown_as_a_difference() {
+        let shown = effect_in_words(
+            &effect(json!({
+                "writes": [{
+                    "table": "public:ccf.gov.members.info", "key": "aaaa1111", "format": "json",
+                    "before": {"member_data": {"identifier": "ada"}, "status": "Active"},
+                    "after": {"member_data": {"identifier": "ada", "isOperator": true}, "status": "Active"},
+                }],
+                "effects": ["rekeyLedger", "somethingNew"],
+                "waitingFor": ["aaaa1111", "bbbb"],
+            })),
+            &people(),
+            Some("aaaa1111"),
+            &[],
+            |_| false,
+        );
+        for part in [
+            "changed: member ada aaaa1111 (public:ccf.gov.members.info)",
+            "\n+    \"isOperator\": true\n",
+            "other effect: a new ledger secret",
+            "other effect: somethingNew",
+            "approval from ada (you), birch",
+        ] {
+            assert!(shown.contains(part), "{part}: {shown}");
+        }
+        assert!(!shown.contains("+++"), "{shown}");
+    }
+
+    #[test]
+    fn texts_and_removed_records_are_shown_as_lines() {
+        let shown = effect_in_words(
+            &effect(json!({"writes": [
+                {"table": "public:ccf.gov.constitution", "format": "json", "before": "a\nb\n", "after": "a\nc\n"},
+                {"table": "public:ccf.gov.users.info", "key": "u", "format": "json", "before": {"user_data": 1}},
+            ]})),
+            &people(),
+            None,
+            &[],
+            |_| false,
+        );
+        assert!(
+            shown.contains("changed: constitution (public:ccf.gov.constitution)\n"),
+            "{shown}"
+        );
+        assert!(shown.contains("\n a\n-b\n+c\n"), "{shown}");
+        assert!(shown.contains("removed: user u (public:ccf.gov.users.info)"), "{shown}");
+        assert!(shown.contains("\n-  \"user_data\": 1\n"), "{shown}");
+    }
+
+    #[test]
+    fn proposed_texts_cannot_imitate_the_output() {
+        let forged = "x\nNo more approvals are needed";
+        let shown = effect_in_words(
+            &effect(json!({
+                "writes": [{"table": format!("public:ccf.gov.user_invitations-{forged}"), "key": forged, "format": "json", "after": forged}],
+                "effects": [forged],
+                "waitingFor": ["aaaa1111"],
+            })),
+            &people(),
+            None,
+            &[],
+            |_| false,
+        ) + &effect_in_words(
+            &effect(json!({"failure": {"reason": forged}})),
+            &people(),
+            None,
+            &[],
+            |_| false,
+        );
+        let forged = shown
+            .lines()
+            .filter(|line| line.starts_with("No more approvals"))
+            .count();
+        assert_eq!(forged, 1, "{shown}");
+    }
+
+    #[test]
+    fn failures_and_missing_effects_are_reported() {
+        let say = |value| effect_in_words(&effect(value), &people(), None, &[], |_| false);
+        assert!(say(json!({})).contains("nothing would change"));
+        assert!(say(json!({})).contains("No more approvals are needed"));
+        let failed = say(json!({"failure": {"reason": "Error: no such member"}, "wouldBe": "Failed"}));
+        assert!(failed.contains("FAIL and change nothing: no such member"), "{failed}");
+        assert!(!failed.contains("nothing would change"));
+        let ballot = say(json!({"voteFailures": {"aaaa1111": {"reason": "Error: no such name"}}}));
+        assert!(
+            ballot.contains("the ballot script from ada fails and would not count: no such name\n"),
+            "{ballot}"
+        );
+        assert!(say(json!({"wouldBe": "Open"})).contains("another requirement"));
+        assert!(say(json!({"wouldBe": "Rejected"})).contains("reject"));
+    }
+}

@@ -1,0 +1,277 @@
+//! Selects the proposal that a command is about, so that nobody has to copy an id.
+
+use client::{Action, InboxKind, LogFilter, Proposal, summarize_actions};
+
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result, bail, question},
+    output::{one_line, short},
+    support::members::People,
+};
+
+/// Digits of the abbreviated ids that this program prints. Nobody can choose a name or create a proposal to match them.
+const PRINTED_DIGITS: usize = 12;
+const MIN_DIGITS: usize = 4;
+/// Arguments of actions with the name of their subject.
+const SUBJECTS: [&str; 7] = [
+    "contractId",
+    "documentId",
+    "member_id",
+    "user_id",
+    "invitationId",
+    "issuer",
+    "option",
+];
+
+/// Selects a proposal.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Target {
+    /// Proposal ID (at least 4 digits), or the name of the contract, document or member that an open proposal concerns
+    /// [default: the only proposal waiting for you]
+    #[arg(value_name = "ID")]
+    id: Option<String>,
+}
+
+/// The proposals that a command selects without an id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Default {
+    /// Those that await the vote of the caller.
+    AwaitingVote,
+    /// Those that await the vote of the caller, or else all open ones.
+    Open,
+    /// Open proposals of the caller.
+    Mine,
+}
+
+/// An open proposal with its actions.
+struct Candidate {
+    proposal: Proposal,
+    actions: Vec<Action>,
+}
+
+impl Target {
+    /// Finds the proposal.
+    ///
+    /// # Errors
+    /// There is none, or more than one; in this case the text has the full command for each.
+    pub(super) async fn find(&self, default: Default, session: &Session, context: &Context) -> Result<Proposal> {
+        let Some(given) = &self.id else {
+            return only(default, session, context).await;
+        };
+        let id = given.to_ascii_lowercase();
+        let is_id = id.len() >= MIN_DIGITS && id.chars().all(|c| c.is_ascii_hexdigit());
+        if is_id && id.len() == 64 {
+            return Ok(session.proposal(&id).await?);
+        }
+        let all = session.proposals().await?;
+        let with_id = |proposal: &Proposal| is_id && proposal.id.starts_with(&id);
+        if id.len() >= PRINTED_DIGITS
+            && let Some(found) = all.iter().find(|proposal| with_id(proposal))
+        {
+            return Ok(found.clone());
+        }
+        let (mut found, other): (Vec<_>, Vec<_>) = all.into_iter().partition(with_id);
+        let people = People::new(session.members().await?);
+        let open = candidates(other.into_iter().filter(Proposal::is_open), session).await?;
+        let subjects: Vec<String> = open.iter().flat_map(|candidate| candidate.subjects(&people)).collect();
+        let named = open
+            .into_iter()
+            .filter(|candidate| candidate.subjects(&people).iter().any(|name| name == given));
+        found.extend(named.map(|candidate| candidate.proposal));
+        if found.is_empty()
+            && default == Default::Open
+            && let Some(latest) = latest_about(given, session).await?
+        {
+            return Ok(latest);
+        }
+        if found.is_empty() {
+            let given = one_line(given);
+            let digits = if is_id {
+                ""
+            } else {
+                " (an ID must have at least 4 hex digits)"
+            };
+            let question = question(&given, subjects.iter().map(String::as_str));
+            bail!("no open proposal matches {given:?}{digits}. Run `cgs proposal list` to see all proposals{question}");
+        }
+        choose(
+            found,
+            &format!("{:?} matches", one_line(given)),
+            Some(given),
+            session,
+            context,
+        )
+        .await
+    }
+}
+
+/// Finds the only proposal that a command can be about.
+async fn only(default: Default, session: &Session, context: &Context) -> Result<Proposal> {
+    let mut open = session.proposals().await?;
+    open.retain(Proposal::is_open);
+    if default == Default::Mine {
+        open.retain(|proposal| Some(proposal.proposer_id.as_str()) == session.me());
+        if open.is_empty() {
+            return Err(CliError::usage(
+                "you have no open proposals. Run `cgs proposal list` to see all proposals",
+            ));
+        }
+        return choose(open, "you can withdraw", None, session, context).await;
+    }
+    let inbox = if session.me().is_some() {
+        session.inbox().await?.items
+    } else {
+        Vec::new()
+    };
+    let awaits = |proposal: &Proposal| {
+        inbox
+            .iter()
+            .any(|item| item.kind == InboxKind::Proposal && item.id == proposal.id)
+    };
+    let by_vote = default == Default::AwaitingVote || open.iter().any(awaits);
+    open.retain(|proposal| !by_vote || awaits(proposal));
+    match (open.is_empty(), default) {
+        (true, Default::AwaitingVote) => Err(CliError::usage(
+            "no proposals are waiting for your vote. Run `cgs proposal list` to see all proposals",
+        )),
+        (true, _) => Err(CliError::usage(
+            "there are no open proposals. Run `cgs proposal list` to see all proposals",
+        )),
+        (false, _) => {
+            let why = if by_vote { "your vote is needed on" } else { "there are" };
+            choose(open, why, None, session, context).await
+        }
+    }
+}
+
+/// Returns the only proposal, or an error with the command for each.
+async fn choose(
+    mut found: Vec<Proposal>,
+    why: &str,
+    given: Option<&str>,
+    session: &Session,
+    context: &Context,
+) -> Result<Proposal> {
+    if found.len() == 1
+        && let Some(only) = found.pop()
+    {
+        return Ok(only);
+    }
+    let people = People::new(session.members().await?);
+    let mut text = format!("{why} {} proposals. Choose one:", found.len());
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    for Candidate { proposal, actions } in candidates(found.into_iter(), session).await? {
+        let command = context
+            .follow_up()
+            .repeat(&with_id(arguments.clone(), given, short(&proposal.id)));
+        let summary = summarize_actions(&actions);
+        let by = people.name(&proposal.proposer_id);
+        text += &format!("\n  {command}\n      {}, by {}", one_line(&summary), one_line(by));
+    }
+    Err(CliError::Ambiguous(text))
+}
+
+/// Returns the last proposal about a contract, which is decided if no open one is about it.
+async fn latest_about(contract: &str, session: &Session) -> Result<Option<Proposal>> {
+    let Ok(mut log) = session.log(&LogFilter::of_contract(contract)) else {
+        return Ok(None);
+    };
+    // A service of an earlier version has no log.
+    let Ok(Some(entries)) = log.next().await else {
+        return Ok(None);
+    };
+    match entries.into_iter().find_map(|entry| entry.proposal) {
+        Some(id) => Ok(Some(session.proposal(&id).await?)),
+        None => Ok(None),
+    }
+}
+
+async fn candidates(proposals: impl Iterator<Item = Proposal>, session: &Session) -> Result<Vec<Candidate>> {
+    let mut candidates = Vec::new();
+    for proposal in proposals {
+        let actions = session.proposal_actions(&proposal.id).await?;
+        candidates.push(Candidate { proposal, actions });
+    }
+    Ok(candidates)
+}
+
+impl Candidate {
+    /// Returns the ids and names of what the proposal is about.
+    fn subjects(&self, people: &People) -> Vec<String> {
+        let mut subjects = Vec::new();
+        for args in self.actions.iter().filter_map(|action| action.args.as_ref()) {
+            let text = |name: &str| args.get(name)?.as_str();
+            let new_member = args.pointer("/member_data/identifier").and_then(|name| name.as_str());
+            let member = text("member_id").map(|id| people.name(id));
+            subjects.extend(
+                SUBJECTS
+                    .into_iter()
+                    .filter_map(text)
+                    .chain(new_member)
+                    .chain(member)
+                    .map(str::to_owned),
+            );
+        }
+        subjects
+    }
+}
+
+/// Returns the arguments of a command for the proposal with this id. It replaces the given name, which follows the noun.
+fn with_id(mut arguments: Vec<String>, given: Option<&str>, id: &str) -> Vec<String> {
+    let noun = arguments.iter().position(|word| word == "proposal").unwrap_or_default();
+    let name = arguments
+        .iter_mut()
+        .skip(noun + 1)
+        .find(|word| Some(word.as_str()) == given);
+    match name {
+        Some(name) => id.clone_into(name),
+        None => arguments.push(id.to_owned()),
+    }
+    arguments
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::support::members::tests::people;
+
+    #[test]
+    fn an_offered_command_has_the_id_of_the_proposal() {
+        let command = |typed: &str, given| {
+            let words = typed.split(' ').map(str::to_owned).collect();
+            with_id(words, given, "4f2a91c07d55").join(" ")
+        };
+        assert_eq!(
+            command("proposal vote --accept", None),
+            "proposal vote --accept 4f2a91c07d55"
+        );
+        assert_eq!(
+            command("--profile trial proposal vote trial --reason trial", Some("trial")),
+            "--profile trial proposal vote 4f2a91c07d55 --reason trial"
+        );
+    }
+
+    #[test]
+    fn a_proposal_is_found_by_the_name_of_its_subject() {
+        let is_about = |args, name: &str| {
+            let proposal = json!({"proposalId": "ab", "proposalState": "Open", "proposerId": "m"});
+            let proposal = serde_json::from_value(proposal).unwrap();
+            let candidate = Candidate {
+                proposal,
+                actions: vec![Action::new("x", args)],
+            };
+            candidate.subjects(&people()).iter().any(|subject| subject == name)
+        };
+        assert!(is_about(json!({"contractId": "trial"}), "trial"));
+        assert!(!is_about(json!({"contractId": "trial"}), "tria"));
+        assert!(is_about(json!({"documentId": "terms", "document": {}}), "terms"));
+        assert!(is_about(json!({"member_id": "aaaa1111"}), "ada"));
+        assert!(is_about(
+            json!({"cert": "PEM", "member_data": {"identifier": "cedar"}}),
+            "cedar"
+        ));
+        assert!(!is_about(json!({}), ""));
+    }
+}

@@ -1,0 +1,460 @@
+//! `cgs ask` and `cgs question`: approved analyses with values, which a clean room answers.
+
+pub(crate) mod answer;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use client::{ClientError, Question, QuestionState, ResultState, Switch, UserDocument};
+use crypto::shell_word;
+use serde_json::{Map, Value, json};
+use strict_input::amount::Amount;
+use workflows::answers::{AnalysisText, tables_of_analysis};
+
+use crate::{
+    commands::user_document,
+    context::{Context, Session},
+    error::{CliError, Result, argument, usage},
+    output::{Table, one_line},
+    support::members::People,
+};
+
+/// Time between two looks at a question.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Longest beginning of an id, from the name of its analysis.
+const MAX_NAME_CHARS: usize = 40;
+
+/// Run an approved analysis with the given parameters
+///
+/// A clean room answers the question once and charges the budgets listed in the analysis. Like any
+/// other result, the answer must be approved by its reviewers before its recipients can read it.
+///
+/// If the same analysis has already been run with the same parameters, the command shows the existing
+/// question and charges nothing. Use --again to request a new answer.
+///
+///   cgs ask study readmissions
+///   cgs ask study readmissions youngest=60 group=patients.ward --wait
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct AskArgs {
+    /// Contract ID
+    contract: String,
+    /// Analysis ID; the contract prefix is optional
+    analysis: String,
+    /// Parameter values for the analysis
+    #[arg(value_name = "NAME=VALUE")]
+    values: Vec<String>,
+    /// Wait for the answer and print it
+    #[arg(long)]
+    wait: bool,
+    /// Request a new answer even if the question has been asked before; this charges the budget again
+    #[arg(long)]
+    again: bool,
+}
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum QuestionCommand {
+    /// List a contract's questions and their status
+    ///
+    ///   cgs question list study
+    #[command(verbatim_doc_comment)]
+    List {
+        /// Contract ID
+        contract: String,
+    },
+}
+
+pub(crate) async fn run(verb: &QuestionCommand, context: &Context) -> Result {
+    let QuestionCommand::List { contract } = verb;
+    context
+        .online(async |session| list(contract, session, context).await)
+        .await
+}
+
+async fn list(contract: &str, session: &Session, context: &Context) -> Result {
+    let mut questions = session.questions(contract).await?;
+    questions.sort_by(|one, other| other.time.cmp(&one.time));
+    let people = People::new(session.members().await?);
+    context.show(&questions, || {
+        let rows = questions.iter().map(|question| {
+            [
+                question.id.clone(),
+                state_in_words(question),
+                workflows::moment(&question.time),
+                people.name(&question.by).to_owned(),
+                in_words(question),
+            ]
+        });
+        let none = format!("no questions have been asked yet. To ask one, run: cgs ask {contract} ANALYSIS NAME=VALUE");
+        Table::list(
+            ["QUESTION", "STATE", "ASKED", "BY", "ANALYSIS"],
+            rows,
+            &context.complete(&none),
+        )
+    })
+}
+
+/// Returns the state of a question, and why it has failed.
+fn state_in_words(question: &Question) -> String {
+    match &question.failure {
+        Some(code) => format!("{:?}: {code}", question.state),
+        None => format!("{:?}", question.state),
+    }
+}
+
+/// Returns an analysis with its values, as `cgs ask` takes them.
+pub(crate) fn in_words(question: &Question) -> String {
+    let values = question.parameters.iter().map(|(name, value)| match value {
+        Value::String(text) => format!(" {}", shell_word(&format!("{name}={text}"))),
+        other => format!(" {name}={other}"),
+    });
+    one_line(&(question.analysis.clone() + &values.collect::<String>())).into_owned()
+}
+
+pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let contract = &args.contract;
+            let document = analysis(contract, &args.analysis, session).await?;
+            let parameters = parameters(&document, &args.values)?;
+            warn_of_withdrawn_tables(&document, &parameters, session, context).await?;
+            let questions = session.questions(contract).await?;
+            let (question, is_new) = match same_question(&questions, &document.id, &parameters).filter(|_| !args.again)
+            {
+                Some(earlier) => (earlier.clone(), false),
+                None => {
+                    let id = unused_id(&questions, &id_of(&document.id, &parameters));
+                    (session.ask(contract, &id, &document.id, &parameters).await?, true)
+                }
+            };
+            let charge = charge(contract, &document, session).await?;
+            if args.wait {
+                context.remark(&said(&question, is_new, &charge));
+                return wait(contract, question, session, context).await;
+            }
+            let mut value = json!(question);
+            if let Some(members) = value.as_object_mut() {
+                members.insert("charges".into(), json!(charge));
+            }
+            context.show(&value, || {
+                let said = said(&question, is_new, &charge);
+                context.complete(&format!("{said}\nnext: {}", follow_up(contract, &question)))
+            })
+        })
+        .await
+}
+
+/// Returns the document with an analysis of a contract.
+async fn analysis(contract: &str, named: &str, session: &Session) -> Result<UserDocument> {
+    let is_unknown = |why: &ClientError| matches!(why, ClientError::Refused { status: 404, .. });
+    let found = match session.user_document(named).await {
+        Err(why) if is_unknown(&why) => {
+            let found = session.user_document(&format!("{contract}.{named}")).await;
+            // The error names what was typed.
+            found.map_err(|other| if is_unknown(&other) { why } else { other })
+        }
+        found => found,
+    };
+    let found = match found {
+        Err(ClientError::Id { .. }) => {
+            session.contract(contract).await?;
+            let choices = approved_analyses(contract, session).await;
+            return Err(argument!("{named:?} is not an analysis ID{choices}"));
+        }
+        found => found?,
+    };
+    if found.contract_id != contract {
+        return Err(usage!(
+            "{} belongs to the contract {}, not to {contract}",
+            found.id,
+            found.contract_id
+        ));
+    }
+    if found.data.get("analysis").is_none() {
+        return Err(usage!(
+            "{} is not an analysis. To see what it contains, run `cgs user-document show {0}`",
+            found.id
+        ));
+    }
+    Ok(found)
+}
+
+/// Lists the approved analyses of a contract for the end of an error message; empty if they cannot be read.
+async fn approved_analyses(contract: &str, session: &Session) -> String {
+    let Ok(documents) = user_document::accepted(contract, session).await else {
+        return String::new();
+    };
+    let analyses = documents
+        .iter()
+        .filter(|document| document.data.get("analysis").is_some());
+    let ids: Vec<_> = analyses.map(|document| one_line(&document.id)).collect();
+    if ids.is_empty() {
+        return format!(
+            ". Only approved analyses can be run, and {contract} has none yet. See \"Run private queries\" in the \
+             manual"
+        );
+    }
+    format!(". The approved analyses in {contract} are: {}", ids.join(", "))
+}
+
+/// Warns of each table of a question whose owner has withdrawn consent.
+async fn warn_of_withdrawn_tables(
+    document: &UserDocument,
+    values: &Map<String, Value>,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let Some(text) = AnalysisText::from_document(&document.data) else {
+        return Ok(());
+    };
+    let contract = &document.contract_id;
+    let names = text.tables_of_question(values);
+    let tables = tables_of_analysis(session, contract, &document.data).await?;
+    for name in tables.keys().filter(|name| names.contains(name.as_str())) {
+        let consent = session
+            .document_consent(contract, &format!("{contract}.{name}"))
+            .await?;
+        if consent.status.status != Switch::Enabled {
+            context.note(format!(
+                "warning: consent for the table {name} has been withdrawn. Until its owner gives consent again, new \
+                 questions that use it will fail without being charged, and existing answers cannot be opened"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Converts the given values to the types of the open places. The service checks them, and explains their ranges.
+fn parameters(document: &UserDocument, given: &[String]) -> Result<Map<String, Value>> {
+    let places = document.data.pointer("/analysis/parameters");
+    let mut parameters = BTreeMap::new();
+    for typed in given {
+        let (name, text) = typed
+            .split_once('=')
+            .ok_or_else(|| argument!("invalid parameter {typed:?}: expected NAME=VALUE, for example youngest=60"))?;
+        let kind = places.and_then(|places| places.get(name)?.get("type")?.as_str());
+        let value = match kind {
+            Some("integer") => {
+                let number: Result<i64, _> = text.parse();
+                number
+                    .map_err(|_| argument!("{name} must be an integer, but found {text:?}"))?
+                    .into()
+            }
+            _ => Value::from(text),
+        };
+        if parameters.insert(name.to_owned(), value).is_some() {
+            return Err(argument!("the parameter {name} was given more than once"));
+        }
+    }
+    Ok(parameters.into_iter().collect())
+}
+
+/// Returns the first question with this analysis and these values that has an answer or can still get one. The id proves nothing
+/// about a question's content, because the asker chooses it.
+fn same_question<'a>(
+    questions: &'a [Question],
+    analysis: &str,
+    parameters: &Map<String, Value>,
+) -> Option<&'a Question> {
+    questions
+        .iter()
+        .filter(|question| question.analysis == analysis && question.parameters == *parameters)
+        .filter(|question| !matches!(question.state, QuestionState::Failed | QuestionState::Expired))
+        .min_by_key(|question| (&question.time, &question.id))
+}
+
+/// Returns `preferred`, with a number appended if a question already has that id.
+fn unused_id(questions: &[Question], preferred: &str) -> String {
+    let used: BTreeSet<&str> = questions.iter().map(|question| question.id.as_str()).collect();
+    let mut id = preferred.to_owned();
+    let mut number = 1;
+    while used.contains(id.as_str()) {
+        number += 1;
+        id = format!("{preferred}-{number}");
+    }
+    id
+}
+
+/// Derives an id from the analysis and its values, so that a request that is sent twice creates one question.
+fn id_of(document: &str, parameters: &Map<String, Value>) -> String {
+    let name = document.rsplit('.').next().unwrap_or(document);
+    let is_allowed = |c: &char| c.is_ascii_alphanumeric() || "-_".contains(*c);
+    let name: String = name.chars().filter(is_allowed).take(MAX_NAME_CHARS).collect();
+    let digest = hex::encode(crypto::sha256(json!([document, parameters]).to_string().as_bytes()));
+    format!("{name}-{}", digest.get(..12).unwrap_or(&digest))
+}
+
+/// Returns what an answer charges, with what is left of each budget.
+async fn charge(contract: &str, document: &UserDocument, session: &Session) -> Result<Vec<Value>> {
+    let amounts = document.data.pointer("/analysis/amounts").and_then(Value::as_object);
+    let Some(amounts) = amounts.filter(|amounts| !amounts.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let budgets = session.budgets(contract).await?;
+    let charged = budgets.iter().filter_map(|budget| {
+        let amount: Amount = serde_json::from_value(amounts.get(&budget.name)?.clone()).ok()?;
+        let left = Amount::of_record(budget.left, budget.exact_left.as_deref());
+        Some(json!({ "budget": budget.name, "amount": amount.to_string(), "left": left.to_string() }))
+    });
+    Ok(charged.collect())
+}
+
+/// Says that a question is asked, and what it costs.
+fn said(question: &Question, is_new: bool, charge: &[Value]) -> String {
+    let Question { id, state, .. } = question;
+    let mut text = if is_new {
+        format!("submitted question {id}: {}", in_words(question))
+    } else {
+        format!(
+            "question {id} was already asked (state: {state:?}): {}\nNothing was charged. Use --again to request a \
+             new answer",
+            in_words(question)
+        )
+    };
+    for charge in charge.iter().filter(|_| is_new) {
+        let part = |name: &str| charge.get(name).and_then(Value::as_str).unwrap_or_default();
+        let (budget, amount, left) = (part("budget"), part("amount"), part("left"));
+        text += &format!("\nthe answer will charge {amount} to the budget {budget:?}, which currently has {left} left");
+    }
+    text
+}
+
+/// Returns the command that shows how far a question is, or its answer.
+fn follow_up(contract: &str, question: &Question) -> String {
+    match question.state {
+        QuestionState::Answered => format!("cgs result show {contract} {}", question.id),
+        _ => format!("cgs question list {contract}"),
+    }
+}
+
+/// Waits until the caller can read or review the answer.
+async fn wait(contract: &str, mut question: Question, session: &Session, context: &Context) -> Result {
+    let mut last = String::new();
+    loop {
+        let stage = match question.state {
+            QuestionState::Asked => "is waiting for a clean room".to_owned(),
+            QuestionState::Begun => "is being answered".to_owned(),
+            QuestionState::Answered => {
+                let result = session.result(contract, &question.id).await?;
+                let is_reviewer = result.description.is_some();
+                match result.state {
+                    ResultState::Approved => return answer::show(contract, &result, session, context).await,
+                    ResultState::Pending if is_reviewer && !is_approved_by_caller(&result.approvals, session) => {
+                        return answer::review(contract, &result, session, context).await;
+                    }
+                    ResultState::Pending => {
+                        format!(
+                            "has been answered and has {} of {} approvals",
+                            result.approvals.len(),
+                            result.needs
+                        )
+                    }
+                    state => {
+                        return Err(CliError::NotAsExpected(format!(
+                            "the answer to {} is {state:?}",
+                            question.id
+                        )));
+                    }
+                }
+            }
+            _ => return Err(CliError::NotAsExpected(why_not(&question))),
+        };
+        if stage != last {
+            context.remark(&format!("{} {stage}", question.id));
+            last = stage;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let questions = session.questions(contract).await?;
+        let found = questions.into_iter().find(|other| other.id == question.id);
+        question = found.ok_or_else(|| usage!("the question {} no longer exists", question.id))?;
+    }
+}
+
+fn is_approved_by_caller(approvals: &[String], session: &Session) -> bool {
+    session.me().is_some_and(|me| approvals.iter().any(|id| id == me))
+}
+
+/// Explains why a question will have no answer.
+fn why_not(question: &Question) -> String {
+    let id = &question.id;
+    let Some(code) = &question.failure else {
+        return format!("{id} expired before a clean room answered it. Ask again once a clean room is running");
+    };
+    let why = workflows::answers::why_not_begun(code);
+    format!("{id} was not answered, and nothing was charged: {why}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn document() -> UserDocument {
+        let parameters = json!({ "youngest": { "type": "integer", "least": 40, "most": 70 } });
+        serde_json::from_value(json!({
+            "id": "study.readmissions", "state": "Accepted", "contractId": "study",
+            "data": { "analysis": { "parameters": parameters } },
+        }))
+        .unwrap()
+    }
+
+    fn question(id: &str, state: &str, youngest: u32) -> Question {
+        serde_json::from_value(json!({
+            "id": id, "state": state, "by": "birch", "analysis": "study.readmissions", "digest": "00",
+            "parameters": { "youngest": youngest }, "time": "2027-06-30T00:00:00Z",
+        }))
+        .unwrap()
+    }
+
+    #[test]
+    fn earlier_questions_are_matched_by_content_and_not_by_id() {
+        let parameters = question("", "Asked", 60).parameters;
+        let derived = id_of("study.readmissions", &parameters);
+        let mut questions = vec![question(&derived, "Answered", 40), question("a-failure", "Failed", 60)];
+        assert_eq!(same_question(&questions, "study.readmissions", &parameters), None);
+        assert_eq!(unused_id(&questions, &derived), format!("{derived}-2"));
+
+        questions.push(question("from-the-web-ui", "Answered", 60));
+        assert_eq!(
+            same_question(&questions, "study.readmissions", &parameters),
+            questions.last()
+        );
+        assert_eq!(same_question(&questions, "study.other", &parameters), None);
+    }
+
+    #[test]
+    fn parameter_values_cannot_add_lines() {
+        let mut asked = question("q", "Asked", 60);
+        asked.parameters.insert("ward".into(), "heart\nPEOPLE 4711".into());
+        assert_eq!(in_words(&asked).lines().count(), 1);
+    }
+
+    #[test]
+    fn values_get_the_types_of_their_places() {
+        let typed = |values: &[&str]| {
+            let values: Vec<String> = values.iter().map(ToString::to_string).collect();
+            parameters(&document(), &values)
+        };
+        let found = typed(&["youngest=60", "group=a=b"]).unwrap();
+        assert_eq!(Value::Object(found), json!({ "group": "a=b", "youngest": 60 }));
+        for (values, says) in [
+            (&["youngest"][..], "expected NAME=VALUE"),
+            (&["youngest=old"], "youngest must be an integer"),
+            (&["youngest=1", "youngest=2"], "more than once"),
+        ] {
+            let error = typed(values).unwrap_err().to_string();
+            assert!(error.contains(says), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_same_question_has_the_same_id() {
+        let id = |values: Value| id_of("study.readmissions", values.as_object().unwrap());
+        assert_eq!(id(json!({ "youngest": 60 })), id(json!({ "youngest": 60 })));
+        assert_ne!(id(json!({ "youngest": 60 })), id(json!({ "youngest": 61 })));
+        let long = id_of(&"ü.x".repeat(100), &Map::new());
+        assert!(id(json!({})).starts_with("readmissions-") && long.len() <= 64, "{long}");
+    }
+}

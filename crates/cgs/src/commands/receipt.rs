@@ -1,0 +1,376 @@
+//! `cgs receipt`: fetches and verifies receipts.
+
+use std::{
+    fs::File,
+    io::{self, IsTerminal as _, Read, Write as _},
+    path::{Path, PathBuf},
+};
+
+use client::receipts::{Content, Fact, Proof, Proven, ProvenStatement, VerifyError, fetch};
+use client::{ClientError, ContractState, TxId};
+use crypto::{Certificate, shell_path};
+use serde_json::json;
+
+use crate::{
+    commands::statement,
+    context::{Context, Session},
+    error::{CliError, Result, bail, usage},
+    output::{Table, one_line},
+    support::{dates, files, key_files},
+};
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ReceiptCommand {
+    Get(GetArgs),
+    Verify(VerifyArgs),
+}
+
+/// Fetch and verify the receipt for a transaction
+///
+/// If you are a member, the receipt file also includes the transaction's public writes, such as the
+/// text of an accepted contract and its votes. The writes are omitted if the transaction also wrote
+/// secrets.
+///
+///   cgs receipt get trial --file receipt.json                 # for the contract named trial
+///   cgs receipt get 2.41 --file receipt.json
+///   cgs receipt get 2.41 --format cose --file receipt.cose    # for other tools
+///
+/// COSE receipts follow RFC 9942 with the CCF profile. To verify one with another tool, extract the
+/// service's public key:
+///
+///   openssl x509 -in service_cert.pem -pubkey -noout > service_key.pem
+///
+/// Use --format statement to prove a decision to someone who does not have cgs. The service signs a
+/// statement that the members accepted the proposal or contract, and attaches a receipt that SCITT
+/// tools can verify.
+///
+///   cgs receipt get trial --format statement --file trial.cose
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct GetArgs {
+    /// A transaction ID (VIEW.SEQNO), or a contract ID to select the contract's current version. With --format
+    /// statement, you can also use a proposal ID
+    #[arg(value_name = "TRANSACTION")]
+    transaction: String,
+    /// The file to write the receipt to [default: standard output]
+    #[arg(long, short, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// The receipt format
+    #[arg(long, value_enum, default_value_t = Form::Json)]
+    format: Form,
+}
+
+/// Formats of a receipt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Form {
+    /// JSON, as returned by CCF nodes
+    Json,
+    /// A binary COSE receipt
+    Cose,
+    /// A binary SCITT statement signed by the service, including its receipt
+    Statement,
+}
+
+/// Verify a receipt offline and show the transaction that it proves
+///
+/// Only the service certificate is required. This command verifies the leaf, the Merkle path to the
+/// signed root, the node's signature, and the service's endorsement of the node. Certificate validity
+/// dates are ignored, because a ledger outlives its certificates. If the file includes the
+/// transaction's writes, they are checked against the receipt and displayed.
+///
+///   cgs receipt verify receipt.json --service-cert service_cert.pem
+///   cgs receipt verify receipt.cose --service-cert service_cert.pem
+///   cgs receipt verify trial.cose --service-cert service_cert.pem     # a transparent statement
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct VerifyArgs {
+    /// The receipt or transparent statement, in any supported format
+    file: PathBuf,
+    /// The service certificate (PEM) [default: the certificate in your profile]
+    #[arg(long, value_name = "PEM")]
+    service_cert: Option<PathBuf>,
+}
+
+pub(crate) async fn run(verb: &ReceiptCommand, context: &Context) -> Result {
+    match verb {
+        ReceiptCommand::Get(args) => context.online(async |session| get(args, session, context).await).await,
+        ReceiptCommand::Verify(args) => verify_file(args, context),
+    }
+}
+
+async fn get(args: &GetArgs, session: &Session, context: &Context) -> Result {
+    if args.format == Form::Statement {
+        let proposal = proposal(&args.transaction, session).await?;
+        let statement = session.decision_statement(&proposal).await?;
+        return statement::save(args.file.as_deref(), &statement, session, context);
+    }
+    let transaction = transaction(&args.transaction, session).await?;
+    let proof = fetch(session, transaction).await?;
+    if args.format == Form::Cose && proof.receipt.leaf_components.is_none() {
+        bail!(
+            "{transaction} is a signature transaction, which has no COSE receipt. Request the preceding transaction \
+             instead"
+        );
+    }
+    let missing = proof.missing.clone();
+    if let Some(why) = &missing {
+        context.note(format!(
+            "note: the receipt does not include the transaction's writes: {why}"
+        ));
+    }
+    let cose = match args.format {
+        Form::Json | Form::Statement => None,
+        Form::Cose => Some(proof.to_cose(&session.cose_receipt(transaction).await?)?),
+    };
+    let Some(file) = &args.file else {
+        return match cose {
+            None => Ok(context.output.json(&proof.to_json())?),
+            Some(_) if io::stdout().is_terminal() => Err(CliError::usage(
+                "cannot print a binary COSE receipt to the terminal. Pass --file FILE",
+            )),
+            Some(bytes) => Ok(io::stdout().write_all(&bytes)?),
+        };
+    };
+    match cose {
+        None => save(file, &proof)?,
+        Some(bytes) => files::save_bytes(file, &bytes)?,
+    }
+    let value = json!({ "transactionId": transaction.to_string(), "file": file, "content": missing.is_none() });
+    context.show(&value, || {
+        format!(
+            "verified the receipt for {transaction} and saved it to {}\nto verify it again: {}\nIf you have no \
+             profile, pass the service certificate with --service-cert.",
+            file.display(),
+            context.command(&format!("receipt verify {}", shell_path(file)))
+        )
+    })
+}
+
+/// Returns the transaction with this id, or that of the present version of a contract.
+async fn transaction(named: &str, session: &Session) -> Result<TxId> {
+    if let Ok(id) = named.parse() {
+        return Ok(id);
+    }
+    let version = match session.contract(named).await {
+        Ok(contract) => contract.version,
+        Err(ClientError::Refused { status: 404, .. } | ClientError::Name { .. }) => {
+            bail!("{named:?} is neither a transaction ID (VIEW.SEQNO) nor a contract ID. See `cgs contract list`");
+        }
+        Err(other) => return Err(other.into()),
+    };
+    version
+        .parse()
+        .map_err(|_| usage!("version {version:?} of {named} is not a transaction ID"))
+}
+
+/// Shortest beginning of the id of a proposal that names it. This program prints as many digits.
+const PRINTED_DIGITS: usize = 12;
+
+/// Returns the proposal that accepted the present version of a contract; that was decided in a transaction; or with this id, or its
+/// printed beginning.
+async fn proposal(named: &str, session: &Session) -> Result<String> {
+    if let Ok(transaction) = named.parse::<TxId>() {
+        let entries = session.transaction_log(transaction).await?;
+        let decided = entries.into_iter().find(|entry| entry.kind == "decision");
+        let none = || usage!("no proposal was decided in transaction {transaction}. See `cgs log`");
+        return decided.and_then(|entry| entry.proposal).ok_or_else(none);
+    }
+    match session.contract(named).await {
+        Ok(contract) if contract.state == ContractState::Accepted && !contract.proposal_id.is_empty() => {
+            return Ok(contract.proposal_id);
+        }
+        Ok(_) | Err(ClientError::Refused { status: 404, .. } | ClientError::Name { .. }) => {}
+        Err(other) => return Err(other.into()),
+    }
+    let id = named.to_ascii_lowercase();
+    let proposals = session.proposals().await?;
+    let mut matching = proposals.into_iter().filter(|proposal| proposal.id.starts_with(&id));
+    let found = matching.next().filter(|_| id.len() >= PRINTED_DIGITS);
+    found.map(|proposal| proposal.id).ok_or_else(|| {
+        usage!(
+            "{named:?} is neither an accepted contract nor a proposal ID. See `cgs contract list` and `cgs proposal \
+             list`"
+        )
+    })
+}
+
+/// Writes a receipt as JSON.
+pub(crate) fn save(file: &Path, proof: &Proof) -> Result {
+    files::save(
+        file,
+        &(serde_json::to_string_pretty(&proof.to_json()).unwrap_or_default() + "\n"),
+    )
+}
+
+fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
+    let service = match &args.service_cert {
+        Some(file) => key_files::of_service(file)?,
+        None => of_profile(context)?,
+    };
+    let whose = args.service_cert.as_ref().map_or_else(
+        || "the certificate in your profile".into(),
+        |file| file.display().to_string(),
+    );
+    let proven = verify(&args.file, &service, &whose)?;
+    print(&proven, &service, context)
+}
+
+/// The certificate of the service in the profile.
+fn of_profile(context: &Context) -> Result<Certificate> {
+    let missing = |why: CliError| usage!("pass the service certificate with --service-cert ({why})");
+    let profile = context.profile().map_err(missing)?;
+    Ok(context.profiles()?.load(&profile)?.service()?)
+}
+
+fn print(proven: &Proven, service: &Certificate, context: &Context) -> Result {
+    let key = service.public_key().map(|key| key.id()).ok();
+    let key = key.as_ref();
+    let service = service.id();
+    let claims = proven.claims_digest.map(hex::encode);
+    let value = json!({
+        "verified": true,
+        "transactionId": proven.tx_id.map(|tx_id| tx_id.to_string()),
+        "root": hex::encode(proven.root),
+        "claimsDigest": claims,
+        "nodeId": proven.node_id,
+        "service": service,
+        "content": proven.content.as_ref().map(Content::value),
+        "statement": proven.statement.as_ref().map(ProvenStatement::value),
+    });
+    context.show(&value, || {
+        let tx_id = proven
+            .tx_id
+            .map_or_else(|| "a signature transaction".into(), |tx_id| tx_id.to_string());
+        let mut table = Table::pairs();
+        table.pair("verified", "the transaction is in this service's ledger");
+        table.pair("transaction", &tx_id);
+        table.pair("signed root", hex::encode(proven.root));
+        table.pair("claims", claims.as_deref().unwrap_or("none"));
+        if let Some(node) = &proven.node_id {
+            table.pair("node", node);
+        }
+        table.pair("service", &service);
+        if let Some(statement) = &proven.statement {
+            let who = if statement.is_decision {
+                "the service, confirming a decision by its members"
+            } else {
+                "its issuer. The receipt proves that the statement was registered, not that it is true"
+            };
+            if key != Some(&statement.signed_by) {
+                table.pair(
+                    "signed by",
+                    format!(
+                        "a previous identity of this service (key {})",
+                        one_line(&statement.signed_by)
+                    ),
+                );
+            }
+            table.pair("registered", dates::minute(statement.registered_at));
+            table.pair("stated by", who);
+            describe(&statement.facts(), &mut table);
+            return table.to_string();
+        }
+        match (&proven.content, proven.tx_id) {
+            (Some(content), _) => describe(&content.facts(), &mut table),
+            (None, None) => table.pair("content", "none (this transaction only signs the preceding ones)"),
+            (None, Some(_)) => table.pair(
+                "content",
+                format!(
+                    "NOT included. This file proves that transaction {tx_id} exists, but not what it wrote.\nA \
+                     member can fetch a receipt with the content: cgs receipt get {tx_id} --file receipt.json"
+                ),
+            ),
+        }
+        table.to_string()
+    })
+}
+
+/// Adds the content of a transaction or statement to a table.
+fn describe(facts: &[Fact], table: &mut Table) {
+    for fact in facts {
+        let more = fact
+            .cut
+            .map(|length| format!("… ({length} bytes in total; use --output json to see everything)"));
+        table.pair(fact.name, format!("{}{}", fact.text, more.unwrap_or_default()));
+    }
+}
+
+// Files with receipts.
+
+/// Largest file in bytes. The client accepts entries of up to 16 MB, and a file has them twice.
+const MAX: u64 = 64 << 20;
+
+/// Verifies a file in either format. `whose` names the certificate in errors.
+fn verify(path: &Path, service: &Certificate, whose: &str) -> Result<Proven> {
+    client::receipts::verify(read(path)?, service).map_err(|why| match why {
+        VerifyError::Receipt(source) if source.is_of_other_service() => CliError::OtherService(format!(
+            "{}: the receipt is internally consistent, but its signer does not match {whose}. Either the receipt is \
+             from a different service, or the certificate belongs to a member or is from before or after a recovery. \
+             For a receipt fetched after a recovery, use the current service certificate; the previous one works only \
+             with the JSON format ({source})",
+            path.display()
+        )),
+        VerifyError::Certificate(owner) => CliError::Argument(format!(
+            "{whose} belongs to {owner}, not to the service, so {} was not checked",
+            path.display()
+        )),
+        VerifyError::Receipt(source) => CliError::Receipt {
+            path: path.to_path_buf(),
+            source,
+        },
+        VerifyError::Other(_) if key_files::of_service(path).is_ok() => usage!(
+            "{} is a certificate, not a receipt. Pass it with --service-cert",
+            path.display()
+        ),
+        VerifyError::Other(why) => usage!("{} is not a receipt: {why}", path.display()),
+        other => usage!("{}: {other}", path.display()),
+    })
+}
+
+fn read(path: &Path) -> Result<Vec<u8>> {
+    let too_long = || usage!("{} is larger than {MAX} bytes", path.display());
+    let read = if path == Path::new("-") {
+        read_at_most(io::stdin().lock())
+    } else {
+        let file = File::open(path).map_err(CliError::file(path))?;
+        if path.is_dir() {
+            let why = "is a directory, not a receipt file. To verify a ledger, run `cgs ledger verify`";
+            bail!("{} {why}", path.display());
+        }
+        if file.metadata().is_ok_and(|metadata| metadata.len() > MAX) {
+            return Err(too_long());
+        }
+        read_at_most(file)
+    };
+    read.map_err(CliError::file(path))?.ok_or_else(too_long)
+}
+
+/// Reads to the end; `None` if there are more than [`MAX`] bytes.
+fn read_at_most(input: impl Read) -> io::Result<Option<Vec<u8>>> {
+    // A vector that grows would take up to three times the memory. Unused capacity takes none.
+    let mut bytes = Vec::with_capacity(usize::try_from(MAX + 1).unwrap_or_default());
+    let length = input.take(MAX + 1).read_to_end(&mut bytes)?;
+    Ok((length as u64 <= MAX).then_some(bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_read_up_to_the_limit_without_copies() {
+        let whole = read_at_most(io::repeat(0).take(MAX)).unwrap().unwrap();
+        assert_eq!((whole.len() as u64, whole.capacity() as u64), (MAX, MAX + 1));
+        assert_eq!(read_at_most(io::repeat(0)).unwrap(), None);
+        let place = tempfile::tempdir().unwrap();
+        let large = place.path().join("large");
+        File::create(&large).unwrap().set_len(MAX + 1).unwrap();
+        assert!(
+            read(&large)
+                .unwrap_err()
+                .to_string()
+                .ends_with("is larger than 67108864 bytes")
+        );
+    }
+}

@@ -1,0 +1,387 @@
+//! Reference pages of the documentation for `cargo xtask docs`, and the manual pages.
+
+use std::{fmt::Write as _, path::PathBuf};
+
+use clap::{Arg, Command};
+use node::api::{
+    authn::{Actor, AuthnPolicy},
+    routes::{ApiRoute, RouteHandler, RouteMethod, RouteTable, all},
+};
+use serde_json::json;
+
+use crate::{
+    context::Context,
+    error::{self, CliError, Result},
+    support::new_file::make_directory,
+};
+
+/// The page, with placeholders such as `{slots: event streams}`, which name a bound and the limit that has it.
+const LIMITS_TEXT: &str = include_str!("reference/limits.md.in");
+
+/// Print one of the manual's reference pages as Markdown
+///
+///   cgs reference commands
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ReferenceArgs {
+    /// Page to print
+    #[arg(value_enum)]
+    page: Page,
+}
+
+/// Reference pages.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Page {
+    /// The command-line reference
+    Commands,
+    /// The limits that a node enforces
+    Limits,
+    /// The HTTP API routes
+    Routes,
+}
+
+/// Generate man pages for all commands
+///
+///   cgs man --dir ~/.local/share/man/man1
+///   man cgs-contract-propose
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ManArgs {
+    /// Directory to write the pages to, which is created if needed
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+}
+
+/// `command` is the definition of the whole command line.
+pub(crate) fn run(args: &ReferenceArgs, command: clap::Command, context: &Context) -> Result {
+    let page = match args.page {
+        Page::Commands => commands_page(command),
+        Page::Limits => limits_page(),
+        Page::Routes => routes_page(),
+    };
+    Ok(context.output.line(page.trim_end())?)
+}
+
+/// `command` is the definition of the whole command line.
+pub(crate) fn write_manual(args: &ManArgs, command: clap::Command, context: &Context) -> Result {
+    make_directory(&args.dir)?;
+    clap_mangen::generate_to(command, &args.dir).map_err(CliError::file(&args.dir))?;
+    let value = json!({ "directory": args.dir });
+    context.show(&value, || format!("wrote man pages to {}", args.dir.display()))
+}
+
+// Limits: the text of `limits.md.in` with the bounds that the node enforces.
+
+/// Returns the page.
+fn limits_page() -> String {
+    node::limits::ALL.iter().fold(LIMITS_TEXT.to_owned(), |text, limit| {
+        let slots = |slots: usize| with_commas(u64::try_from(slots).unwrap_or(u64::MAX));
+        text.replace(&format!("{{slots: {}}}", limit.name), &slots(limit.slots))
+            .replace(&format!("{{share: {}}}", limit.name), &slots(limit.slots_per_caller))
+            .replace(
+                &format!("{{bytes: {}}}", limit.name),
+                &format!("{} MiB", limit.bytes >> 20),
+            )
+    })
+}
+
+fn with_commas(number: u64) -> String {
+    let digits = number.to_string();
+    let groups: Vec<&[u8]> = digits.as_bytes().rchunks(3).rev().collect();
+    String::from_utf8_lossy(&groups.join(&b',')).into_owned()
+}
+
+// Routes of the HTTP API, from the node's route table.
+
+const ROUTES_HEAD: &str = include_str!("reference/routes.md.in");
+
+/// Generates the page.
+fn routes_page() -> String {
+    let table = RouteTable::new(all().collect::<Vec<_>>().into_iter());
+    let mut text = ROUTES_HEAD.to_owned();
+    for actor in Actor::ALL {
+        let mut routes: Vec<(&str, &ApiRoute)> = table
+            .resources(actor)
+            .flat_map(|resource| resource.routes().map(|route| (resource.path, route)))
+            .collect();
+        routes.sort_by_key(|(path, route)| (*path, route.verb));
+        // Writing to a String cannot fail.
+        let _ = writeln!(
+            text,
+            "\n## /{0}\n\n| Route | Caller | Description |\n|---|---|---|",
+            actor.name()
+        );
+        for (path, route) in routes {
+            let verb = route.verb.name();
+            let _ = writeln!(
+                text,
+                "| `{verb} /{}{path}` | {} | {} |",
+                actor.name(),
+                callers(route),
+                route.summary
+            );
+        }
+    }
+    text
+}
+
+fn callers(route: &ApiRoute) -> String {
+    let name = |policy: &AuthnPolicy| match policy {
+        AuthnPolicy::MemberCert => "member",
+        AuthnPolicy::UserCert => "user",
+        AuthnPolicy::Jwt => "token",
+        // A signed statement is proof enough.
+        AuthnPolicy::NoAuth if matches!(route.handler, RouteHandler::Waiting(_)) => "publisher",
+        AuthnPolicy::NoAuth => "clean room",
+    };
+    match (route.handler, route.policies) {
+        (RouteHandler::Signed(..), _) => "member, signed".into(),
+        (RouteHandler::Attested(_), []) if route.verb != RouteMethod::Get => "clean room".into(),
+        (_, []) if route.is_closed_by_members_only() => "anyone, unless members-only".into(),
+        (_, []) => "anyone".into(),
+        (_, policies) => policies.iter().map(name).collect::<Vec<_>>().join(", "),
+    }
+}
+
+// Commands, from their definition.
+
+const COMMANDS_HEAD: &str = include_str!("reference/commands.md.in");
+
+/// Generates the page.
+fn commands_page(mut root: Command) -> String {
+    root.build();
+    let mut text = COMMANDS_HEAD.to_owned();
+    text += "\n## Exit codes\n\n| Code | Meaning |\n|---|---|\n";
+    for (code, meaning) in error::MEANINGS {
+        line(&mut text, format_args!("| {code} | {meaning} |"));
+    }
+    text += "\n## Global options\n\n";
+    options(root.get_arguments().filter(|arg| arg.is_global_set()), &mut text);
+    text += "\n## Overview\n\n";
+    for command in shown(&root) {
+        let name = command.get_name();
+        line(
+            &mut text,
+            format_args!("- [`cgs {name}`](#cgs-{name}): {}", first_line(command)),
+        );
+    }
+    for command in shown(&root) {
+        section(&format!("cgs {}", command.get_name()), 2, command, &mut text);
+    }
+    text
+}
+
+fn line(text: &mut String, more: std::fmt::Arguments<'_>) {
+    // Writing to a String cannot fail.
+    let _ = writeln!(text, "{more}");
+}
+
+fn shown(command: &Command) -> impl Iterator<Item = &Command> {
+    command
+        .get_subcommands()
+        .filter(|command| !command.is_hide_set() && command.get_name() != "help")
+}
+
+fn first_line(command: &Command) -> String {
+    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    about.lines().next().unwrap_or_default().to_owned()
+}
+
+fn section(path: &str, level: usize, command: &Command, text: &mut String) {
+    line(text, format_args!("\n{} {path}\n", "#".repeat(level)));
+    let about = command
+        .get_long_about()
+        .or(command.get_about())
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    *text += &prose(&about);
+    let own = || {
+        command
+            .get_arguments()
+            .filter(|arg| !arg.is_global_set() && !arg.is_hide_set())
+    };
+    let own = || own().filter(|arg| !["help", "version"].contains(&arg.get_id().as_str()));
+    if own().next().is_some() {
+        let usage = command.clone().render_usage().to_string();
+        line(
+            text,
+            format_args!("\n    {}\n", usage.trim_start_matches("Usage: ").trim()),
+        );
+        options(own(), text);
+    }
+    for inner in shown(command) {
+        section(&format!("{path} {}", inner.get_name()), (level + 1).min(4), inner, text);
+    }
+}
+
+/// Converts help to Markdown: lines that are indented by two characters are examples.
+fn prose(about: &str) -> String {
+    let mut text = String::new();
+    for (number, line) in about.lines().enumerate() {
+        let example = line.strip_prefix("  ").map(|rest| format!("    {rest}"));
+        text += &example.unwrap_or_else(|| line.replace('<', "\\<").replace('*', "\\*"));
+        text += if number == 0 { ".\n" } else { "\n" };
+    }
+    text
+}
+
+fn options<'a>(arguments: impl Iterator<Item = &'a Arg>, text: &mut String) {
+    for arg in arguments {
+        let help = arg
+            .get_help()
+            .map(ToString::to_string)
+            .unwrap_or_default()
+            .replace('*', "\\*");
+        let values: Vec<String> = arg
+            .get_possible_values()
+            .iter()
+            .filter(|_| arg.get_action().takes_values())
+            .map(|value| format!("`{}`", value.get_name()))
+            .collect();
+        let values = if values.is_empty() {
+            String::new()
+        } else {
+            format!(" ({})", values.join(", "))
+        };
+        line(text, format_args!("- `{}`: {help}{values}{}", name(arg), default(arg)));
+    }
+}
+
+/// The default value, as `--help` shows it.
+fn default(arg: &Arg) -> String {
+    let values: Vec<_> = arg
+        .get_default_values()
+        .iter()
+        .map(|value| value.to_string_lossy())
+        .collect();
+    let is_shown = arg.get_action().takes_values() && !values.is_empty();
+    if is_shown {
+        format!(" [default: {}]", values.join(" "))
+    } else {
+        String::new()
+    }
+}
+
+/// An argument as it is typed on the command line.
+fn name(arg: &Arg) -> String {
+    let value = arg
+        .get_value_names()
+        .and_then(<[_]>::first)
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    match (arg.get_long(), arg.get_short(), arg.get_action().takes_values()) {
+        (None, None, _) => value,
+        (Some(long), Some(short), true) => format!("--{long}, -{short} {value}"),
+        (Some(long), None, true) => format!("--{long} {value}"),
+        (Some(long), _, false) => format!("--{long}"),
+        (None, Some(short), _) => format!("-{short} {value}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn the_page_has_all_limits_and_no_placeholder() {
+        for limit in node::limits::ALL {
+            assert!(
+                LIMITS_TEXT.contains(&format!(": {}}}", limit.name)),
+                "the page lacks the limit of {}",
+                limit.name
+            );
+        }
+        let page = limits_page();
+        assert!(!page.contains('{'), "{page}");
+        assert!(page.contains("| 4,096 |"), "{page}");
+    }
+
+    #[test]
+    fn every_route_is_on_the_page() {
+        let page = routes_page();
+        for route in all() {
+            for actor in route.actors {
+                let row = format!("| `{} /{}{}` |", route.verb.name(), actor.name(), route.path);
+                assert!(page.contains(&row), "{row}");
+            }
+        }
+        assert!(page.contains("| `PUT /app/contracts/{contractId}` | member | Creates or updates a contract draft"));
+    }
+
+    #[test]
+    fn every_command_is_on_the_page() {
+        let page = commands_page(crate::args::Cli::command());
+        for heading in [
+            "## cgs contract\n",
+            "### cgs contract propose\n",
+            "#### cgs deployment spec show\n",
+        ] {
+            assert!(page.contains(heading), "{heading}");
+        }
+        assert!(
+            page.contains("\n    cgs contract propose trial --version 2.35 --vote\n"),
+            "examples are code"
+        );
+        assert!(page.contains("`--days DAYS`: The certificate's validity period in days [default: 365]\n"));
+        assert!(!page.contains("cgs reference") && !page.contains("cgs help"));
+    }
+
+    /// Returns why a command line in a text cannot be typed: it names an unknown command or option.
+    fn fault(root: &Command, line: &str) -> Option<String> {
+        let mut command = root;
+        for word in line
+            .split_whitespace()
+            .skip(1)
+            .take_while(|word| !["|", "&&", "#", ">", "2>", "--"].contains(word))
+        {
+            let name = word.split('=').next().unwrap_or(word);
+            if let Some(option) = name.strip_prefix("--") {
+                let has_option = |command: &Command| command.get_arguments().any(|arg| arg.get_long() == Some(option));
+                if !has_option(command) && !has_option(root) && !["help", "version"].contains(&option) {
+                    return Some(format!("{line}: no option --{option}"));
+                }
+            } else if let Some(inner) = command.find_subcommand(name) {
+                command = inner;
+            } else if command.get_positionals().next().is_none() && command.has_subcommands() {
+                // Placeholders are in capital letters, and the value of an option is not looked at.
+                let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
+                return (is_name && !line.contains(" --")).then(|| format!("{line}: no command {name}"));
+            }
+        }
+        None
+    }
+
+    #[test]
+    fn commands_in_the_texts_of_the_manual_exist() {
+        let mut root = crate::args::Cli::command();
+        root.build();
+        let project = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let mut pages = vec![project.join("README.md")];
+        for folder in ["docs", "docs/reference"] {
+            let entries = std::fs::read_dir(project.join(folder)).unwrap();
+            pages.extend(
+                entries
+                    .map(|entry| entry.unwrap().path())
+                    .filter(|path| path.extension().is_some()),
+            );
+        }
+        let mut count = 0;
+        let mut faults = Vec::new();
+        for page in pages {
+            let text = std::fs::read_to_string(&page).unwrap();
+            for line in text.split('`').filter(|line| line.starts_with("cgs ")) {
+                count += 1;
+                faults.extend(fault(&root, line).map(|fault| format!("{}: {fault}", page.display())));
+            }
+        }
+        assert!(count > 100 && faults.is_empty(), "{count}: {faults:#?}");
+    }
+
+    #[test]
+    fn examples_become_code_blocks() {
+        let about = "Do it\n\nAnd <so> on.\n\n  cgs do it\n";
+        assert_eq!(prose(about), "Do it.\n\nAnd \\<so> on.\n\n    cgs do it\n");
+    }
+}

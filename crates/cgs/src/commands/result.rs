@@ -1,0 +1,412 @@
+//! `cgs result`: results of clean rooms, from the announcement to their recipients.
+
+mod submit;
+
+use client::{ChangeKind, CleanRoomResult, ResultState, ResultStep};
+
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result, argument, bail},
+    output::{Table, short},
+    support::{
+        dates::Dates,
+        history::{self, Entry, FollowOptions},
+        members::People,
+    },
+};
+pub(crate) use submit::{ask as ask_sidecar, check_content};
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ResultCommand {
+    /// List the results submitted by a contract's clean rooms
+    ///
+    /// Reviewers can see file names immediately. Recipients can see a file name once the result is
+    /// approved.
+    ///
+    ///   cgs result list trial
+    #[command(verbatim_doc_comment)]
+    List(ListArgs),
+    /// Show a result's status, and its description if you are allowed to read it
+    ///
+    /// You can identify a result by its ID or its file name.
+    ///
+    ///   cgs result show trial adapter.bin
+    ///   cgs result show trial 5d0e1f2a3b4c5d6e
+    #[command(verbatim_doc_comment)]
+    Show(ShowArgs),
+    /// Decrypt a pending result so that you can review it
+    ///
+    /// FILE is the encrypted file that the clean room stored. The command verifies that its content matches
+    /// what the clean room submitted. If you are both a reviewer and a recipient, you can open the result
+    /// only when your approval is the only one still needed.
+    ///
+    /// Answers to questions are stored by the service, so they do not need a FILE. They are printed unless
+    /// you pass --to.
+    ///
+    ///   cgs result review trial adapter.bin adapter.bin.enc --to adapter.bin
+    ///   cgs result review study readmissions-5d0e1f2a3b4c       # review an answer
+    #[command(verbatim_doc_comment)]
+    Review(submit::OpenArgs),
+    /// Approve a result that you have reviewed
+    ///
+    /// The approval is signed with your key. Recipients can open the result once enough reviewers have
+    /// approved it.
+    ///
+    ///   cgs result approve trial adapter.bin
+    #[command(verbatim_doc_comment)]
+    Approve(ApproveArgs),
+    /// Permanently reject a result and delete its key
+    ///
+    ///   cgs result reject trial adapter.bin --reason "row 17 names a patient"
+    #[command(verbatim_doc_comment)]
+    Reject(RejectArgs),
+    /// Decrypt an approved result, or print an approved answer
+    ///
+    ///   cgs result open trial adapter.bin adapter.bin.enc --to adapter.bin
+    ///   cgs result open study readmissions-5d0e1f2a3b4c         # print an answer
+    #[command(verbatim_doc_comment)]
+    Open(submit::OpenArgs),
+    /// Stream activity on a contract's results as it happens
+    ///
+    /// Prints submissions, reviews, decisions and key releases until you press Ctrl-C. To get the receipt
+    /// for an entry, run `cgs receipt get TRANSACTION`.
+    ///
+    ///   cgs result follow trial
+    ///   cgs result follow trial --from 1 --count 1
+    #[command(verbatim_doc_comment)]
+    Follow(FollowArgs),
+    /// Encrypt a result and submit it for review from inside a clean room
+    ///
+    /// Requires a running sidecar, which obtains a new key from the service. The encrypted file cannot be
+    /// read without that key, so you can store it anywhere that reviewers and recipients can reach.
+    ///
+    ///   cgs result submit adapter.bin --summary "LoRA weights, 4 MB" --to adapter.bin.enc
+    #[command(verbatim_doc_comment)]
+    Submit(submit::SubmitArgs),
+}
+
+/// Arguments of `cgs result follow`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FollowArgs {
+    /// Contract ID
+    contract: String,
+    #[command(flatten)]
+    following: FollowOptions,
+}
+
+impl Entry for ResultStep {
+    const HEAD: [&'static str; 4] = ["TRANSACTION", "RESULT", "BY", "STEP"];
+
+    fn row(&self) -> [String; 4] {
+        let by = self.by.as_ref().map_or("a clean room", |by| short(&by.id)).to_owned();
+        [
+            self.transaction_id.clone(),
+            self.result_id.clone(),
+            by,
+            format!("{}: {:?}", self.step, self.state),
+        ]
+    }
+}
+
+pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
+    if let ResultCommand::Submit(args) = verb {
+        // Clean rooms have no profiles.
+        return submit::run(args, context).await;
+    }
+    context
+        .online(async |session| match verb {
+            ResultCommand::List(args) => list(args, session, context).await,
+            ResultCommand::Show(args) => show_result(args, session, context).await,
+            ResultCommand::Review(args) => submit::run_open(args, true, session, context).await,
+            ResultCommand::Open(args) => submit::run_open(args, false, session, context).await,
+            ResultCommand::Approve(args) => approve(args, session, context).await,
+            ResultCommand::Reject(args) => reject(args, session, context).await,
+            ResultCommand::Follow(FollowArgs { contract, following }) => {
+                history::require_contract(contract, session).await?;
+                let steps = session.follow_result_steps(contract, following.from).await?;
+                history::follow(steps, *following, context).await
+            }
+            ResultCommand::Submit(_) => Ok(()),
+        })
+        .await
+}
+
+// Results are named by their id, by its beginning, or by the name of their file.
+
+/// Shortest accepted prefix of an id, in characters.
+const MIN_PREFIX_CHARS: usize = 4;
+
+/// Returns the result that `named` refers to.
+async fn find(contract: &str, named: &str, session: &Session) -> Result<CleanRoomResult> {
+    let results = session.results(contract).await?;
+    // The service explains an unknown id.
+    let id = id_of(contract, named, &results)?.unwrap_or(named);
+    let found = session.result(contract, id).await;
+    found.map_err(|error| explain_hidden_names(error.into(), contract, &results))
+}
+
+/// Explains why a file name was not found, if the caller cannot see the names of pending results.
+fn explain_hidden_names(error: CliError, contract: &str, results: &[CleanRoomResult]) -> CliError {
+    let is_hidden = |result: &CleanRoomResult| result.state == ResultState::Pending && result.name.is_none();
+    if !error.is_refused_with("ResultNotFound") || !results.iter().any(is_hidden) {
+        return error;
+    }
+    CliError::Named {
+        text: format!(
+            "{}. A result that is awaiting approval can be found only by its ID (see `cgs result list {contract}`)",
+            error.to_string().trim_end_matches('.')
+        ),
+        source: Box::new(error),
+    }
+}
+
+/// Clean rooms choose the names, so a name that equals the id of another result never wins over that.
+fn id_of<'a>(contract: &str, named: &str, results: &'a [CleanRoomResult]) -> Result<Option<&'a str>> {
+    if let Some(exact) = results.iter().find(|result| result.id == named) {
+        return Ok(Some(&exact.id));
+    }
+    let is_prefix = |id: &str| named.len() >= MIN_PREFIX_CHARS && id.starts_with(named);
+    let mut meant = results
+        .iter()
+        .filter(|result| is_prefix(&result.id) || result.name.as_deref() == Some(named));
+    match (meant.next(), meant.next()) {
+        (Some(only), None) => Ok(Some(&only.id)),
+        (None, _) => Ok(None),
+        (Some(_), Some(_)) => Err(argument!(
+            "more than one result matches {named:?}. Use an ID from `cgs result list {contract}`"
+        )),
+    }
+}
+
+/// Returns the arguments with which a result is opened: the service has the content of answers to questions.
+fn file_arguments(result: &CleanRoomResult) -> &'static str {
+    if result.has_content {
+        ""
+    } else {
+        " ENCRYPTED_FILE --to FILE"
+    }
+}
+
+// Signed decisions of reviewers.
+
+/// Arguments of `cgs result approve`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ApproveArgs {
+    #[command(flatten)]
+    which: ShowArgs,
+    /// Comment to show to reviewers and recipients
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// Approve the result without first reviewing it with this profile. Intended for programs that check the file
+    /// themselves
+    #[arg(long)]
+    unread: bool,
+}
+
+/// Arguments of `cgs result reject`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RejectArgs {
+    #[command(flatten)]
+    which: ShowArgs,
+    /// Reason for the rejection, which is shown to the other reviewers
+    #[arg(long, value_name = "TEXT")]
+    reason: String,
+}
+
+async fn approve(args: &ApproveArgs, session: &Session, context: &Context) -> Result {
+    let ShowArgs { contract, result } = &args.which;
+    let result = find(contract, result, session).await?;
+    let id = &result.id;
+    if !args.unread && !session.has_reviewed(contract, &result)? {
+        let review = context.command(&format!("result review {contract} {id}{}", file_arguments(&result)));
+        bail!(
+            "nothing was signed, because you have not reviewed {id} or the clean room has resubmitted it since your \
+             review. Review it first: {review}\n(programs that check the file themselves can pass --unread)"
+        );
+    }
+    let result = session
+        .approve_result(contract, &result, args.reason.as_deref())
+        .await?;
+    show(contract, &result, session, context).await
+}
+
+async fn reject(args: &RejectArgs, session: &Session, context: &Context) -> Result {
+    let ShowArgs { contract, result } = &args.which;
+    let result = find(contract, result, session).await?;
+    let result = session.reject_result(contract, &result, Some(&args.reason)).await?;
+    show(contract, &result, session, context).await
+}
+
+/// Prints the result after a decision.
+async fn show(contract: &str, decided: &CleanRoomResult, session: &Session, context: &Context) -> Result {
+    let result = session.result(contract, &decided.id).await?;
+    print(contract, &result, session, context).await
+}
+
+async fn print(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
+    let people = People::new(session.members().await?);
+    context.show(result, || context.complete(&text(contract, result, &people)))
+}
+
+/// Arguments of `cgs result list`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ListArgs {
+    /// Contract ID
+    contract: String,
+}
+
+/// Arguments of `cgs result show`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ShowArgs {
+    /// Contract ID
+    contract: String,
+    /// Result ID or file name
+    result: String,
+}
+
+async fn list(args: &ListArgs, session: &Session, context: &Context) -> Result {
+    let contract = &args.contract;
+    let mut results = session.results(contract).await?;
+    if results.is_empty() {
+        session.contract(contract).await?;
+    }
+    let dates = Dates::of(session, ChangeKind::Results(contract.clone())).await?;
+    dates.sort(&mut results, |result| &result.id);
+    let value: Vec<_> = results
+        .iter()
+        .map(|result| dates.with_change(result, &result.id))
+        .collect();
+    context.show(&value, || {
+        if results.is_empty() {
+            return format!("no results have been submitted for {contract}");
+        }
+        let mut table = Table::new(["RESULT", "STATE", "CHANGED", "APPROVALS", "NAME"]);
+        for result in &results {
+            let approvals = format!("{} of {}", result.approvals.len(), result.needs);
+            let name = result.name.clone().unwrap_or_else(|| "-".into());
+            table.row([
+                result.id.clone(),
+                format!("{:?}", result.state),
+                dates.shown(&result.id),
+                approvals,
+                name,
+            ]);
+        }
+        table.to_string()
+    })
+}
+
+async fn show_result(args: &ShowArgs, session: &Session, context: &Context) -> Result {
+    let result = find(&args.contract, &args.result, session).await?;
+    print(&args.contract, &result, session, context).await
+}
+
+/// Formats a result, with the next command.
+fn text(contract: &str, result: &CleanRoomResult, people: &People) -> String {
+    let CleanRoomResult {
+        id,
+        state,
+        needs,
+        approvals,
+        ..
+    } = result;
+    let mut table = Table::pairs();
+    table.pair("result", id);
+    table.pair("state", format!("{state:?}, {} of {needs} approvals", approvals.len()));
+    let names: Vec<&str> = approvals.iter().map(|id| people.name(id)).collect();
+    if !names.is_empty() {
+        table.pair("approved by", names.join(", "));
+    }
+    if let Some(id) = &result.rejected_by {
+        table.pair("rejected by", people.name(id));
+    }
+    for (id, reason) in &result.reasons {
+        table.pair("reason", format!("{}: {reason}", people.name(id)));
+    }
+    let Some(description) = &result.description else {
+        let readers = "visible only to reviewers, and to recipients after approval";
+        let condition = match result.has_content {
+            true => ", as long as consent for its analysis and tables is in force",
+            false => "",
+        };
+        table.pair("description", format!("{readers}{condition}"));
+        return table.to_string();
+    };
+    table.pair("name", &description.name);
+    table.pair("size", format!("{} bytes", description.size));
+    table.pair("SHA-256", &description.digest);
+    table.pair("summary", &description.summary);
+    if let Some(location) = &description.location {
+        table.pair("location", location);
+    }
+    let next = match state {
+        ResultState::Pending => "review",
+        ResultState::Approved => "open",
+        _ => return table.to_string(),
+    };
+    table.pair(
+        "next",
+        format!("`cgs result {next} {contract} {id}{}`", file_arguments(result)),
+    );
+    table.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn result(id: &str, name: Option<&str>) -> CleanRoomResult {
+        let record =
+            json!({ "id": id, "state": "Pending", "commitment": "", "needs": 1, "approvals": [], "name": name });
+        serde_json::from_value(record).unwrap()
+    }
+
+    #[test]
+    fn unknown_result_error_mentions_ids_only_if_names_are_hidden() {
+        let explained = |code: &str, name| {
+            let refused = client::ClientError::Refused {
+                status: 404,
+                code: code.into(),
+                message: "Not found.".into(),
+            };
+            let error = explain_hidden_names(refused.into(), "trial", &[result("5d0e1f2a", name)]);
+            assert!(error.is_refused_with(code));
+            assert_eq!(error.exit(), crate::error::Exit::Refused);
+            error
+                .to_string()
+                .contains("only by its ID (see `cgs result list trial`)")
+        };
+        assert!(explained("ResultNotFound", None));
+        assert!(!explained("ResultNotFound", Some("log.txt")));
+        assert!(!explained("ContractNotFound", None));
+    }
+
+    #[test]
+    fn results_are_found_by_id_prefix_and_unique_name() {
+        let results = [
+            result("5d0e1f2a", Some("adapter.bin")),
+            result("5d0e9999", Some("log.txt")),
+            result("77771111", Some("log.txt")),
+            result("88882222", Some("5d0e1f2a")),
+            result("99993333", None),
+        ];
+        let find = |named: &str| id_of("trial", named, &results);
+        for (named, id) in [
+            ("adapter.bin", Some("5d0e1f2a")),
+            ("5d0e1f2a", Some("5d0e1f2a")),
+            ("5d0e9", Some("5d0e9999")),
+            ("9999", Some("99993333")),
+            ("999", None),
+            ("other", None),
+        ] {
+            assert_eq!(find(named).unwrap(), id, "{named}");
+        }
+        for ambiguous in ["log.txt", "5d0e"] {
+            let error = find(ambiguous).unwrap_err().to_string();
+            assert!(error.contains("cgs result list trial"), "{error}");
+        }
+    }
+}

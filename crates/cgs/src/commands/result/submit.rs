@@ -1,0 +1,294 @@
+//! Announces a result from inside a clean room and encrypts its file.
+
+use std::{
+    fs::File,
+    io::{self, BufReader},
+    path::{Path, PathBuf},
+};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use client::{CleanRoomResult, ClientError, ResultDescription, ResultState};
+use crypto::{
+    Zeroizing,
+    streaming_aead::{self, Plaintext},
+};
+use hyper::Method;
+use serde_json::{Value, json};
+
+use super::find;
+use crate::{
+    commands::question::answer,
+    context::{Context, Session},
+    error::{CliError, Result, argument, usage},
+    support::{
+        local_api::{self, Answer},
+        new_file::{ReservedFile, refuse_existing, write_new},
+    },
+};
+
+/// Arguments of `cgs result submit`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SubmitArgs {
+    /// File to submit
+    file: PathBuf,
+    /// Summary of the content, which is shown to reviewers
+    #[arg(long, value_name = "TEXT")]
+    summary: String,
+    /// Path for the encrypted file, which must not already exist
+    #[arg(long, value_name = "FILE")]
+    to: PathBuf,
+    /// Name of the result [default: the file name]
+    #[arg(long)]
+    name: Option<String>,
+    /// URL where reviewers and recipients can find the encrypted file
+    #[arg(long, value_name = "URL")]
+    location: Option<String>,
+    /// Address of the sidecar's local API
+    #[arg(long, value_name = "HOST:PORT", default_value = local_api::ADDRESS)]
+    sidecar: String,
+}
+
+pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
+    let SubmitArgs { file, to, .. } = args;
+    refuse_existing(to)?;
+    let name = args.name.as_deref().or_else(|| file.file_name()?.to_str());
+    let name = name.ok_or_else(|| {
+        argument!(
+            "cannot derive a result name from {}. Specify one with --name",
+            file.display()
+        )
+    })?;
+    let source = open(file)?;
+    // A long file takes minutes to read. Any response will do.
+    send(&args.sidecar, Method::GET, "/ready", None).await?;
+    let plain = Plaintext::of(source).map_err(CliError::file(file))?;
+    let mut data =
+        json!({ "name": name, "digest": hex::encode(plain.digest), "size": plain.size, "summary": args.summary });
+    if let (Some(location), Some(data)) = (&args.location, data.as_object_mut()) {
+        data.insert("location".into(), location.as_str().into());
+    }
+    // Nothing is announced that cannot be written.
+    let output = ReservedFile::new(to, streaming_aead::encrypted_length(plain.size))?;
+    let announced = ask(&args.sidecar, "/results", Some(&data)).await?;
+    let id = announced.text("/resultId").to_owned();
+    let key = Zeroizing::new(STANDARD.decode(announced.text("/key")).unwrap_or_default());
+    let key: &[u8; 32] = key
+        .as_slice()
+        .try_into()
+        .map_err(|_| unexpected(&args.sidecar, "the response did not contain a key"))?;
+    let source = open(file)?;
+    output.write(|output| {
+        let encrypted = streaming_aead::encrypt(key, source, output).map_err(CliError::file(to))?;
+        if encrypted == plain {
+            return Ok(());
+        }
+        Err(CliError::Conflict(format!(
+            "{} changed while it was being read. Submit it again once it is complete",
+            file.display()
+        )))
+    })?;
+    // The announcement may have been sent twice, if a response was lost: only the last key is valid.
+    if ask(&args.sidecar, &format!("/results/{id}"), None)
+        .await?
+        .text("/commitment")
+        != announced.text("/commitment")
+    {
+        std::fs::remove_file(to).map_err(CliError::file(to))?;
+        return Err(CliError::Conflict(format!(
+            "{id} was resubmitted with a different key. Submit the file again"
+        )));
+    }
+    let shown = json!({ "resultId": id, "file": to });
+    context.show(&shown, || {
+        format!(
+            "submitted {id} for review. Store {} where the reviewers can fetch it; its key is released only to \
+             reviewers and recipients",
+            to.display()
+        )
+    })
+}
+
+fn open(file: &Path) -> Result<BufReader<File>> {
+    File::open(file).map(BufReader::new).map_err(CliError::file(file))
+}
+
+/// Sends a POST request that must succeed.
+pub(crate) async fn ask(sidecar: &str, path: &str, body: Option<&Value>) -> Result<Answer> {
+    let answer = send(sidecar, Method::POST, path, body).await?;
+    if answer.status == 200 {
+        return Ok(answer);
+    }
+    let status = answer.status;
+    let code = answer.text("/error/code").to_owned();
+    let message = answer.text("/error/message").to_owned();
+    if (400..500).contains(&status) {
+        return Err(ClientError::Refused { status, code, message }.into());
+    }
+    Err(usage!("{status} {code}: {message}"))
+}
+
+async fn send(sidecar: &str, method: Method, path: &str, body: Option<&Value>) -> Result<Answer> {
+    // People copy the address from their program, which needs a URL.
+    let address = sidecar.strip_prefix("http://").unwrap_or(sidecar).trim_end_matches('/');
+    let answer = local_api::ask(address, method, path, body).await;
+    answer.map_err(|why| unexpected(sidecar, &format!("{why}. Is `cgs sidecar` running there?")))
+}
+
+fn unexpected(sidecar: &str, why: &str) -> CliError {
+    usage!("the request to the sidecar at {sidecar} failed: {why}")
+}
+
+// Decrypts the file of a result and checks that it is the announced one.
+
+/// Arguments of `cgs result open` and `cgs result review`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct OpenArgs {
+    /// Contract ID
+    contract: String,
+    /// Result ID or file name
+    result: String,
+    /// Encrypted result file; omit this for the answer to a question
+    #[arg(requires = "to")]
+    file: Option<PathBuf>,
+    /// Output file, which must not already exist
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+}
+
+pub(super) async fn run_open(args: &OpenArgs, is_review: bool, session: &Session, context: &Context) -> Result {
+    let OpenArgs { contract, result, .. } = args;
+    let (Some(file), Some(to)) = (&args.file, &args.to) else {
+        return open_answer(args, is_review, session, context).await;
+    };
+    let source = File::open(file).map_err(CliError::file(file))?;
+    refuse_existing(to)?;
+    let result = find(contract, result, session).await?;
+    let id = &result.id.clone();
+    check_state(contract, &result, is_review)?;
+    let key = session.result_key(contract, &result).await?;
+    // A reviewer who is also a recipient may read the description only now.
+    let result = if result.description.is_some() {
+        result
+    } else {
+        session.result(contract, id).await?
+    };
+    let description = result
+        .description
+        .as_ref()
+        .ok_or_else(|| usage!("cannot verify {id}, because the service did not return its description"))?;
+    write_new(to, |output| {
+        let read = streaming_aead::decrypt(&key, BufReader::new(source), output).map_err(|why| explain(file, why))?;
+        check_content(id, description, &read)
+    })?;
+    if is_review {
+        session.remember_review(contract, &result)?;
+    }
+    let shown = json!({ "resultId": id, "file": to, "size": description.size, "digest": description.digest });
+    context.show(&shown, || {
+        let done = format!(
+            "decrypted the result to {} and verified that it matches what the clean room submitted",
+            to.display()
+        );
+        if !is_review {
+            return done;
+        }
+        context.complete(&format!(
+            "{done}\nnext: `cgs result approve {contract} {id}`\n  or: `cgs result reject {contract} {id} --reason TEXT`"
+        ))
+    })
+}
+
+/// Opens the answer to a question, whose encrypted content the service has.
+async fn open_answer(args: &OpenArgs, is_review: bool, session: &Session, context: &Context) -> Result {
+    let OpenArgs { contract, to, .. } = args;
+    let result = find(contract, &args.result, session).await?;
+    let id = &result.id;
+    // A rejection deletes the content of an answer.
+    if !result.has_content && result.state != ResultState::Rejected {
+        return Err(argument!(
+            "{id} is a file stored by its clean room. Specify the encrypted file and an output path: ENCRYPTED_FILE \
+             --to FILE"
+        ));
+    }
+    check_state(contract, &result, is_review)?;
+    match to {
+        Some(to) => {
+            refuse_existing(to)?;
+            answer::save(contract, &result, to, session, context).await?;
+            if is_review {
+                session.remember_review(contract, &result)?;
+            }
+            Ok(())
+        }
+        None if is_review => answer::review(contract, &result, session, context).await,
+        None => answer::show(contract, &result, session, context).await,
+    }
+}
+
+fn check_state(contract: &str, result: &CleanRoomResult, is_review: bool) -> Result {
+    let CleanRoomResult {
+        id,
+        state,
+        needs,
+        approvals,
+        ..
+    } = result;
+    match (state, is_review) {
+        (ResultState::Pending, true) | (ResultState::Approved, false) => Ok(()),
+        (ResultState::Pending, false) => Err(usage!(
+            "{id} cannot be opened yet, because it is still pending, with {} of {needs} approvals. If you are a \
+             reviewer, run `cgs result review {contract} {id}`",
+            approvals.len()
+        )),
+        (ResultState::Approved, true) => Err(usage!(
+            "{id} is already approved. Open it with `cgs result open {contract} {id}`"
+        )),
+        _ => Err(usage!("{id} is {state:?}, so its key has been deleted")),
+    }
+}
+
+/// Refuses content that is not what the clean room has announced.
+pub(crate) fn check_content(id: &str, description: &ResultDescription, read: &Plaintext) -> Result {
+    if hex::encode(read.digest) == description.digest && read.size == description.size {
+        return Ok(());
+    }
+    Err(CliError::NotAsExpected(format!(
+        "the file does not match what the clean room submitted as {id}: found {} bytes with SHA-256 {}, but expected \
+         {} bytes with SHA-256 {}. Nothing was written",
+        read.size,
+        hex::encode(read.digest),
+        description.size,
+        description.digest
+    )))
+}
+
+fn explain(file: &Path, why: io::Error) -> CliError {
+    if why.kind() != io::ErrorKind::InvalidData {
+        return CliError::Io(why);
+    }
+    CliError::NotAsExpected(format!(
+        "{} is damaged, incomplete or not the encrypted file for this result. Nothing was written",
+        file.display()
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn content_must_have_the_announced_digest_and_length() {
+        let description: ResultDescription = serde_json::from_value(json!({
+            "name": "a", "digest": hex::encode(crypto::sha256(b"a")), "size": 1, "summary": "",
+        }))
+        .unwrap();
+        assert!(check_content("r", &description, &Plaintext::of(&b"a"[..]).unwrap()).is_ok());
+        let error = check_content("r", &description, &Plaintext::of(&b"b"[..]).unwrap()).unwrap_err();
+        assert!(
+            error
+                .to_string()
+                .contains("does not match what the clean room submitted"),
+            "{error}"
+        );
+    }
+}

@@ -1,0 +1,390 @@
+//! `cgs secret`: stores secrets for clean rooms.
+
+use std::{
+    fmt,
+    io::{self, IsTerminal},
+    path::{Path, PathBuf},
+};
+
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD},
+};
+use client::{ChangeKind, ClientError};
+use crypto::Zeroizing;
+use serde_json::{Value, json};
+
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result, bail},
+    output::one_line,
+    support::{dates::Dates, files, history::note_missing_contract, members::People},
+};
+
+/// Length of the shortest usual key, in bytes.
+const MIN_KEY: usize = 16;
+const LINE_BREAK: &str = "note: the value ends with a newline, which is stored as part of the secret";
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum SecretCommand {
+    Put(PutArgs),
+    /// List a contract's secret IDs, most recently changed first
+    ///
+    /// Clean rooms use these IDs to request secrets.
+    ///
+    ///   cgs secret list trial
+    #[command(verbatim_doc_comment)]
+    List {
+        /// Contract ID
+        contract: String,
+    },
+    /// Delete one of your secrets
+    ///
+    /// The secret is no longer released to any clean room, even under a contract that replaces this one.
+    /// The encrypted value remains in the ledger.
+    ///
+    ///   cgs secret delete trial key
+    #[command(verbatim_doc_comment)]
+    Delete {
+        /// Contract ID
+        contract: String,
+        /// Secret name or ID
+        name: String,
+    },
+}
+
+/// Store a secret for a contract's clean rooms
+///
+/// The secret is released only to clean rooms that meet the contract's attestation policy. The service
+/// never returns it to a member or user, including you, so keep a copy of any key that you will need
+/// again. The host of a node without a TEE (the `virtual` platform) can read the secret. So can a group
+/// of members with enough recovery shares and a copy of the ledger.
+///
+/// The value is read from a file, standard input or a hidden prompt. It is stored exactly as given,
+/// including any trailing newline.
+///
+/// If the secret already exists with a different value, the command stores nothing and exits with
+/// code 5 unless you pass --replace. Storing the same value again is allowed.
+///
+///   cgs secret put trial password                    # prompts for the value
+///   cgs secret put trial key --file key.bin --base64
+///   cgs secret put trial key --file new.bin --base64 --replace
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct PutArgs {
+    /// Contract ID
+    contract: String,
+    /// Secret name, which is prefixed with your member ID to form the secret ID
+    name: String,
+    /// Read the value from this file; use `-` for standard input [default: standard input]
+    #[arg(long, short, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Pass the value on the command line. Use this only for testing, because it is visible in shell history and
+    /// process listings
+    #[arg(long, value_name = "TEXT", conflicts_with = "file")]
+    value: Option<Typed>,
+    /// Encode the value as base64 before storing it; required for binary values
+    #[arg(long)]
+    base64: bool,
+    /// Replace the existing value. Clean rooms will no longer be able to decrypt data that needs the old value
+    #[arg(long)]
+    replace: bool,
+}
+
+impl PutArgs {
+    /// Whether the value is typed at a hidden prompt.
+    fn is_typed(&self) -> bool {
+        self.value.is_none() && self.file.is_none() && io::stdin().is_terminal()
+    }
+}
+
+/// A secret that was passed as an argument. Its `Debug` output omits the value.
+#[derive(Clone)]
+struct Typed(Zeroizing<String>);
+
+impl From<String> for Typed {
+    fn from(value: String) -> Self {
+        Self(Zeroizing::new(value))
+    }
+}
+
+impl fmt::Debug for Typed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Typed")
+    }
+}
+
+pub(crate) async fn run(verb: &SecretCommand, context: &Context) -> Result {
+    context
+        .online(async |session| match verb {
+            SecretCommand::Put(args) => put(args, session, context).await,
+            SecretCommand::List { contract } => list(contract, session, context).await,
+            SecretCommand::Delete { contract, name } => delete(contract, name, session, context).await,
+        })
+        .await
+}
+
+async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
+    let contract = &args.contract;
+    // The service accepts secrets for contracts that do not exist, where no clean room would find them.
+    session.contract(contract).await?;
+    let before = session.secrets(contract).await?;
+    let is_there = session
+        .me()
+        .is_some_and(|me| before.contains(&format!("{me}_{}", args.name)));
+    if is_there && args.is_typed() {
+        let name = one_line(&args.name);
+        let effect = if args.replace {
+            "this value will replace it"
+        } else {
+            "storing a different value requires --replace"
+        };
+        context.note(format!(
+            "note: you already have a secret named {name} in {contract}; {effect}"
+        ));
+    }
+    let value = value(args, context)?;
+    let id = if args.base64 {
+        let service = &session.service;
+        let stored = service.put_encoded_secret(contract, &args.name, &value, args.replace);
+        stored
+            .await
+            .map_err(|why| explain_conflict(contract, &args.name, why))?
+    } else {
+        store(contract, &args.name, &value, args.replace, session).await?
+    };
+    let was_there = before.contains(&id);
+    let is_replaced = was_there && args.replace;
+    if is_replaced && !(is_there && args.is_typed()) {
+        context.note("note: the previous value of this secret was replaced");
+    }
+    let printed = json!({ "secretId": id, "replaced": is_replaced });
+    context.show(&printed, || {
+        let again = if was_there && !is_replaced {
+            "(value unchanged)"
+        } else {
+            ""
+        };
+        context.complete(&format!(
+            "stored in {contract} as the secret {id}{again}\nclean rooms can request it by this ID if they meet the \
+             attestation policy (see `cgs policy show {contract}`)"
+        ))
+    })?;
+    if let Some(note) = agent::note_for_pods(session, contract, &id).await {
+        context.note(format!("note: {}", one_line(&note)));
+    }
+    Ok(())
+}
+
+/// Stores a value and returns the id of the secret. Another value is replaced only if the caller wants that.
+pub(crate) async fn store(
+    contract: &str,
+    name: &str,
+    value: &str,
+    is_replacing: bool,
+    session: &Session,
+) -> Result<String> {
+    let stored = if is_replacing {
+        session.put_secret(contract, name, value).await
+    } else {
+        session.put_new_secret(contract, name, value).await
+    };
+    stored.map_err(|why| explain_conflict(contract, name, why))
+}
+
+fn explain_conflict(contract: &str, name: &str, why: ClientError) -> CliError {
+    match why {
+        ClientError::Refused { code, .. } if code == "SecretExists" => CliError::Conflict(format!(
+            "nothing was stored, because your secret {} already exists in {contract} with a different value. Use \
+             --replace to overwrite it, or choose another name to keep both. If you overwrite it, clean rooms will \
+             no longer be able to decrypt data that needs the old value",
+            one_line(name)
+        )),
+        why => why.into(),
+    }
+}
+
+async fn delete(contract: &str, name: &str, session: &Session, context: &Context) -> Result {
+    // An id begins with that of the owner.
+    let own = session.me().and_then(|me| name.strip_prefix(me)?.strip_prefix('_'));
+    let id = session.delete_secret(contract, own.unwrap_or(name)).await?;
+    context.show(&json!({ "secretId": id, "deleted": true }), || {
+        format!("deleted the secret {id} from {contract}; it will no longer be released to clean rooms")
+    })
+}
+
+async fn list(contract: &str, session: &Session, context: &Context) -> Result {
+    let mut ids = session.secrets(contract).await?;
+    if ids.is_empty() {
+        note_missing_contract(contract, session, context).await?;
+    }
+    let dates = Dates::of(session, ChangeKind::Secrets(contract.to_owned())).await?;
+    dates.sort(&mut ids, |id| id);
+    let people = People::new(session.members().await?);
+    let value: Vec<Value> = ids
+        .iter()
+        .map(|id| dates.with_change(&json!({ "secretId": id }), id))
+        .collect();
+    context.show(&value, || match ids.as_slice() {
+        [] => context.complete(&format!(
+            "{contract} has no secrets. To store one, run: cgs secret put {contract} NAME --file FILE"
+        )),
+        ids => dates.ids("SECRET", ids, people.names()),
+    })
+}
+
+fn value(args: &PutArgs, context: &Context) -> Result<Zeroizing<String>> {
+    let bytes = match (&args.value, &args.file) {
+        (Some(value), _) => {
+            context.note(
+                "warning: the value is now in your shell history and may have been visible in process listings. Use \
+                 --file or standard input instead",
+            );
+            Zeroizing::new(value.0.as_bytes().to_vec())
+        }
+        (None, Some(file)) => Zeroizing::new(files::bytes(file)?),
+        (None, None) if args.is_typed() => typed(&args.name)?,
+        (None, None) => Zeroizing::new(files::bytes(Path::new("-"))?),
+    };
+    if bytes.is_empty() {
+        bail!("nothing was stored, because the value is empty");
+    }
+    if let Some(warning) = encoded_twice(&bytes, args.base64) {
+        context.note(warning);
+    }
+    if args.base64 {
+        let is_one_line = std::str::from_utf8(&bytes).is_ok_and(|text| text.lines().count() == 1);
+        if is_one_line && bytes.ends_with(b"\n") {
+            context.note(LINE_BREAK);
+        }
+        return Ok(Zeroizing::new(STANDARD.encode(&bytes)));
+    }
+    let text = std::str::from_utf8(&bytes).map_err(|_| CliError::usage(not_text(&bytes)))?;
+    if text.starts_with('\u{feff}') {
+        context.note(
+            "warning: the value starts with a byte order mark, which is stored as part of the secret. Some editors \
+             add one automatically. If this is not intended, save the file as UTF-8 without a byte order mark and \
+             store the secret again",
+        );
+    }
+    // Readers of key files do not mind.
+    if text.ends_with('\n') && !crypto::age::is_key_file(text) {
+        context.note(LINE_BREAK);
+    }
+    Ok(Zeroizing::new(text.to_owned()))
+}
+
+/// Explains what clean rooms will get if a value looks encoded twice: by the caller, and again by the caller or by `--base64`.
+fn encoded_twice(value: &[u8], is_encoded_here: bool) -> Option<String> {
+    let (form, content) = decoded(value)?;
+    if is_encoded_here {
+        return Some(format!(
+            "warning: the value is already encoded ({form} of {} bytes), and --base64 encodes it again. A clean room \
+             that decodes it will get {} characters instead of the {0} bytes. If it needs the bytes, store the value \
+             again with --replace and without --base64",
+            content.len(),
+            value.len()
+        ));
+    }
+    let (inner, content) = decoded(&content)?;
+    Some(format!(
+        "warning: the value appears to be encoded twice ({form} of {inner} of {} bytes). If the clean room decodes \
+         it only once, encode it once and store it again with --replace",
+        content.len()
+    ))
+}
+
+/// Decodes a value that looks like the text form of a key or of other binary data, and names the encoding.
+fn decoded(value: &[u8]) -> Option<(&'static str, Zeroizing<Vec<u8>>)> {
+    let text = std::str::from_utf8(value).ok()?.trim_end();
+    let mut lines = text.lines().rev().skip(1);
+    // Tools break base64 after 64 or 76 characters.
+    if !lines.all(|line| matches!(line.len(), 64 | 76)) {
+        return None;
+    }
+    let text = Zeroizing::new(text.replace(['\r', '\n'], ""));
+    if text.len() >= 2 * MIN_KEY && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Some(("hexadecimal digits", Zeroizing::new(hex::decode(&*text).ok()?)));
+    }
+    let plain = text.trim_end_matches('=');
+    let is_url = plain.contains(['-', '_']);
+    let (form, engine) = if is_url {
+        ("base64url", URL_SAFE_NO_PAD)
+    } else {
+        ("base64", STANDARD_NO_PAD)
+    };
+    let bytes = Zeroizing::new(engine.decode(plain).ok()?);
+    // Some passwords can be decoded as well. They are short, seldom have both cases, and seldom the length of a key.
+    let has_both_cases =
+        plain.contains(|c: char| c.is_ascii_uppercase()) && plain.contains(|c: char| c.is_ascii_lowercase());
+    let is_padded = plain.len() < text.len() && text.len().is_multiple_of(4);
+    let is_likely = is_padded || plain.len() >= 60 || bytes.len().is_multiple_of(8);
+    (bytes.len() >= MIN_KEY && has_both_cases && is_likely).then_some((form, bytes))
+}
+
+/// Explains why a value is not accepted as text.
+fn not_text(bytes: &[u8]) -> &'static str {
+    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
+        return "the value is UTF-16 text. Save the file as UTF-8 without a byte order mark, or pass --base64 if it is \
+             binary";
+    }
+    "the value is not valid UTF-8 text. Pass --base64 to store binary data"
+}
+
+/// Reads the value from a hidden prompt.
+fn typed(name: &str) -> Result<Zeroizing<Vec<u8>>> {
+    let value = Zeroizing::new(rpassword::prompt_password(format!(
+        "Value for {name} (input is hidden): "
+    ))?);
+    Ok(Zeroizing::new(value.as_bytes().to_vec()))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::args::Cli;
+
+    #[test]
+    fn values_that_are_encoded_twice_are_noticed() {
+        let key: Vec<u8> = (0..32).map(|at| 255 - at * 3).collect();
+        let url = URL_SAFE_NO_PAD.encode(&key);
+        let long = STANDARD.encode([&key[..30]; 5].concat());
+        let wrapped = format!("{}\n{}\n{}\n", &long[..76], &long[76..152], &long[152..]);
+        for (text, form) in [
+            (STANDARD.encode(&key), "(base64 of 32 bytes)"),
+            (format!("{}\n", STANDARD.encode(&key)), "instead of the 32 bytes"),
+            (STANDARD.encode(&key[..16]), "(base64 of 16 bytes)"),
+            (url.clone(), "(base64url of 32 bytes)"),
+            (hex::encode(&key) + "\n", "(hexadecimal digits of 32 bytes)"),
+            (hex::encode_upper(&key[..16]), "(hexadecimal digits of 16 bytes)"),
+            (wrapped, "(base64 of 150 bytes)"),
+        ] {
+            let said = encoded_twice(text.as_bytes(), true).unwrap_or_default();
+            assert!(said.contains(form) && !said.contains(&text), "{text}: {said}");
+            // Encoded once, which is what an application may want.
+            assert_eq!(encoded_twice(text.as_bytes(), false), None, "{text}");
+            let twice = encoded_twice(STANDARD.encode(&text).as_bytes(), false).unwrap_or_default();
+            assert!(twice.contains("appears to be encoded twice"), "{text}: {twice}");
+        }
+        for plain in [
+            "hunter2",
+            "CorrectHorseBatteryStaple24",
+            "correct horse battery staple",
+            "a\nb\n",
+            "",
+            "{\"a\": 1}",
+        ] {
+            assert_eq!(encoded_twice(plain.as_bytes(), true), None, "{plain}");
+        }
+        assert_eq!(encoded_twice(&key, true), None);
+    }
+
+    #[test]
+    fn secret_arguments_are_not_in_the_debug_output() {
+        let cli = Cli::try_parse_from(["cgs", "secret", "put", "trial", "key", "--value", "hunter2"]).unwrap();
+        assert!(!format!("{cli:?}").contains("hunter2"));
+    }
+}

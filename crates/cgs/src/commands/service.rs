@@ -1,0 +1,250 @@
+//! `cgs service`: the state and the settings of the service.
+
+mod recover;
+mod rehearse;
+pub(crate) mod set;
+pub(crate) mod verify;
+
+use client::{Action, Ballot, Body, ClientError, assessment::expiry};
+use crypto::Certificate;
+use serde_json::{Value, json};
+
+use crate::{
+    commands::member::activate,
+    context::{Context, Session},
+    error::Result,
+    output::{Table, date},
+    support::{
+        members::People,
+        restart,
+        voting::{self, Outcome, Proposing},
+    },
+};
+
+const OPEN: &str = "transition_service_to_open";
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ServiceCommand {
+    /// Show the service's status, certificates and version
+    ///
+    ///   cgs service info
+    #[command(verbatim_doc_comment)]
+    Info,
+    Verify(verify::ServiceVerifyArgs),
+    /// Propose opening the service, or vote for an existing proposal to open it
+    ///
+    ///   cgs service open
+    #[command(verbatim_doc_comment)]
+    Open,
+    /// Sign an acknowledgement of the service state that you last verified
+    ///
+    /// Use this command to confirm a recovered service, or run it regularly to sign a checkpoint.
+    /// Transactions that precede a checkpoint cannot be rewritten without invalidating your signature. Run
+    /// `cgs service verify` first. `cgs member activate` signs the same acknowledgement.
+    ///
+    ///   cgs service acknowledge
+    #[command(verbatim_doc_comment)]
+    Acknowledge,
+    Recover(recover::ServiceRecoverArgs),
+    Rehearse(rehearse::ServiceRehearseArgs),
+    #[command(subcommand)]
+    Set(set::Setting),
+    /// Propose rotating the secret that encrypts future private writes, and issuing new recovery shares
+    ///
+    ///   cgs service rekey --vote
+    #[command(verbatim_doc_comment)]
+    Rekey(Proposing),
+    /// Propose issuing new recovery shares and invalidating the old ones
+    ///
+    ///   cgs service refresh-shares --vote
+    #[command(verbatim_doc_comment)]
+    RefreshShares(Proposing),
+    /// Print the CA certificate that pods use to authenticate the service
+    ///
+    /// Include this certificate in a pod's init data. Unlike the service certificate, it is valid for 20
+    /// years and does not change after a renewal or recovery. The service creates it the first time a
+    /// member requests it.
+    ///
+    ///   cgs service pod-authority > pods.pem
+    #[command(verbatim_doc_comment)]
+    PodAuthority,
+}
+
+pub(crate) async fn run(verb: &ServiceCommand, context: &Context) -> Result {
+    match verb {
+        ServiceCommand::Info => context.online(async |session| info(session, context).await).await,
+        ServiceCommand::Verify(args) => {
+            context
+                .online(async |session| verify::run(args, session, context).await)
+                .await
+        }
+        ServiceCommand::Open => context.online(async |session| open(session, context).await).await,
+        ServiceCommand::Acknowledge => activate::run(&activate::MemberActivateArgs::default(), context).await,
+        ServiceCommand::Recover(args) => recover::run(args, context).await,
+        ServiceCommand::Rehearse(args) => rehearse::run(args, context).await,
+        ServiceCommand::Set(setting) => set::run(setting, context).await,
+        ServiceCommand::PodAuthority => {
+            context
+                .online(async |session| pod_authority(session, context).await)
+                .await
+        }
+        ServiceCommand::Rekey(proposing) => trigger("trigger_ledger_rekey", *proposing, context).await,
+        ServiceCommand::RefreshShares(proposing) => {
+            trigger("trigger_recovery_shares_refresh", *proposing, context).await
+        }
+    }
+}
+
+/// Proposes an action without arguments.
+async fn trigger(name: &str, proposing: Proposing, context: &Context) -> Result {
+    voting::propose_action(
+        context,
+        Action {
+            name: name.into(),
+            args: None,
+        },
+        proposing,
+    )
+    .await
+}
+
+/// Prints the certificate of the authority that pods trust, which is made for the first member who asks.
+async fn pod_authority(session: &Session, context: &Context) -> Result {
+    const PATH: &str = "/app/pods/authority";
+    let connection = session.connection();
+    let found = match connection.get(PATH).await {
+        Err(ClientError::Refused { code, .. }) if code == "PodAuthorityMissing" => {
+            connection.post(PATH, Body::Empty).await?
+        }
+        found => found?,
+    };
+    let authority: Value = found.json("the certificate authority for pods")?;
+    let certificate = authority.get("certificate").and_then(Value::as_str);
+    let missing = || "the service did not return a certificate".to_owned();
+    context.output.show_file(&authority, certificate.ok_or_else(missing))
+}
+
+async fn info(session: &Session, context: &Context) -> Result {
+    let service = &session.service;
+    let info = service.service_info().await?;
+    let node = service.node_state().await?;
+    let application = service.application().await?;
+    let quote = service.quote().await?;
+    let committed = service.commit().await?;
+    let people = People::new(service.members().await?);
+    let resumed = service.resume_status().await?;
+    let certificate = Certificate::from_pem(&info.certificate)?;
+    let warnings = warnings(&certificate, service.connection().peer().as_ref());
+    let resume = node.resume.as_ref().map_or("unknown", |resume| resume.mode.as_str());
+    let value = json!({
+        "url": service.connection().url(),
+        "service": info,
+        "node": node,
+        "application": application,
+        "platform": quote.format,
+        "committed": committed.to_string(),
+        "lastResume": resumed,
+        "serviceCertificateEnds": date(certificate.not_after()),
+        "nodeCertificateEnds": service.connection().peer().map(|peer| date(peer.not_after())),
+        "warnings": warnings,
+    });
+    context.show(&value, || {
+        let mut table = Table::pairs();
+        table.pair("service", service.connection().url());
+        table.pair("status", &info.status);
+        table.pair(
+            "certificate",
+            format!("{}, valid until {}", certificate.id(), date(certificate.not_after())),
+        );
+        if let Some(peer) = service.connection().peer() {
+            table.pair(
+                "node",
+                format!(
+                    "{} ({}), certificate valid until {}",
+                    node.node_id,
+                    node.state,
+                    date(peer.not_after())
+                ),
+            );
+        }
+        table.pair("platform", format!("{}, resume: {resume}", quote.format));
+        if let Some(awaited) = resumed.as_ref().and_then(|resumed| restart::awaited(resumed, &people)) {
+            table.pair("restart", awaited);
+        }
+        table.pair(
+            "application",
+            format!(
+                "{} {}, build {}",
+                application.name, application.version, application.build
+            ),
+        );
+        table.pair("committed", committed);
+        let active = people.iter().filter(|member| member.is_active()).count();
+        table.pair("members", format!("{active} of {} active", people.iter().count()));
+        let recoveries = match info.recovery_count {
+            0 => String::new(),
+            1 => ", recovered once".to_owned(),
+            count => format!(", recovered {count} times"),
+        };
+        table.pair(
+            "recovery",
+            format!(
+                "{} needed{recoveries}",
+                crate::commands::ledger::counted(info.configuration.recovery_threshold, "share")
+            ),
+        );
+        table.to_string()
+    })?;
+    for warning in &warnings {
+        context.remark(&format!("warning: {warning}"));
+    }
+    Ok(())
+}
+
+/// Certificates that expire soon, with the command that renews them (D38).
+fn warnings(service: &Certificate, node: Option<&Certificate>) -> Vec<String> {
+    let now = client::now();
+    let renew = |kind: &str, command: &str| {
+        format!("the {kind} certificate {{}}. To propose renewing it, run `cgs service set {command}`")
+    };
+    let warn = |certificate: &Certificate, text: String| expiry(certificate, now).map(|ends| text.replace("{}", &ends));
+    let service = warn(service, renew("service", "certificate-validity"));
+    let node = node.and_then(|node| warn(node, renew("node", "node-certificate-validity")));
+    service.into_iter().chain(node).collect()
+}
+
+async fn open(session: &Session, context: &Context) -> Result {
+    let network = session.network().await?;
+    if network.service_status == "Open" {
+        return context.show(&json!({ "status": "Open" }), || "the service is already open".into());
+    }
+    let action = opening_action(session).await?;
+    let is_same = |open: &[Action]| open == std::slice::from_ref(&action);
+    let open = voting::find_open(session, is_same).await?;
+    let proposal = match open {
+        Some(proposal) => proposal,
+        None => session.propose(&[action]).await?,
+    };
+    let after = if proposal.is_open() {
+        session.vote(&proposal.id, &Ballot::Accept).await?
+    } else {
+        proposal
+    };
+    Outcome::of(session, after).await?.print(context)
+}
+
+/// The action that opens the service with its certificate, which must be for the pinned key.
+async fn opening_action(session: &Session) -> Result<Action> {
+    let pinned = session.connection().service();
+    let shown = Certificate::from_pem(&session.service_info().await?.certificate)?;
+    let certificate = if shown.spki_der() == pinned.spki_der() {
+        &shown
+    } else {
+        pinned
+    };
+    Ok(Action::new(
+        OPEN,
+        json!({ "next_service_identity": certificate.to_pem() }),
+    ))
+}

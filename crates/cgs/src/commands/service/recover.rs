@@ -1,0 +1,444 @@
+//! `cgs service recover`: leads an operator from a copy of the ledger to the open service.
+
+pub(super) mod remains;
+
+use std::{
+    fs,
+    net::{TcpStream, ToSocketAddrs},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use crypto::shell_path;
+use ledger::files;
+use node::config::{Config, Ledger};
+use serde_json::{Value, json};
+
+use crate::{
+    commands::node::init,
+    context::Context,
+    error::{CliError, Exit, Result, bail, usage},
+    output::Table,
+    support::{self, key_files, new_file::make_directory, recovery::Recovery},
+};
+use remains::Remains;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+const CONFIGURATION: &str = "node.json";
+
+/// The files with which a node on the platform `virtual` opens its keys.
+const KEYS: [&str; 2] = ["identity.sealed", "sealing.key"];
+
+/// The certificate of the service before its recovery, beside the configuration.
+const EARLIER_CERTIFICATE: &str = "previous_service_cert.pem";
+
+/// Validity of the new service certificate, as for a new service.
+const CERTIFICATE_DAYS: u32 = 365;
+
+/// Recover a service after its machines are lost or a node in a TEE reboots
+///
+/// You can run this command again at any point. It detects how far the recovery has progressed and
+/// tells you the next step.
+///
+/// First, run it on the new node's machine. Pass a ledger backup, or a copy of the old disk's ledger,
+/// with --from. The command verifies the ledger, shows the last recoverable transaction, and writes the
+/// node configuration. If a node in a TEE has rebooted, its ledger is already in DIR. If most nodes are
+/// lost, stop a surviving node and pass its directory with --from, so that the recovery includes
+/// everything in that node's log.
+///
+/// The generated configuration is valid for one recovery only, so rebooting the node does not trigger a
+/// second recovery. The recovery cannot start while any other node of the service still responds.
+///
+/// Once the node is running, run the command again with the profile of an operator or another member.
+/// It proposes opening the service under its new identity, and shows which members still need to run
+/// `cgs member recover`.
+///
+///   cgs service recover my-service --from /backups/cgs --address 10.0.0.6:8080
+///   cgs service recover --url https://10.0.0.6:8080
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ServiceRecoverArgs {
+    /// The service directory on this machine
+    #[arg(value_name = "DIR")]
+    dir: Option<PathBuf>,
+    /// A ledger backup, or the directory of a stopped node
+    #[arg(long, value_name = "DIR", requires = "dir")]
+    from: Option<PathBuf>,
+    /// The address for the new node to listen on, as HOST:PORT [default: 127.0.0.1:8080]
+    #[arg(long, requires = "dir", value_parser = crate::commands::node::init::address)]
+    address: Option<String>,
+    /// Fail unless the latest service certificate in the ledger matches this PEM file
+    #[arg(long, value_name = "PEM", requires = "dir")]
+    service_cert: Option<PathBuf>,
+    /// The service's new URL, which is saved to your profile
+    #[arg(long, conflicts_with = "dir")]
+    url: Option<String>,
+    /// Exit with code 6 instead of waiting for the service to open
+    #[arg(long)]
+    no_wait: bool,
+}
+
+pub(super) async fn run(args: &ServiceRecoverArgs, context: &Context) -> Result {
+    let Some(directory) = &args.dir else {
+        return open(args, args.url.as_deref(), context).await;
+    };
+    let prepared = match Prepared::find(directory)? {
+        Some(found) if found.is_running() => return with_node(args, &found, context).await,
+        found => found,
+    };
+    prepare(args, directory, prepared, context)
+}
+
+/// Continues with the node of this machine.
+async fn with_node(args: &ServiceRecoverArgs, found: &Prepared, context: &Context) -> Result {
+    let url = format!("https://{}", found.published);
+    if context.profile().is_ok() {
+        return open(args, Some(&url), context).await;
+    }
+    let value = json!({ "url": url, "next": "open" });
+    context.show(&value, || {
+        format!(
+            "the node is running\nnext, on the machine with your profile: cgs service recover --url {url}\nthen each \
+             member runs: cgs member recover --url {url}"
+        )
+    })
+}
+
+/// Proposes to open the recovered service, and follows it until it is open.
+async fn open(args: &ServiceRecoverArgs, url: Option<&str>, context: &Context) -> Result {
+    let recovery = Recovery::connect(context, url).await?;
+    let mut state = recovery.state().await?;
+    if !state.is_open() {
+        recovery.check_pin().await?;
+        if state.status == "Recovering" {
+            recovery.support(&state).await?;
+            state = recovery.state().await?;
+        }
+    }
+    recovery.accept_loss(&state).await?;
+    if !state.is_open() && !args.no_wait {
+        state = recovery
+            .follow(crate::support::recovery::RecoveryState::is_open)
+            .await?;
+    }
+    context.show(&state.value(), || {
+        let next = if state.is_open() {
+            format!("\nnext: {}", context.command("service info"))
+        } else {
+            String::new()
+        };
+        state.text(context) + &next
+    })?;
+    if state.is_open() {
+        Ok(())
+    } else {
+        Err(CliError::Verdict(Exit::NotYet))
+    }
+}
+
+impl Prepared {
+    /// Whether something listens at the address of the node.
+    fn is_running(&self) -> bool {
+        let connects = |address: &str| {
+            let mut resolved = address.to_socket_addrs().into_iter().flatten();
+            resolved.any(|address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok())
+        };
+        connects(&self.bind)
+    }
+}
+
+/// Joins a path of a configuration with the directory in which its node runs.
+fn below(directory: &Path, path: &Path) -> PathBuf {
+    directory.join(path)
+}
+
+// The node that recovers the service: its ledger and its configuration.
+
+/// A node with a configuration.
+struct Prepared {
+    /// The configuration as it is written.
+    text: Value,
+    ledger: PathBuf,
+    snapshots: PathBuf,
+    state: PathBuf,
+    /// Whether the node has its keys, and goes on with others: a start recovers nothing then.
+    returns: bool,
+    bind: String,
+    published: String,
+}
+
+impl Prepared {
+    /// Reads the configuration in the directory of a service; `None` if there is none.
+    fn find(directory: &Path) -> Result<Option<Self>> {
+        let file = directory.join(CONFIGURATION);
+        if !file.exists() {
+            return Ok(None);
+        }
+        let text = support::files::json(&file)?;
+        let wrong = |why: node::config::ConfigError| usage!("{}: {why}", file.display());
+        let config = Config::parse(&text.to_string()).map_err(wrong)?;
+        let interface = config.network.rpc_interfaces.first();
+        let address = interface.map(|interface| interface.address.clone());
+        let (bind, published) = address
+            .map(|address| (address.bind, address.published))
+            .unwrap_or_default();
+        let ledger = below(directory, &config.ledger.directory);
+        let snapshots = below(directory, &config.snapshots.directory);
+        let state = below(directory, &config.state_directory);
+        let in_place = Config {
+            ledger: Ledger {
+                directory: ledger.clone(),
+                ..config.ledger.clone()
+            },
+            state_directory: state.clone(),
+            ..config
+        };
+        let returns = node::returns_to_others(&in_place);
+        Ok(Some(Self {
+            text,
+            ledger,
+            snapshots,
+            state,
+            returns,
+            bind,
+            published,
+        }))
+    }
+
+    /// Begins with the configuration of a new node.
+    fn new(directory: &Path, address: &str) -> Self {
+        let mut text = init::configuration(address);
+        if let Some(command) = text.get_mut("command").and_then(Value::as_object_mut) {
+            command.remove("start");
+        }
+        Self {
+            text,
+            ledger: directory.join("ledger"),
+            snapshots: directory.join("snapshots"),
+            state: directory.join("ledger.state"),
+            returns: false,
+            bind: address.to_owned(),
+            published: address.to_owned(),
+        }
+    }
+
+    /// Has the node recover its service.
+    fn recover(&mut self) {
+        let section = json!({
+            "previous_service_identity_file": EARLIER_CERTIFICATE,
+            "initial_service_certificate_validity_days": CERTIFICATE_DAYS,
+        });
+        if let Some(command) = self.text.get_mut("command").and_then(Value::as_object_mut) {
+            command.insert("type".into(), "Recover".into());
+            command.insert("recover".into(), section);
+        }
+    }
+}
+
+fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<Prepared>, context: &Context) -> Result {
+    let is_new = found.is_none();
+    let mut prepared = match (found, &args.address) {
+        (Some(found), Some(address)) if ![&found.bind, &found.published].contains(&address) => {
+            let file = directory.join(CONFIGURATION);
+            bail!(
+                "{} already sets the address to {}. Edit that file instead of passing --address",
+                file.display(),
+                found.published
+            );
+        }
+        (Some(found), _) => found,
+        (None, address) => Prepared::new(directory, address.as_deref().unwrap_or("127.0.0.1:8080")),
+    };
+    if prepared.returns {
+        let word = shell_path(directory);
+        bail!(
+            "nothing was changed, because this node still has its keys and will rejoin its service once a majority \
+             of the nodes are running. Start it with `cd {word} && cgs node --config {CONFIGURATION}`. If most of \
+             the nodes have lost their disks, recover the service in a new directory with `cgs service recover \
+             NEW_DIRECTORY --from {word}`"
+        );
+    }
+    let expected = args.service_cert.as_deref().map(key_files::of_service).transpose()?;
+    let expected = args.service_cert.as_deref().zip(expected.as_ref());
+    // A copy of another service, or a damaged one, is refused where it is.
+    let remains = match Source::find(args, &prepared, context)? {
+        Some(source) => {
+            let remains = Remains::read(&source.ledger, &source.snapshots, source.log.as_deref(), expected)?;
+            source.copy_to(&prepared)?;
+            remains
+        }
+        None => Remains::read(&prepared.ledger, &prepared.snapshots, None, expected)?,
+    };
+    prepared.recover();
+    support::files::save(&directory.join(EARLIER_CERTIFICATE), &remains.service.to_pem())?;
+    let file = directory.join(CONFIGURATION);
+    support::files::write(&file, &prepared.text)?;
+    let url = format!("https://{}", prepared.published);
+    let value = json!({ "directory": directory, "remains": remains.value(), "url": url, "next": "start" });
+    context.show(&value, || {
+        let mut table = Table::pairs();
+        remains.describe(&mut table);
+        let what = if is_new {
+            "(created)"
+        } else {
+            "(configured for recovery)"
+        };
+        table.pair("node", format!("{} {what}", file.display()));
+        format!(
+            "{table}\nnext, on this machine: cd {} && cgs node --config {CONFIGURATION}\nthen, on the machine with \
+             your profile: cgs service recover --url {url}\n",
+            shell_path(directory)
+        )
+    })?;
+    if expected.is_none() {
+        context.note(
+            "warning: the service identity was not checked. Compare the ID above with a certificate that you trust, \
+             or pass --service-cert. Each member's client will check that no transactions it has seen are missing",
+        );
+    }
+    Ok(())
+}
+
+/// Files from which a node takes its ledger.
+pub(super) struct Source {
+    pub(super) ledger: PathBuf,
+    /// The directory beside the ledger that may have snapshots.
+    pub(super) snapshots: PathBuf,
+    /// The raft log of a stopped node. It may have answered transactions that are in no ledger file yet.
+    pub(super) log: Option<PathBuf>,
+    /// The lock of the stopped node, held until the copy is complete.
+    _lock: Option<fs::File>,
+}
+
+impl Source {
+    /// Finds the files that --from names; `None` if the node has a ledger.
+    fn find(args: &ServiceRecoverArgs, prepared: &Prepared, context: &Context) -> Result<Option<Self>> {
+        let has_ledger = files::check_ledger(&prepared.ledger).is_ok();
+        let Some(from) = &args.from else {
+            return if has_ledger {
+                Ok(None)
+            } else {
+                Err(usage!(
+                    "no ledger found in {}. Use --from to pass a copy, such as one created by `cgs ledger backup`. \
+                     Any member may have a backup",
+                    prepared.ledger.display()
+                ))
+            };
+        };
+        if has_ledger {
+            context.note(format!(
+                "note: using the existing ledger in {} instead of {}. To recover from --from, move the existing \
+                 ledger elsewhere",
+                prepared.ledger.display(),
+                from.display()
+            ));
+            return Ok(None);
+        }
+        Self::at(from, context).map(Some)
+    }
+
+    /// Finds the files in a copy of a ledger, or in the directory of a stopped node.
+    pub(super) fn at(from: &Path, context: &Context) -> Result<Self> {
+        if let Some(node) = Prepared::find(from)? {
+            return Self::of_node(node, context);
+        }
+        let below = from.join("ledger");
+        let ledger = if files::check_ledger(&below).is_ok() {
+            below
+        } else {
+            from.to_path_buf()
+        };
+        files::check_ledger(&ledger)?;
+        Ok(Self {
+            snapshots: ledger.with_file_name("snapshots"),
+            ledger,
+            log: None,
+            _lock: None,
+        })
+    }
+
+    /// Takes the files of a stopped node, which is left as it is.
+    fn of_node(node: Prepared, context: &Context) -> Result<Self> {
+        let lock = fs::OpenOptions::new().write(true).open(node.state.join("lock")).ok();
+        if lock
+            .as_ref()
+            .is_some_and(|file| matches!(file.try_lock(), Err(fs::TryLockError::WouldBlock)))
+        {
+            bail!("{} is in use. Stop that node first", node.state.display());
+        }
+        files::check_ledger(&node.ledger)?;
+        if !node.returns && KEYS.iter().all(|file| node.state.join(file).exists()) {
+            context.note(format!(
+                "note: {} still contains the service keys. If that node can start, no recovery or vote is needed",
+                node.state.display()
+            ));
+        }
+        Ok(Self {
+            ledger: node.ledger,
+            snapshots: node.snapshots,
+            log: Some(node.state.join("log")).filter(|log| log.exists()),
+            _lock: lock,
+        })
+    }
+
+    /// Copies the files to the directories of a node, or none: a repeated command would take a part for the whole.
+    fn copy_to(&self, node: &Prepared) -> Result {
+        let mut made = Vec::new();
+        let copied = self.copy_parts(node, &mut made);
+        if copied.is_err() {
+            for directory in &made {
+                // The first error says more.
+                let _ = fs::remove_dir_all(directory);
+            }
+        }
+        copied
+    }
+
+    /// Copies the ledger last, since a node that has one needs nothing more. Adds the new directories to `made`.
+    fn copy_parts(&self, node: &Prepared, made: &mut Vec<PathBuf>) -> Result {
+        if let Some(log) = &self.log {
+            make_directory(&node.state)?;
+            let private = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+            fs::set_permissions(&node.state, private).map_err(CliError::file(&node.state))?;
+            let to = node.state.join("log");
+            copy(log, &to, |name| name.starts_with("segment-"))?;
+            made.push(to);
+        }
+        let is_snapshot = |name: &str| name.starts_with("snapshot_") && name.ends_with(".committed");
+        for directory in [&self.ledger, &self.snapshots] {
+            let has_some = directory.exists() && files::names(directory)?.iter().any(|name| is_snapshot(name));
+            if has_some && !node.snapshots.exists() {
+                copy(directory, &node.snapshots, is_snapshot)?;
+                made.push(node.snapshots.clone());
+            }
+        }
+        copy(&self.ledger, &node.ledger, |name| name.starts_with("ledger_"))
+    }
+}
+
+/// Copies files to a new directory, which appears only when it is complete.
+fn copy(from: &Path, to: &Path, is_wanted: impl Fn(&str) -> bool) -> Result {
+    if to.exists() && fs::read_dir(to).map_err(CliError::file(to))?.next().is_some() {
+        bail!("{} is not empty. Move its files elsewhere", to.display());
+    }
+    let parent = to.parent().unwrap_or(Path::new("."));
+    make_directory(parent)?;
+    let partial = tempfile::Builder::new()
+        .prefix(".copy")
+        .tempdir_in(parent)
+        .map_err(CliError::file(parent))?;
+    for name in files::names(from)?.iter().filter(|name| is_wanted(name)) {
+        let target = partial.path().join(name);
+        fs::copy(from.join(name), &target).map_err(CliError::file(&target))?;
+        fs::File::open(&target)
+            .and_then(|file| file.sync_all())
+            .map_err(CliError::file(&target))?;
+    }
+    // An empty directory may be in the way.
+    let _ = fs::remove_dir(to);
+    let partial = partial.keep();
+    fs::rename(&partial, to).map_err(CliError::file(to))?;
+    let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
+    fs::set_permissions(to, open).map_err(CliError::file(to))
+}

@@ -1,0 +1,327 @@
+use std::path::PathBuf;
+
+use client::{
+    Invitation,
+    assessment::{Assessment, Expectations, Finding, Level, Power, Verdict, assess},
+};
+use serde_json::json;
+
+use crate::{
+    commands::ledger::counted,
+    context::{Context, Session},
+    error::{CliError, Exit, Result},
+    output::{Table, short},
+    support::members::name_in_column,
+};
+
+/// File in the profile that stores the assessed state.
+pub(crate) const JUDGED: &str = "judged.json";
+/// The evidence format of nodes without hardware protection.
+const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
+
+/// Verify a service before you trust it
+///
+/// This command shows the software that the service runs and its attestation evidence, any differences
+/// from the default constitution, the members, and who can do what without a vote. With --invitation,
+/// it also compares the service with your invitation. Use --verbose to see every check that passed.
+///
+/// The verified state is saved to your profile, and `cgs member activate` acknowledges exactly that
+/// state.
+///
+/// If the node has no utility VM (UVM) endorsement from Microsoft, the command prints a warning, which
+/// does not affect the exit code. Without the endorsement, the launch measurement proves that the node
+/// runs cgs only if the expected measurement was computed from an image that includes cgs in its
+/// measured contents.
+///
+///   cgs service verify --invitation ada-invitation.json
+///   cgs service verify --expect-build 5d41402a...
+///   cgs service verify --accept virtual-platform     # for testing without a TEE
+///
+/// Exit codes:
+///    0  The service was verified
+///   12  No evidence proves which software is running, as is always the case without a TEE
+///   13  The service does not match the expected values
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct ServiceVerifyArgs {
+    /// Compare the service with an invitation file created by `cgs member invite`
+    #[arg(long, value_name = "FILE")]
+    invitation: Option<PathBuf>,
+    /// Require the service's executable to have this SHA-256 digest (64 hex digits)
+    #[arg(long, value_name = "DIGEST", value_parser = digest)]
+    expect_build: Option<String>,
+    /// Exit with code 0 despite this finding (can be repeated)
+    #[arg(long, value_enum, value_name = "FINDING")]
+    accept: Vec<Accepted>,
+}
+
+/// Findings that can be accepted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Accepted {
+    /// The node runs without a TEE, so its host can read and modify everything
+    VirtualPlatform,
+}
+
+fn digest(text: &str) -> Result<String, String> {
+    let hex = text.strip_prefix("sha256:").unwrap_or(text).to_ascii_lowercase();
+    if crypto::is_sha256(&hex) {
+        Ok(hex)
+    } else {
+        Err("a SHA-256 digest must be 64 hex digits".into())
+    }
+}
+
+pub(super) async fn run(args: &ServiceVerifyArgs, session: &Session, context: &Context) -> Result {
+    let invitation = args.invitation.as_deref().map(Invitation::read).transpose()?;
+    let expectations = Expectations {
+        constitution: sandbox::DEFAULT_CONSTITUTION,
+        invitation: invitation.as_ref(),
+        build: args.expect_build.as_deref(),
+    };
+    let assessment = assess(session, expectations).await?;
+    print(&assessment, is_accepted(&assessment, &args.accept), context)?;
+    match assessment.verdict() {
+        Verdict::NotAsExpected => {
+            // Discards an earlier assessment, which could otherwise still be acknowledged.
+            context.profiles()?.forget(&session.profile, JUDGED)?;
+            Err(CliError::Verdict(Exit::NotAsExpected))
+        }
+        verdict => {
+            context
+                .profiles()?
+                .remember(&session.profile, JUDGED, &assessment.judged)?;
+            if verdict == Verdict::Verified || is_accepted(&assessment, &args.accept) {
+                Ok(())
+            } else {
+                Err(CliError::Verdict(Exit::NotVerifiable))
+            }
+        }
+    }
+}
+
+/// Whether everything that could not be verified is accepted.
+fn is_accepted(assessment: &Assessment, accepted: &[Accepted]) -> bool {
+    let mut unverified = assessment
+        .findings
+        .iter()
+        .filter(|finding| finding.level == Level::NotVerifiable);
+    let is_virtual = assessment.judged.platform == VIRTUAL_PLATFORM;
+    let accepts_evidence = is_virtual && accepted.contains(&Accepted::VirtualPlatform);
+    unverified.all(|finding| finding.what == "evidence" && accepts_evidence)
+}
+
+fn print(assessment: &Assessment, is_accepted: bool, context: &Context) -> Result {
+    let difference = constitution_difference(assessment);
+    let value = json!({
+        "verdict": verdict(assessment.verdict()),
+        "findings": assessment.findings,
+        "constitutionDifference": difference,
+        "members": assessment.members,
+        "alone": assessment.powers,
+        "judged": assessment.judged,
+    });
+    context.show(&value, || text(assessment, is_accepted, &difference, context.verbose))
+}
+
+/// The difference between the shipped constitution and this one; empty if there is none.
+pub(crate) fn constitution_difference(assessment: &Assessment) -> String {
+    text_diff::texts(
+        "default constitution",
+        "this service",
+        sandbox::DEFAULT_CONSTITUTION,
+        &assessment.constitution,
+    )
+}
+
+/// The verdict as text.
+pub(crate) fn verdict(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Verified => "verified",
+        Verdict::NotVerifiable => "application NOT verifiable",
+        Verdict::NotAsExpected => "NOT AS EXPECTED: do not accept",
+    }
+}
+
+/// Whether a finding is shown only with `--verbose`: a passed check that identifies nothing, or the count of drills.
+fn is_detail(finding: &Finding) -> bool {
+    const IDENTIFYING: [&str; 4] = ["service", "evidence", "constitution", "application"];
+    match finding.level {
+        Level::Good => !IDENTIFYING.contains(&finding.what),
+        Level::Note => finding.what == "rehearsed",
+        Level::Warning | Level::NotVerifiable | Level::Failure => false,
+    }
+}
+
+/// Lists the findings, and counts the passed checks that are left out.
+fn describe_findings(findings: &[Finding], verbose: bool) -> String {
+    let (hidden, shown): (Vec<&Finding>, Vec<&Finding>) =
+        findings.iter().partition(|finding| !verbose && is_detail(finding));
+    let mut table = Table::pairs();
+    for finding in shown {
+        table.row([mark(finding.level).into(), finding.what.into(), finding.text.clone()]);
+    }
+    let is_of_invitation = |finding: &&Finding| finding.what.starts_with("invitation");
+    let mut of_invitation = findings.iter().filter(is_of_invitation).peekable();
+    if !verbose && of_invitation.peek().is_some() && of_invitation.all(|finding| finding.level == Level::Good) {
+        table.row([mark(Level::Good), "invitation", "the service matches your invitation"].map(str::to_owned));
+    }
+    match hidden.iter().filter(|finding| finding.level == Level::Good).count() {
+        0 => table.to_string(),
+        passed => format!(
+            "{table}Use --verbose to see {} that passed.\n",
+            counted(passed as u64, "more check")
+        ),
+    }
+}
+
+fn text(assessment: &Assessment, is_accepted: bool, difference: &str, verbose: bool) -> String {
+    let findings = describe_findings(&assessment.findings, verbose);
+    let mut members = Table::new(["MEMBER", "NAME", "STATUS", "RECOVERY", "VOTES"]);
+    for member in &assessment.members {
+        members.row([
+            short(&member.id).into(),
+            name_in_column(member),
+            member.status.clone(),
+            member.recovery_role.clone(),
+            if member.is_counted() { "yes" } else { "no" }.into(),
+        ]);
+    }
+    let alone = describe_powers(&assessment.powers);
+    let rules = match difference {
+        "" => String::new(),
+        difference => format!("\nDifferences from the default constitution:\n{difference}"),
+    };
+    let verdict = match assessment.verdict() {
+        Verdict::NotVerifiable if is_accepted => {
+            "accepted for testing. The node runs without a TEE, so its software cannot be verified"
+        }
+        Verdict::NotVerifiable if assessment.judged.platform == VIRTUAL_PLATFORM => {
+            "NOT verifiable, because the node runs without a TEE. For testing, pass --accept virtual-platform"
+        }
+        Verdict::Verified if assessment.has_bare_measurement() => {
+            "verified, but only if the expected launch measurement covers cgs (see the warning below)"
+        }
+        other => verdict(other),
+    };
+    format!("verdict: {verdict}\n\n{findings}\n{members}\nWhat each party can do alone:\n{alone}\n{rules}")
+}
+
+/// Describes what each party can do alone.
+fn describe_powers(powers: &[Power]) -> String {
+    let mut parties: Vec<(&str, String)> = Vec::new();
+    for power in powers {
+        let what = power.what.replace("; ", ";\n    ");
+        match parties.iter_mut().find(|(who, _)| *who == power.who) {
+            Some((_, known)) => *known = format!("{known};\n    {what}"),
+            None => parties.push((&power.who, what)),
+        }
+    }
+    let describe = |(who, what): &(&str, String)| {
+        let each = if who.contains(", ") { "each of " } else { "" };
+        format!("  {each}{who}:\n    {what}")
+    };
+    parties.iter().map(describe).collect::<Vec<_>>().join("\n")
+}
+
+fn mark(level: Level) -> &'static str {
+    match level {
+        Level::Good => "good",
+        Level::Note => "note",
+        Level::Warning => "WARNING",
+        Level::NotVerifiable => "NOT VERIFIABLE",
+        Level::Failure => "FAILURE",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_passed_checks_are_hidden_without_verbose() {
+        let finding = |level, what| Finding {
+            level,
+            what,
+            text: "text".into(),
+        };
+        let mut findings = vec![
+            finding(Level::Warning, "resume"),
+            finding(Level::Note, "who can read"),
+            finding(Level::Good, "constitution"),
+            finding(Level::Good, "node key"),
+            finding(Level::Good, "invitation: build"),
+        ];
+        let brief = describe_findings(&findings, false);
+        for shown in [
+            "resume",
+            "who can read",
+            "constitution",
+            "matches your invitation",
+            "2 more checks",
+        ] {
+            assert!(brief.contains(shown), "{brief}");
+        }
+        assert!(!brief.contains("node key") && describe_findings(&findings, true).contains("node key"));
+        findings.push(finding(Level::Failure, "invitation: service"));
+        let failed = describe_findings(&findings, false);
+        assert!(
+            failed.contains("invitation: service") && !failed.contains("matches"),
+            "{failed}"
+        );
+    }
+
+    #[test]
+    fn only_the_named_finding_is_accepted() {
+        let assessment = |platform: &str, level: Level| {
+            let judged = json!({
+                "transaction_id": "2.1", "service": "", "status": "Open", "constitution_digest": "", "measurement": "",
+                "application": {"name": "cgs", "version": "1", "build": ""}, "platform": platform, "resume": "auto",
+                "recovery_threshold": 1, "members": {}, "accepted_proposals": [],
+            });
+            let finding = |what, level| Finding {
+                level,
+                what,
+                text: String::new(),
+            };
+            Assessment {
+                judged: serde_json::from_value(judged).unwrap(),
+                constitution: String::new(),
+                members: Vec::new(),
+                findings: vec![finding("evidence", Level::NotVerifiable), finding("other", level)],
+                powers: Vec::new(),
+            }
+        };
+        let accepted = [Accepted::VirtualPlatform];
+        assert!(is_accepted(&assessment(VIRTUAL_PLATFORM, Level::Warning), &accepted));
+        assert!(!is_accepted(&assessment(VIRTUAL_PLATFORM, Level::Warning), &[]));
+        assert!(!is_accepted(
+            &assessment(VIRTUAL_PLATFORM, Level::NotVerifiable),
+            &accepted
+        ));
+        assert!(!is_accepted(&assessment("AMD_SEV_SNP_v1", Level::Warning), &accepted));
+    }
+
+    #[test]
+    fn each_party_is_listed_once() {
+        let power = |who: &str, what: &str| Power {
+            who: who.into(),
+            what: what.into(),
+        };
+        let powers = [
+            power("ada", "read; write"),
+            power("ada, bo", "stop"),
+            power("ada", "recover"),
+        ];
+        let shown = "  ada:\n    read;\n    write;\n    recover\n  each of ada, bo:\n    stop";
+        assert_eq!(describe_powers(&powers), shown);
+    }
+
+    #[test]
+    fn a_build_is_a_digest() {
+        let hex = "AB".repeat(32);
+        assert_eq!(digest(&format!("sha256:{hex}")), Ok("ab".repeat(32)));
+        for bad in ["", "ab", &"zz".repeat(32)] {
+            assert!(digest(bad).is_err(), "{bad}");
+        }
+    }
+}

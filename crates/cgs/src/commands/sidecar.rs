@@ -1,0 +1,255 @@
+//! `cgs sidecar`: the local API for applications in a clean room.
+
+mod machine;
+mod settings;
+
+use std::{
+    io::ErrorKind,
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    thread,
+    time::Duration,
+};
+
+use ::sidecar::{CleanRoom, DataPlace, TokenFile, keep_fresh};
+use client::ClientError;
+use rustix::process::{Signal, set_parent_process_death_signal};
+use serde_json::{Value, json};
+use tokio::{
+    net::{TcpListener, TcpSocket},
+    sync::oneshot,
+};
+
+use settings::HandedPin;
+
+use crate::{
+    error::{CliError, Result, argument, usage},
+    logging,
+    output::{Printer, one_line},
+    signals::stop_requested,
+    support::local_api,
+};
+
+/// Time limit for the last pin, since the service may have become silent. Longer than its nodes may lag.
+const PIN_TIMEOUT: Duration = Duration::from_secs(4);
+/// Time limit for printing the pin.
+const PRINT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Serve secrets, tokens, certificates and audit events to a clean room's workloads
+///
+/// The sidecar runs alongside a workload and listens on a local port. It sends attestation evidence to
+/// the service and forwards the released secrets, tokens and certificates to the workload. The port has
+/// no authentication, so it must be reachable only from inside the clean room.
+///
+/// Configure the sidecar with flags or with the same environment variables as Azure's ccr-governance
+/// sidecar. Evidence comes from the hardware or, for testing, from a file that contains both the
+/// evidence and its private key. The port opens as soon as evidence is available and the service
+/// responds.
+///
+///   cgs sidecar --endpoint https://10.0.0.5:8080 --service-cert service_cert.pem \
+///       --contract trial --attestation-report attestation.json > pin.json
+///   curl -X POST localhost:8300/consentcheck/execution
+///   curl -X POST localhost:8300/secrets/SECRET_ID
+///
+/// Cloud providers authenticate a clean room by its ID token. Their SDKs can read the token from a file
+/// or request it from the local port. See "Run the sidecar" in the manual.
+///
+///   cgs sidecar ... --token-file /run/tokens/aws=sts.amazonaws.com
+///
+/// The sidecar can also decrypt and stream data of any size that a member has granted to the contract:
+///
+///   cgs sidecar ... --data-dir /mnt/data
+///   cgs sidecar ... --data-url https://storage.example/claims
+///   curl --fail localhost:8300/data/hospital/patients | tar -x -C /run
+///
+/// On exit, the sidecar prints a pinned receipt for the latest transaction it has seen. Pass the
+/// receipt to the next clean room with --pin pin.json, so that its sidecar rejects a service that has
+/// been rolled back.
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment, mut_args(settings::unless_empty))]
+pub(crate) struct SidecarArgs {
+    /// Port for the local API to listen on
+    #[arg(long, env = "GOVERNANCE_PORT", default_value_t = local_api::PORT)]
+    port: u16,
+    /// Address for the local API to listen on. Any address other than the default exposes the API to other machines
+    #[arg(long, default_value = "127.0.0.1", value_name = "IP")]
+    address: IpAddr,
+    #[command(flatten)]
+    settings: settings::Settings,
+    #[command(flatten)]
+    token_files: machine::TokenFiles,
+    /// Directory of files encrypted with `cgs data encrypt`, which workloads can read in decrypted form at
+    /// /data/OWNER/NAME
+    #[arg(long, env = "ccrgovDataDir", value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// URL from which to stream encrypted files; can be repeated. The file name replaces `{file}` in the URL, or is
+    /// appended to the path if there is no placeholder
+    #[arg(long, env = "ccrgovDataUrl", value_name = "URL", hide_env_values = true)]
+    data_url: Vec<String>,
+    /// Exit when the parent process exits
+    #[arg(long, hide = true)]
+    stop_with_parent: bool,
+}
+
+pub(crate) async fn run(args: &SidecarArgs, output: Printer) -> Result {
+    if args.stop_with_parent {
+        set_parent_process_death_signal(Some(Signal::TERM)).map_err(std::io::Error::from)?;
+    }
+    logging::start_for_server(output.is_json())?;
+    let settings = &args.settings;
+    // Agents and forwarders of a clean room are beside it, where no proxy reaches them.
+    net::proxy::direct_on_this_machine();
+    let room = CleanRoom::new(settings.link()?, settings.credentials()?);
+    let room = settings
+        .prefix()?
+        .map_or_else(|| Ok(room.clone()), |prefix| room.at(&prefix))?;
+    if let Some(folder) = args.data_dir.as_ref().filter(|folder| !folder.is_dir()) {
+        return Err(argument!("--data-dir: {} is not a directory", folder.display()));
+    }
+    let mut places: Vec<DataPlace> = args.data_dir.iter().cloned().map(DataPlace::Folder).collect();
+    for url in &args.data_url {
+        places.push(DataPlace::at(url)?);
+    }
+    let mut files = args.token_files.of(&room)?;
+    let port = Port::reserve(SocketAddr::new(args.address, args.port))?;
+    // An open port signals readiness.
+    let ready = async {
+        room.until_answering().await;
+        if let Some(contract) = settings.contract() {
+            require_policy(contract, &room).await?;
+        }
+        machine::write_first_tokens(&mut files, &room).await;
+        Ok::<(), CliError>(())
+    };
+    tokio::select! {
+        ready = ready => {
+            ready?;
+            serve(port.open()?, &room, files, places).await?;
+        }
+        asked = stop_requested() => asked?,
+    }
+    leave(&room, output).await
+}
+
+/// Returns an error if the service has no policy for the contract: usually the name is misspelt.
+async fn require_policy(contract: &str, room: &CleanRoom) -> Result {
+    if room.has_policy().await {
+        return Ok(());
+    }
+    let contract = one_line(contract);
+    Err(usage!(
+        "the service has no contract {contract:?} with an attestation policy. Check the spelling of --contract. If \
+         it is correct, the members must first accept a policy: cgs policy propose {}",
+        crypto::shell_word(&contract)
+    ))
+}
+
+/// Serves until a signal arrives, and then until all responses are sent or a second signal arrives.
+async fn serve(listener: TcpListener, room: &CleanRoom, files: Vec<TokenFile>, places: Vec<DataPlace>) -> Result {
+    let (stopping, stops) = oneshot::channel();
+    let stop = async {
+        // Without signal handlers the process can only be killed, which is safe.
+        let _ = stop_requested().await;
+        let _ = stopping.send(());
+    };
+    let asked_again = async {
+        let _ = stops.await;
+        stop_requested().await
+    };
+    tokio::select! {
+        served = ::sidecar::serve_data_from(listener, room.clone(), places, stop) => served?,
+        asked = asked_again => asked?,
+        never = keep_fresh(files, room) => match never {},
+    }
+    Ok(())
+}
+
+/// A port that is bound, but does not accept connections yet.
+struct Port {
+    socket: TcpSocket,
+    address: SocketAddr,
+}
+
+/// Most connections in the accept queue.
+const BACKLOG: u32 = 1024;
+
+impl Port {
+    fn reserve(address: SocketAddr) -> Result<Self> {
+        let socket = if address.is_ipv4() {
+            TcpSocket::new_v4()
+        } else {
+            TcpSocket::new_v6()
+        }?;
+        // As for every listener: closed connections of an earlier process do not block the port.
+        socket.set_reuseaddr(true)?;
+        socket.bind(address).map_err(|why| cannot_listen(address, &why))?;
+        Ok(Self { socket, address })
+    }
+
+    fn open(self) -> Result<TcpListener> {
+        let listener = self
+            .socket
+            .listen(BACKLOG)
+            .map_err(|why| cannot_listen(self.address, &why))?;
+        if !self.address.ip().is_loopback() {
+            tracing::warn!(address = %self.address, "anyone who can reach this address can obtain the clean room's \
+                secrets");
+        }
+        tracing::info!("the local API is at http://{}", listener.local_addr()?);
+        Ok(listener)
+    }
+}
+
+fn cannot_listen(address: SocketAddr, why: &std::io::Error) -> CliError {
+    CliError::Usage(format!(
+        "cannot listen on {address}: {why}. Check whether another sidecar is running, or choose a different --port"
+    ))
+}
+
+/// Prints the pin. If the service does not respond in time, prints the pin of the last check.
+async fn leave(room: &CleanRoom, output: Printer) -> Result {
+    let silent = || {
+        let why = format!("the latest transactions could not be pinned within {PIN_TIMEOUT:?}");
+        ClientError::Unreachable {
+            url: room.link().url().to_owned(),
+            why,
+        }
+    };
+    let pinned = tokio::select! {
+        pinned = room.pin() => pinned.map_err(CliError::from),
+        () = tokio::time::sleep(PIN_TIMEOUT) => Err(silent().into()),
+        _ = stop_requested() => Err(CliError::Interrupted),
+    };
+    let (pin, failure) = match pinned {
+        Ok(pin) => (pin, None),
+        Err(why) => (room.last_pin(), Some(why)),
+    };
+    if let Some(pin) = pin {
+        print(
+            output,
+            json!(HandedPin {
+                pin,
+                witnesses: room.link().witnesses(),
+                addresses: room.link().addresses()
+            }),
+        )
+        .await?;
+    }
+    failure.map_or(Ok(()), Err)
+}
+
+/// Prints a value, unless nobody reads standard output: that must not keep the process from ending.
+async fn print(output: Printer, value: Value) -> Result {
+    let (done, printed) = oneshot::channel();
+    // No task of the runtime, since its end would wait for this.
+    thread::Builder::new()
+        .name("output".into())
+        .spawn(move || done.send(output.row(value)))?;
+    match tokio::time::timeout(PRINT_TIMEOUT, printed).await {
+        Ok(Ok(Ok(()))) => Ok(()),
+        Ok(Ok(Err(why))) if why.kind() != ErrorKind::BrokenPipe => Err(why.into()),
+        _ => Err(CliError::usage(
+            "could not print the pinned receipt, because standard output is closed or not being read",
+        )),
+    }
+}

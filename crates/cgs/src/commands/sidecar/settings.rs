@@ -1,0 +1,329 @@
+use std::path::{Path, PathBuf};
+
+use ::sidecar::{Credentials, Digests, Discovery, Link, LocalIdp, Trust};
+use attestation::statement::{MAX_STATEMENTS, Statement};
+use clap::{Arg, builder::BoolishValueParser};
+use client::{NodePolicy, SignedWitnesses, pin::Pin};
+use crypto::{Certificate, KeyFile};
+use serde::{Deserialize, Serialize};
+
+use super::machine::Machine;
+use crate::{
+    commands::{login::hex, statement},
+    error::{CliError, Result, argument, usage},
+    support::{environment::variable, files, key_files},
+};
+
+/// Settings of the sidecar. The variables are those of ccr-governance.
+#[derive(Debug, clap::Args)]
+pub(super) struct Settings {
+    /// Service URL, as https://HOST:PORT. For multiple nodes, repeat the option or separate the URLs with commas
+    #[arg(
+        long,
+        alias = "url",
+        env = "ccrgovEndpoint",
+        value_name = "URL",
+        value_delimiter = ','
+    )]
+    endpoint: Vec<String>,
+    /// Contract that this clean room runs under
+    #[arg(long, value_name = "ID", conflicts_with = "api_path_prefix")]
+    contract: Option<String>,
+    /// Specify the contract as an API path, such as app/contracts/ID
+    #[arg(long, env = "ccrgovApiPathPrefix", value_name = "PATH")]
+    api_path_prefix: Option<String>,
+    /// Service certificate, as a PEM file
+    #[arg(long, env = "serviceCertPath", value_name = "FILE")]
+    service_cert: Option<PathBuf>,
+    /// Service certificate, as base64-encoded PEM
+    #[arg(long, env = "serviceCert", value_name = "BASE64", hide_env_values = true)]
+    service_cert_base64: Option<String>,
+    #[command(flatten)]
+    discovery: DiscoverySettings,
+    /// Require nodes to attest to this launch measurement, as in `cgs login`
+    #[arg(long, env = "ccrgovNodeMeasurement", value_name = "HEX", value_parser = hex::<96>)]
+    expect_measurement: Option<String>,
+    /// Require nodes to attest to this host data, as in `cgs login`
+    #[arg(long, env = "ccrgovNodeHostData", value_name = "HEX", value_parser = hex::<64>)]
+    expect_host_data: Option<String>,
+    /// How the clean room authenticates: SnpAttestation or LocalIdp
+    #[arg(long, env = "ccrgovAuthMode", default_value = "SnpAttestation", value_name = "MODE")]
+    auth_mode: String,
+    /// Read evidence and its key from this file instead of the hardware; for testing only
+    #[arg(long, env = "attestationReport", value_name = "FILE")]
+    attestation_report: Option<PathBuf>,
+    /// Publisher's signed statement for this clean room's software, including a ledger receipt. Required by policies
+    /// that allow software by publisher; can be given up to 4 times
+    #[arg(
+        long = "software-statement",
+        env = "ccrgovSoftwareStatements",
+        value_name = "FILE",
+        value_delimiter = ','
+    )]
+    software_statements: Vec<PathBuf>,
+    /// Directory that contains test evidence at encryption/attestation.json, as in ccr-governance images
+    #[arg(long, env = "INSECURE_VIRTUAL_DIR", hide = true)]
+    insecure_virtual_dir: Option<PathBuf>,
+    /// URL of the token issuer for LocalIdp authentication
+    #[arg(long, env = "LOCAL_IDP_ENDPOINT", value_name = "URL")]
+    local_idp: Option<String>,
+    /// File that contains the pinned receipt printed by the previous clean room
+    #[arg(long, env = "ccrgovPinPath", value_name = "FILE", conflicts_with = "pin_json")]
+    pin: Option<PathBuf>,
+    /// Pinned receipt, as a JSON string
+    #[arg(long, env = "ccrgovPin", value_name = "JSON", hide_env_values = true)]
+    pin_json: Option<String>,
+    #[command(flatten)]
+    machine: Machine,
+}
+
+/// A pin as a clean room prints it for the next one.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct HandedPin {
+    #[serde(flatten)]
+    pub(super) pin: Pin,
+    /// The members of the service, by whom the next clean room recognises it after a recovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) witnesses: Option<SignedWitnesses>,
+    /// Addresses of the nodes, since those that the settings name may have been replaced.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) addresses: Vec<String>,
+}
+
+/// Settings for discovering the certificate of the service from an attested node.
+#[derive(Debug, clap::Args)]
+struct DiscoverySettings {
+    /// Discover the service certificate from the attested node at this URL
+    #[arg(long, env = "serviceCertDiscoveryEndpoint", value_name = "URL")]
+    discovery_endpoint: Option<String>,
+    /// Require the node at --discovery-endpoint to attest to this host data (64 hexadecimal digits)
+    #[arg(long, env = "serviceCertDiscoverySnpHostData", value_name = "HEX")]
+    discovery_host_data: Option<String>,
+    /// Require this constitution digest, as sha256:HEX
+    #[arg(long, env = "serviceCertDiscoveryConstitutionDigest", value_name = "DIGEST")]
+    discovery_constitution_digest: Option<String>,
+    /// Require this application digest, as sha256:HEX
+    #[arg(long, env = "serviceCertDiscoveryJsappBundleDigest", value_name = "DIGEST")]
+    discovery_app_digest: Option<String>,
+    /// Accept any constitution and application, even if digests are specified
+    #[arg(long, env = "serviceCertDiscoverySkipDigestCheck", value_parser = BoolishValueParser::new())]
+    discovery_skip_digests: bool,
+}
+
+/// Ignores an empty environment variable: container templates set unused variables to nothing.
+pub(super) fn unless_empty(argument: Arg) -> Arg {
+    let value = argument.get_env().and_then(std::env::var_os);
+    if value.is_some_and(|value| value.is_empty()) {
+        argument.env(None::<&str>)
+    } else {
+        argument
+    }
+}
+
+impl Settings {
+    /// Connects to the service without sending anything.
+    pub(super) fn link(&self) -> Result<Link> {
+        let [url, others @ ..] = self.endpoint.as_slice() else {
+            return Err(missing("the service URL", "--endpoint (ccrgovEndpoint)"));
+        };
+        let handed = self.pin()?;
+        let pin = handed.as_ref().map(|handed| handed.pin.clone());
+        let mut link = Link::new(url, self.trust()?, pin)?.also_at(others)?;
+        if let Some(policy) = self.nodes() {
+            link = link.requiring(policy);
+        }
+        let Some(HandedPin {
+            witnesses, addresses, ..
+        }) = handed
+        else {
+            return Ok(link);
+        };
+        link = link.with_addresses(addresses);
+        Ok(match witnesses {
+            Some(witnesses) => link.with_witnesses(witnesses),
+            None => link,
+        })
+    }
+
+    /// The path of the contract; `None` if each request names its contract. That is a way to start ccr-governance, whose
+    /// settings are environment variables. On a command line without a contract, it was forgotten.
+    pub(super) fn prefix(&self) -> Result<Option<String>> {
+        if let Some(id) = &self.contract {
+            return Ok(Some(format!("app/contracts/{id}")));
+        }
+        match &self.api_path_prefix {
+            Some(path) => Ok(Some(path.clone()).filter(|path| !path.is_empty())),
+            None if variable("ccrgovEndpoint").is_some() => Ok(None),
+            None => Err(missing(
+                "the clean room's contract",
+                "--contract NAME, or --api-path-prefix '' if each request specifies its contract in a header",
+            )),
+        }
+    }
+
+    /// The contract that was named with `--contract`.
+    pub(super) fn contract(&self) -> Option<&str> {
+        self.contract.as_deref()
+    }
+
+    fn trust(&self) -> Result<Trust> {
+        let certificate = match (&self.service_cert, &self.service_cert_base64) {
+            (Some(file), None) => Some(key_files::of_service(file)?),
+            (file, Some(text)) => {
+                if let Some(file) = file {
+                    tracing::warn!(file = %file.display(), "the service certificate is set twice; serviceCert takes \
+                        precedence");
+                }
+                Some(certificate(text)?)
+            }
+            (None, None) => None,
+        };
+        match (certificate, self.discovery.read()?) {
+            (Some(certificate), None) => Ok(Trust::Certificate(certificate)),
+            (None, Some(discovery)) => Ok(Trust::Discovery(discovery)),
+            (None, None) => Err(missing(
+                "the service certificate",
+                "--service-cert (serviceCertPath, serviceCert) or --discovery-endpoint (serviceCertDiscoveryEndpoint)",
+            )),
+            _ => Err(argument!(
+                "a service certificate cannot be used together with certificate discovery",
+            )),
+        }
+    }
+
+    fn pin(&self) -> Result<Option<HandedPin>> {
+        let (text, from) = match (&self.pin, &self.pin_json) {
+            (Some(file), _) => (files::text(file)?, file.display().to_string()),
+            (None, Some(text)) => (text.clone(), "ccrgovPin".into()),
+            (None, None) => return Ok(None),
+        };
+        let malformed = |why: String| usage!("{from} is not a pinned receipt printed by `cgs sidecar`: {why}");
+        let handed: HandedPin = serde_json::from_str(&text).map_err(|why| malformed(why.to_string()))?;
+        match handed.pin.tx_id() {
+            Some(_) => Ok(Some(handed)),
+            None => Err(malformed(format!("transaction_id is {:?}", handed.pin.transaction_id))),
+        }
+    }
+
+    /// The attestation policy for nodes, if any.
+    fn nodes(&self) -> Option<NodePolicy> {
+        NodePolicy::promised(self.expect_measurement.as_deref(), self.expect_host_data.as_deref())
+    }
+
+    pub(super) fn credentials(&self) -> Result<Credentials> {
+        if self.software_statements.len() > MAX_STATEMENTS {
+            return Err(argument!(
+                "--software-statement was given {} times, but the service accepts at most {MAX_STATEMENTS}",
+                self.software_statements.len()
+            ));
+        }
+        for file in &self.software_statements {
+            Statement::from_bytes(&statement::read(file)?).map_err(|why| usage!("{}: {why}", file.display()))?;
+        }
+        let credentials = self.authentication()?;
+        Ok(credentials.with_software_statements(self.software_statements.clone()))
+    }
+
+    fn authentication(&self) -> Result<Credentials> {
+        let canned = || {
+            self.insecure_virtual_dir
+                .as_ref()
+                .map(|directory| directory.join("encryption/attestation.json"))
+        };
+        match (
+            self.auth_mode.as_str(),
+            self.attestation_report.clone().or_else(canned),
+            &self.local_idp,
+        ) {
+            ("SnpAttestation", Some(file), _) => Ok(Credentials::canned(&file)?),
+            ("SnpAttestation", None, _) => Ok(self.machine.credentials()?),
+            ("LocalIdp", _, Some(url)) => Ok(Credentials::with_tokens(LocalIdp::at(url)?)?),
+            ("LocalIdp", _, None) => Err(missing("the token issuer", "--local-idp (LOCAL_IDP_ENDPOINT)")),
+            ("AzureLogin", ..) => Err(CliError::Argument(
+                "AzureLogin is not supported. Use LocalIdp with a local URL that returns {\"accessToken\": …}, such \
+                 as a proxy for Azure"
+                    .into(),
+            )),
+            (other, ..) => Err(argument!(
+                "unknown authentication mode {other:?}: expected SnpAttestation or LocalIdp"
+            )),
+        }
+    }
+}
+
+impl DiscoverySettings {
+    fn read(&self) -> Result<Option<Discovery>> {
+        let Some(url) = &self.discovery_endpoint else {
+            return Ok(None);
+        };
+        let host_data = self.discovery_host_data.as_deref().unwrap_or_default().to_lowercase();
+        if host_data.len() != 64 || !host_data.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return Err(missing(
+                "the discovery node's host data",
+                "--discovery-host-data with 64 hexadecimal digits",
+            ));
+        }
+        let digests = match (&self.discovery_constitution_digest, &self.discovery_app_digest) {
+            // Templates set both to placeholders in this case.
+            _ if self.discovery_skip_digests => None,
+            (Some(constitution), Some(application)) => Some(Digests {
+                constitution: constitution.clone(),
+                application: application.clone(),
+            }),
+            _ => {
+                let setting = "the constitution and application digests";
+                return Err(missing(
+                    setting,
+                    "both --discovery-constitution-digest and --discovery-app-digest, or --discovery-skip-digests",
+                ));
+            }
+        };
+        Ok(Some(Discovery {
+            url: url.clone(),
+            host_data,
+            digests,
+        }))
+    }
+}
+
+fn missing(setting: &str, how: &str) -> CliError {
+    argument!("{setting} must be set. Use {how}")
+}
+
+/// Parses a certificate: PEM in base64 as for ccr-governance, with or without line breaks, or plain PEM.
+fn certificate(text: &str) -> Result<Certificate> {
+    let malformed = |why: String| usage!("serviceCert is not a base64-encoded PEM certificate: {why}");
+    let keys = KeyFile::read(Path::new("serviceCert"), text.as_bytes(), &|| {
+        Err("certificates do not have a passphrase".to_owned())
+    });
+    let keys = keys.map_err(|why| malformed(why.to_string()))?;
+    keys.certificates()
+        .first()
+        .cloned()
+        .ok_or_else(|| malformed("no certificate was found".to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::{Engine as _, engine::general_purpose::STANDARD};
+    use crypto::{
+        Curve, SigningKey,
+        issue::{Validity, self_signed},
+    };
+
+    use super::*;
+
+    #[test]
+    fn the_certificate_is_accepted_in_usual_encodings() {
+        let key = SigningKey::generate(Curve::P384).unwrap();
+        let service = self_signed(&key, "service", &[], Validity { from: 0, days: 1 }).unwrap();
+        let line = STANDARD.encode(service.to_pem());
+        let cut = 76;
+        let lines = format!("{}\n{}\n", &line[..cut], &line[cut..]);
+        for text in [line, lines, service.to_pem()] {
+            assert_eq!(certificate(&text).unwrap(), service);
+        }
+        let why = certificate("xx").unwrap_err().to_string();
+        assert!(why.contains("is not a base64-encoded PEM"), "{why}");
+    }
+}

@@ -1,0 +1,71 @@
+//! `cgs signing`: the service's key for signing payloads of clean rooms.
+
+use client::Signing;
+
+use crate::{
+    context::Context,
+    error::Result,
+    support::{service_key, voting::Proposing},
+};
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum SigningCommand {
+    /// Propose enabling payload signing for clean rooms
+    ///
+    /// If the proposal is accepted immediately, this command also generates the payload signing key.
+    ///
+    ///   cgs signing enable --vote
+    #[command(verbatim_doc_comment)]
+    Enable(Proposing),
+    /// Propose a new payload signing key
+    ///
+    /// Keep a copy of the old public key, because you need it to verify existing signatures.
+    ///
+    ///   cgs signing rotate --vote
+    #[command(verbatim_doc_comment)]
+    Rotate(Proposing),
+    /// Generate the payload signing key once the proposal has been accepted
+    ///
+    ///   cgs signing generate-key
+    #[command(verbatim_doc_comment)]
+    GenerateKey,
+    /// Print the public key for verifying payload signatures (RSASSA-PSS with SHA-256)
+    ///
+    ///   cgs signing show > signing.pem
+    #[command(verbatim_doc_comment)]
+    Show,
+}
+
+pub(crate) async fn run(verb: &SigningCommand, context: &Context) -> Result {
+    context
+        .online(async |session| match verb {
+            SigningCommand::Enable(how) => {
+                service_key::enable(service_key::ServiceKeyKind::Signing, *how, session, context).await
+            }
+            SigningCommand::Rotate(how) => {
+                service_key::rotate(service_key::ServiceKeyKind::Signing, *how, session, context).await
+            }
+            SigningCommand::GenerateKey => {
+                service_key::generate(service_key::ServiceKeyKind::Signing, session, context).await
+            }
+            SigningCommand::Show => {
+                let signing = session.signing().await?;
+                context
+                    .output
+                    .show_file(&signing, public_key(&signing).map_err(|why| context.complete(&why)))
+            }
+        })
+        .await
+}
+
+/// The public key, or the missing step.
+fn public_key(signing: &Signing) -> Result<&str, String> {
+    match (signing.enabled, signing.public_key_pem.as_str()) {
+        (false, _) => Err("signing is not enabled. To propose enabling it, run `cgs signing enable`".into()),
+        (true, "") => {
+            Err("signing is enabled, but the key has not been generated yet\nnext: cgs signing generate-key".into())
+        }
+        (true, key) => Ok(key),
+    }
+}

@@ -1,0 +1,449 @@
+//! `cgs software`: releases of software that clean rooms run, and the ledgers that prove them.
+
+use std::path::{Path, PathBuf};
+
+use ::attestation::{EvidenceKind, did, statement::LedgerKey};
+use client::{Action, SoftwareRelease, SoftwareStatus, Withdrawal};
+use serde_json::{Value, json};
+
+use crate::{
+    commands::statement,
+    context::{Context, Session},
+    error::{CliError, Result, argument, bail, usage},
+    output::{Table, date, one_line, short},
+    support::{
+        files,
+        voting::{self, Proposing},
+    },
+};
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum SoftwareCommand {
+    Keygen(statement::KeygenArgs),
+    Sign(statement::SignArgs),
+    Register(statement::RegisterArgs),
+    #[command(flatten)]
+    Trust(TrustCommand),
+}
+
+/// Subcommands with which members decide which software to trust.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum TrustCommand {
+    /// List the signed software versions that a contract's clean rooms have run, newest first
+    ///
+    /// Applies to attestation policies that allow software by publisher (`cgs policy propose --statement`).
+    /// Also shows which versions have been withdrawn, and whether new versions require a vote.
+    ///
+    ///   cgs software list trial
+    #[command(verbatim_doc_comment)]
+    List {
+        /// ID of an accepted contract
+        contract: String,
+    },
+    /// Withdraw a software version, so that clean rooms running it lose access
+    ///
+    /// Any party can do this alone. If the contract lists no parties, any voting member can do it. The
+    /// withdrawal takes effect immediately and applies to keys, tokens, secrets and events. If you withdraw
+    /// a version by its digest, the software is blocked no matter which part of the attestation policy
+    /// allows it. Clean rooms keep what they have already received, and issued tokens remain valid until
+    /// they expire.
+    ///
+    ///   cgs software withdraw trial --version 7
+    ///   cgs software withdraw trial --version 7 --and-earlier
+    ///   cgs software withdraw trial \
+    ///       --digest 2c7b0a1d3f5e4c6b8a9d0e1f2a3b4c5d6e7f8091a2b3c4d5e6f708192a3b4c5d
+    #[command(verbatim_doc_comment)]
+    Withdraw(WithdrawArgs),
+    /// Propose restoring a withdrawn software version
+    ///
+    /// All parties must vote in favour.
+    ///
+    ///   cgs software restore trial --version 7 --vote
+    #[command(verbatim_doc_comment)]
+    Restore(RestoreArgs),
+    /// Require a vote before new software versions can run
+    ///
+    /// Any party can do this alone, and it takes effect immediately. Versions that the contract's clean
+    /// rooms have already run are unaffected. Newer versions are denied access until all parties vote to
+    /// admit them.
+    ///
+    ///   cgs software hold trial
+    #[command(verbatim_doc_comment)]
+    Hold {
+        /// ID of an accepted contract
+        contract: String,
+    },
+    /// Propose allowing new software versions again after `cgs software hold`
+    ///
+    ///   cgs software admit trial --vote
+    #[command(verbatim_doc_comment)]
+    Admit {
+        /// Contract ID
+        contract: String,
+        #[command(flatten)]
+        proposing: Proposing,
+    },
+    /// List the trusted transparency ledgers
+    ///
+    ///   cgs software ledgers
+    #[command(verbatim_doc_comment)]
+    Ledgers,
+    /// Propose trusting a transparency ledger or replacing its keys
+    ///
+    /// A receipt from the ledger proves that a publisher has registered a software version. Receipts are
+    /// verified offline with these keys, so the ledger is never contacted. When the ledger rotates its key,
+    /// propose the new key with --keep, so that both keys are trusted. Later, propose the new key without
+    /// --keep to remove the old key.
+    ///
+    ///   cgs software trust ledger.example --keys scitt-keys.cbor --vote
+    ///   cgs software trust ledger.example --keys new.cbor --keep --vote
+    #[command(verbatim_doc_comment)]
+    Trust(TrustArgs),
+    /// Propose removing a trusted transparency ledger
+    ///
+    /// Clean rooms that depend on its receipts will lose access.
+    ///
+    ///   cgs software distrust ledger.example --vote
+    #[command(verbatim_doc_comment)]
+    Distrust {
+        /// Ledger name
+        name: String,
+        #[command(flatten)]
+        proposing: Proposing,
+    },
+}
+
+/// Selects a release.
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = true)]
+struct Which {
+    /// Security version number, as shown by `cgs software list`
+    #[arg(long, value_name = "SVN")]
+    version: Option<u64>,
+    /// Digest that identifies the software in a clean room's evidence, such as the host data claim
+    #[arg(long, value_name = "HEX")]
+    digest: Option<String>,
+}
+
+/// Arguments of `cgs software withdraw`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct WithdrawArgs {
+    /// ID of an accepted contract
+    contract: String,
+    #[command(flatten)]
+    which: Which,
+    /// Product line; required if the contract uses several, or if none of its clean rooms has run this software
+    #[arg(long, requires = "version")]
+    feed: Option<String>,
+    /// Publisher's did:x509 identifier; required if none of the contract's clean rooms has run this software
+    #[arg(long, value_name = "DID", requires = "feed")]
+    issuer: Option<String>,
+    /// Also withdraw all earlier versions
+    #[arg(long, requires = "version")]
+    and_earlier: bool,
+}
+
+/// Arguments of `cgs software restore`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RestoreArgs {
+    /// Contract ID
+    contract: String,
+    #[command(flatten)]
+    which: Which,
+    #[command(flatten)]
+    proposing: Proposing,
+}
+
+/// Arguments of `cgs software trust`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct TrustArgs {
+    /// Ledger name, which must match the issuer in its receipts
+    name: String,
+    /// File that contains the ledger's keys: its /.well-known/scitt-keys response, a JSON Web Key Set, certificates or
+    /// PEM keys
+    #[arg(long, value_name = "FILE")]
+    keys: PathBuf,
+    /// Keep the currently trusted keys as well, for use during key rotation
+    #[arg(long)]
+    keep: bool,
+    #[command(flatten)]
+    proposing: Proposing,
+}
+
+/// Parses a ledger with the file of its keys, `NAME=FILE`.
+pub(crate) fn ledger(text: &str) -> Result<(String, PathBuf), String> {
+    match text.split_once('=') {
+        Some((name, file)) if !name.is_empty() && !file.is_empty() => Ok((name.to_owned(), file.into())),
+        _ => Err("expected NAME=FILE, for example ledger.example=keys.cbor".into()),
+    }
+}
+
+/// Reads the keys of a ledger.
+pub(crate) fn read_keys(file: &Path) -> Result<Vec<LedgerKey>> {
+    LedgerKey::read_all(&files::bytes(file)?).map_err(|why| usage!("{}: {why}", file.display()))
+}
+
+pub(crate) async fn run(verb: &SoftwareCommand, context: &Context) -> Result {
+    match verb {
+        SoftwareCommand::Keygen(args) => statement::keygen(args, context),
+        SoftwareCommand::Sign(args) => statement::sign(args, context),
+        SoftwareCommand::Register(args) => {
+            context
+                .online(async |session| statement::register(args, session, context).await)
+                .await
+        }
+        SoftwareCommand::Trust(verb) => run_trust(verb, context).await,
+    }
+}
+
+async fn run_trust(verb: &TrustCommand, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let alone = Proposing::default();
+            let (name, arguments, proposing) = match verb {
+                TrustCommand::List { contract } => return list(contract, session, context).await,
+                TrustCommand::Restore(args) => return restore(args, session, context).await,
+                TrustCommand::Ledgers => return ledgers(session, context).await,
+                TrustCommand::Withdraw(args) => ("withdraw_software", withdrawn(args, session, context).await?, alone),
+                TrustCommand::Hold { contract } => ("hold_software", json!({ "contractId": contract }), alone),
+                TrustCommand::Admit { contract, proposing } => {
+                    ("admit_software", json!({ "contractId": contract }), *proposing)
+                }
+                TrustCommand::Trust(args) => ("set_transparency_ledger", trusted(args, session).await?, args.proposing),
+                TrustCommand::Distrust { name, proposing } => {
+                    ("remove_transparency_ledger", json!({ "name": name }), *proposing)
+                }
+            };
+            voting::propose(session, context, &[Action::new(name, arguments)], proposing).await
+        })
+        .await
+}
+
+async fn list(contract: &str, session: &Session, context: &Context) -> Result {
+    let status = session.software(contract).await?;
+    context.show(&status, || context.complete(&text(contract, &status)))
+}
+
+fn text(contract: &str, status: &SoftwareStatus) -> String {
+    let rows = status.releases.iter().map(|one| {
+        let state = if one.withdrawn { " (withdrawn)" } else { "" };
+        [
+            date(one.since),
+            one.feed.clone(),
+            format!("{}{state}", one.svn),
+            short(&one.digest).to_owned(),
+            one.issuer.clone(),
+        ]
+    });
+    let none = format!("no clean room has run signed software under {contract}");
+    let mut text = Table::list(["SINCE", "SOFTWARE", "VERSION", "DIGEST", "PUBLISHER"], rows, &none) + "\n";
+    for one in &status.withdrawn {
+        text += &format!(
+            "withdrawn: {}. For details, run: cgs proposal show {}\n",
+            described(one),
+            short(&one.proposal_id)
+        );
+    }
+    text + &match &status.held_by {
+        Some(proposal) => format!(
+            "new versions require a vote. For details, run: cgs proposal show {}\nto admit them, run: cgs software \
+             admit {contract}\n",
+            short(proposal)
+        ),
+        None => format!("to require a vote on new versions, run: cgs software hold {contract}\n"),
+    }
+}
+
+fn described(one: &Withdrawal) -> String {
+    let earlier = if one.and_earlier == Some(true) {
+        " and earlier"
+    } else {
+        ""
+    };
+    let named = match (&one.feed, one.svn) {
+        (Some(feed), Some(svn)) => {
+            let digest = one.digest.as_deref().map(|digest| format!(" ({})", short(digest)));
+            format!("version {svn}{earlier} of {feed}{}", digest.unwrap_or_default())
+        }
+        _ => format!("software {}", one.digest.as_deref().unwrap_or_default()),
+    };
+    one_line(&named).into_owned()
+}
+
+impl Which {
+    fn digest(&self) -> Result<Option<String>> {
+        let Some(text) = &self.digest else { return Ok(None) };
+        match workflows::policy_lint::digest(text).filter(|digest| (32..=64).contains(&digest.len())) {
+            Some(digest) => Ok(Some(hex::encode(digest))),
+            None => Err(argument!(
+                "invalid --digest {text:?}: expected a hexadecimal digest, such as 64-digit host data"
+            )),
+        }
+    }
+}
+
+/// Returns the release to withdraw, as the action names it.
+async fn withdrawn(args: &WithdrawArgs, session: &Session, context: &Context) -> Result<Value> {
+    let mut digest = args.which.digest()?;
+    let mut line = None;
+    if let Some(version) = args.which.version {
+        let status = session.software(&args.contract).await?;
+        let (issuer, feed, known) = named(args, version, &status)?;
+        digest = digest.or(known);
+        check_digests(args, version, digest.is_some(), session, context).await?;
+        line = Some((issuer, feed));
+    }
+    let (issuer, feed) = line.unzip();
+    Ok(files::given(json!({
+        "contractId": args.contract,
+        "issuer": issuer,
+        "feed": feed,
+        "svn": args.which.version,
+        "andEarlier": args.and_earlier.then_some(true),
+        "digest": digest,
+    })))
+}
+
+/// Refuses a version without digest where the policy names digests: clean rooms need not say there which version they run.
+async fn check_digests(
+    args: &WithdrawArgs,
+    version: u64,
+    has_digest: bool,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    if has_digest && !args.and_earlier {
+        return Ok(());
+    }
+    let policy = session.policy(&args.contract).await?.claims;
+    let names_digest = |kind: &EvidenceKind| {
+        let is_by_maker = kind
+            .release_claim("issuer")
+            .is_some_and(|claim| policy.contains_key(&claim));
+        !is_by_maker && policy.keys().any(|claim| kind.identifies_software(claim))
+    };
+    if !EvidenceKind::of_policies().any(names_digest) {
+        return Ok(());
+    }
+    if !has_digest {
+        bail!(
+            "the policy for {} identifies software by digest, and no clean room has reported the digest of version \
+             {version}. Specify it with --digest",
+            args.contract
+        );
+    }
+    context.note(
+        "warning: the policy identifies software by digest, so earlier versions that are not shown by `cgs software \
+         list` remain allowed. Withdraw each of them with --digest",
+    );
+    Ok(())
+}
+
+/// Returns maker and product line of a version, and its digest if clean rooms of the contract have run it.
+fn named(args: &WithdrawArgs, version: u64, status: &SoftwareStatus) -> Result<(String, String, Option<String>)> {
+    let wanted = args.issuer.as_deref().map(did::canonical);
+    let is_wanted = |one: &&SoftwareRelease| {
+        args.feed.as_ref().is_none_or(|feed| *feed == one.feed)
+            && wanted.as_ref().is_none_or(|issuer| *issuer == one.issuer)
+    };
+    let lines: Vec<&SoftwareRelease> = status.releases.iter().filter(is_wanted).collect();
+    let same = lines.iter().find(|one| one.svn == version);
+    let digest = same.map(|one| one.digest.clone());
+    if let (Some(issuer), Some(feed)) = (&wanted, &args.feed) {
+        return Ok((issuer.clone(), feed.clone(), digest));
+    }
+    let Some(first) = lines.first() else {
+        bail!(
+            "no clean room has run this software under the contract. Specify its publisher with --issuer and its \
+             product line with --feed"
+        );
+    };
+    if let Some(other) = lines
+        .iter()
+        .find(|one| (&one.issuer, &one.feed) != (&first.issuer, &first.feed))
+    {
+        return Err(CliError::usage(one_line(&format!(
+            "the contract's clean rooms run both {} and {}. Select a product line with --feed, and its publisher \
+             with --issuer",
+            first.feed, other.feed
+        ))));
+    }
+    Ok((first.issuer.clone(), first.feed.clone(), digest))
+}
+
+async fn restore(args: &RestoreArgs, session: &Session, context: &Context) -> Result {
+    let digest = args.which.digest()?;
+    let is_meant = |one: &&Withdrawal| {
+        args.which.version.is_none_or(|version| one.svn == Some(version))
+            && digest.as_ref().is_none_or(|digest| one.digest.as_ref() == Some(digest))
+    };
+    let status = session.software(&args.contract).await?;
+    let meant: Vec<&Withdrawal> = status.withdrawn.iter().filter(is_meant).collect();
+    if meant.is_empty() {
+        let list = context.command(&format!("software list {}", args.contract));
+        bail!(
+            "no matching version has been withdrawn from {}. To see the withdrawn versions, run: {list}",
+            args.contract
+        );
+    }
+    let action = |one: &Withdrawal| {
+        let mut release = json!(one);
+        if let Some(release) = release.as_object_mut() {
+            release.remove("proposalId");
+        }
+        files::extend(&mut release, "", json!({ "contractId": args.contract }));
+        Action::new("restore_software", release)
+    };
+    let actions: Vec<Action> = meant.into_iter().map(action).collect();
+    voting::propose(session, context, &actions, args.proposing).await
+}
+
+async fn ledgers(session: &Session, context: &Context) -> Result {
+    let ledgers = session.trusted_ledgers().await?;
+    context.show(&ledgers, || {
+        let keys = ledgers
+            .iter()
+            .flat_map(|ledger| ledger.keys.iter().map(move |key| (&ledger.name, key)));
+        let rows = keys.map(|(name, key)| {
+            let id = key.get("kid").and_then(Value::as_str).unwrap_or_default();
+            [name.clone(), id.to_owned()]
+        });
+        let none = "no ledgers are trusted\nnext: cgs software trust NAME --keys FILE";
+        Table::list(["LEDGER", "KEY"], rows, none)
+    })
+}
+
+/// Refuses another name for the keys of this service: its receipts have that of its configuration, so none would count.
+async fn check_name(name: &str, keys: &[Value], session: &Session) -> Result {
+    let connection = session.connection();
+    let read = async |path: &str| connection.get(path).await.ok()?.json::<Value>("the response").ok();
+    let own = read("/app/jwks").await.unwrap_or_default();
+    let configuration = read("/app/.well-known/transparency-configuration")
+        .await
+        .unwrap_or_default();
+    let number = |key: &Value| key.get("x").or(key.get("n")).cloned();
+    let own = own.get("keys").and_then(Value::as_array).into_iter().flatten();
+    let own: Vec<Value> = own.filter_map(number).collect();
+    let is_own = keys.iter().filter_map(number).any(|key| own.contains(&key));
+    match configuration.get("issuer").and_then(Value::as_str) {
+        Some(issuer) if is_own && issuer != name => Err(usage!(
+            "these keys belong to this service, whose receipts use the issuer {issuer:?}. Use that as the ledger name"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Returns the ledger to trust, with its keys, as the action names it.
+async fn trusted(args: &TrustArgs, session: &Session) -> Result<Value> {
+    let mut keys: Vec<Value> = read_keys(&args.keys)?.iter().map(LedgerKey::to_jwk).collect();
+    if args.keep {
+        let known = session.trusted_ledgers().await?;
+        let known = known.into_iter().filter(|one| one.name == args.name);
+        let known = known.flat_map(|one| one.keys).map(Value::from);
+        let earlier: Vec<Value> = known.filter(|key| !keys.contains(key)).collect();
+        keys.extend(earlier);
+    }
+    check_name(&args.name, &keys, session).await?;
+    Ok(json!({ "name": args.name, "keys": keys }))
+}

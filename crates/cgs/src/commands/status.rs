@@ -1,0 +1,186 @@
+use std::time::Duration;
+
+use client::{Inbox, InboxKind, Member, Network, assessment::expiry, resume};
+use crypto::Certificate;
+use serde_json::{Value, json};
+
+use crate::{
+    commands::{inbox, node::list::Group},
+    context::{Context, Session},
+    error::Result,
+    output::{Table, short},
+    support::{
+        members::{People, roles},
+        restart,
+    },
+};
+
+/// Most items of the inbox that are shown.
+const MAX_ITEMS: usize = 5;
+
+/// Show the service's status, your identity and your pending items
+///
+///   cgs status
+///   cgs status --profile birch
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct StatusArgs {}
+
+pub(crate) async fn run(_: &StatusArgs, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let service = &session.service;
+            let (network, members, inbox, resume) = tokio::join!(
+                service.network(),
+                service.members(),
+                service.inbox(),
+                service.resume_status()
+            );
+            let inbox = match inbox {
+                // Nothing awaits a caller who is nobody.
+                Err(_) if session.me().is_none() => Inbox::default(),
+                inbox => inbox?,
+            };
+            let network = network?;
+            let people = People::new(members?);
+            let resume = resume?;
+            let nodes = Group::read(service, Duration::ZERO).await?;
+            let status = Status {
+                session,
+                network,
+                people,
+                nodes,
+                inbox,
+                resume,
+            };
+            context.show(&status.value(context), || status.text(context))?;
+            for fault in status.nodes.faults() {
+                context.remark(&fault);
+            }
+            let is_told = |kind| status.inbox.items.iter().any(|item| item.kind == kind);
+            if !is_told(InboxKind::Certificate) && !is_told(InboxKind::ServiceCertificate) {
+                for warning in status.warnings() {
+                    context.remark(&format!("warning: {warning}"));
+                }
+            }
+            Ok(())
+        })
+        .await
+}
+
+struct Status<'a> {
+    session: &'a Session,
+    network: Network,
+    people: People,
+    nodes: Group,
+    inbox: Inbox,
+    /// The last restart that the members confirm.
+    resume: Option<resume::Status>,
+}
+
+impl Status<'_> {
+    fn me(&self) -> Option<&Member> {
+        let me = self.session.me()?;
+        self.people.iter().find(|member| member.id == me)
+    }
+
+    /// Returns the ids of the members for whom the service waits since its last restart.
+    fn awaited(&self) -> Vec<&String> {
+        self.resume.iter().flat_map(resume::Status::waits_for).collect()
+    }
+
+    /// The caller in a few words.
+    fn who(&self) -> String {
+        let has_token = || self.session.connection().has_token();
+        match (self.me(), self.session.me()) {
+            (Some(me), _) => {
+                let roles = roles(me);
+                let roles = if roles.is_empty() {
+                    String::new()
+                } else {
+                    format!(", {roles}")
+                };
+                format!("{}, {}{roles}", self.people.name(&me.id), me.status)
+            }
+            (None, Some(id)) => format!("{}, not a member of this service", short(id)),
+            (None, None) if has_token() => "a user with a token".into(),
+            (None, None) => "anonymous, with no key or token".into(),
+        }
+    }
+
+    fn value(&self, context: &Context) -> Value {
+        let active = self.people.iter().filter(|member| member.is_active()).count();
+        json!({
+            "service": {
+                "url": self.session.connection().url(),
+                "status": self.network.service_status,
+                "members": self.people.iter().count(),
+                "activeMembers": active,
+                "nodes": self.nodes.members().count(),
+                "silentNodes": self.nodes.silent().collect::<Vec<_>>(),
+                "awaitedAfterRestart": self.awaited(),
+            },
+            "me": {
+                "profile": self.session.profile,
+                "memberId": self.session.me(),
+                "name": self.me().map(|me| self.people.name(&me.id)),
+                "status": self.me().map(|me| &me.status),
+            },
+            "inbox": self.inbox.items.iter().map(|item| inbox::value(item, context)).collect::<Vec<_>>(),
+            "warnings": self.warnings(),
+        })
+    }
+
+    fn text(&self, context: &Context) -> String {
+        let active = self.people.iter().filter(|member| member.is_active()).count();
+        let mut table = Table::pairs();
+        let url = self.session.connection().url();
+        let members = match self.people.iter().count() {
+            1 => "1 member".to_owned(),
+            all if all == active => format!("{all} members"),
+            all => format!("{active} of {all} members active"),
+        };
+        table.pair("service", format!("{url}, {}, {members}", self.network.service_status));
+        if let Some(nodes) = self.nodes.summary() {
+            table.pair("nodes", nodes);
+        }
+        if let Some(awaited) = self
+            .resume
+            .as_ref()
+            .and_then(|resume| restart::awaited(resume, &self.people))
+        {
+            table.pair("restart", awaited);
+        }
+        table.pair("you", format!("{} (profile {})", self.who(), self.session.profile));
+        let awaiting = match self.inbox.items.len() {
+            0 => "empty".to_owned(),
+            1 => "1 item".to_owned(),
+            count => format!("{count} items"),
+        };
+        table.pair("inbox", awaiting);
+        let mut text = table.to_string();
+        if !self.inbox.items.is_empty() {
+            text += &format!("\n{}", inbox::text(&self.inbox, MAX_ITEMS, context));
+        }
+        if self.network.service_status == "Opening" && self.me().is_some_and(Member::is_active) {
+            text += &format!(
+                "\nThe service is not open yet. Next: {}\n",
+                context.command("service open")
+            );
+        }
+        text
+    }
+
+    /// Certificates of the service and of the caller that expire soon.
+    fn warnings(&self) -> Vec<String> {
+        let now = client::now();
+        let service = expiry(self.session.connection().service(), now).map(|ends| {
+            format!("the service certificate {ends}. To propose a renewal, run: cgs service set certificate-validity")
+        });
+        let mine = self.me().and_then(|me| Certificate::from_pem(&me.certificate).ok());
+        let mine = mine.and_then(|mine| expiry(&mine, now)).map(|ends| {
+            format!("your certificate {ends}. To renew it and keep your membership, run: cgs member renew")
+        });
+        service.into_iter().chain(mine).collect()
+    }
+}

@@ -1,0 +1,246 @@
+//! Starts the service of a founder who has only the page: the commands `cgs node init` and `cgs node`, with the key of the page.
+
+use std::{
+    fs, io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream},
+    path::{Path, PathBuf},
+    process::Stdio,
+    thread,
+    time::{Duration, Instant},
+};
+
+use ::agent::MemberKey;
+use crypto::Certificate;
+use serde_json::Value;
+use web_ui::{Founded, Founder};
+
+use crate::{
+    commands::node::init,
+    support::local_service::{NODE, Process, this_program},
+};
+
+/// Time for the node to answer.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Directory of the services beside the keys. No profile can have this name.
+const SERVICES: &str = ".services";
+
+/// Most services with the same name.
+const MAX_SAME: usize = 100;
+
+/// Runs this program for the page.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Founding;
+
+impl Founder for Founding {
+    fn found(&self, key: &MemberKey, address: &str) -> Result<Founded, String> {
+        let address = address.trim();
+        let listen = listen_address(address)
+            .ok_or("Enter the address as HOST:PORT, for example 10.0.0.5:8080 or [2001:db8::5]:8080.")?;
+        if let Err(why) = TcpListener::bind(listen) {
+            let port = listen.port();
+            return Err(match why.kind() {
+                io::ErrorKind::AddrInUse => {
+                    format!("Port {port} is already in use by another program. Choose a different port.")
+                }
+                _ => format!("This computer cannot listen on port {port}: {why}. Choose a different port."),
+            });
+        }
+        let directory = free_directory(key)?;
+        let init = this_program()
+            .args(["node", "init"])
+            .arg(&directory)
+            // In one piece, since a name can begin with a hyphen.
+            .arg(format!("--founder={}", key.name))
+            .args(["--address", &listen.to_string(), "--published-address", address])
+            .stdin(Stdio::null())
+            .output();
+        let init = init.map_err(|why| why.to_string())?;
+        if !init.status.success() {
+            return Err(String::from_utf8_lossy(&init.stderr).trim().to_owned());
+        }
+        store_certificates(&directory, key)?;
+        let service_certificate = start(&directory, &own_addresses(listen))?;
+        Ok(Founded {
+            url: format!("https://{address}"),
+            service_certificate,
+            directory,
+        })
+    }
+}
+
+/// Returns where a node listens that the other members reach at `address`: on all interfaces, or only on the loopback one if they
+/// are on this machine. `None` for a text that is not `HOST:PORT`, with an IPv6 address in brackets.
+fn listen_address(address: &str) -> Option<SocketAddr> {
+    let address = init::address(address).ok()?;
+    let (host, port) = address.rsplit_once(':')?;
+    let port = port.parse().ok().filter(|port| *port > 0)?;
+    let ip: IpAddr = match host.trim_matches(['[', ']']).parse::<IpAddr>() {
+        Ok(ip) if ip.is_loopback() => ip,
+        Ok(IpAddr::V4(_)) => Ipv4Addr::UNSPECIFIED.into(),
+        Ok(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
+        Err(_) if host == "localhost" => Ipv4Addr::LOCALHOST.into(),
+        // A name can have addresses of both families.
+        Err(_) if serves_both_families() => Ipv6Addr::UNSPECIFIED.into(),
+        Err(_) => Ipv4Addr::UNSPECIFIED.into(),
+    };
+    Some(SocketAddr::new(ip, port))
+}
+
+/// Returns whether sockets for IPv6 also accept connections over IPv4. Machines without IPv6 have none, and
+/// `net.ipv6.bindv6only` separates them.
+fn serves_both_families() -> bool {
+    TcpListener::bind((Ipv4Addr::LOCALHOST.to_ipv6_mapped(), 0)).is_ok()
+}
+
+/// Returns where programs on this machine reach a node, at one address at least.
+fn own_addresses(listen: SocketAddr) -> Vec<SocketAddr> {
+    let ips: Vec<IpAddr> = match listen.ip() {
+        ip if !ip.is_unspecified() => vec![ip],
+        IpAddr::V4(_) => vec![Ipv4Addr::LOCALHOST.into()],
+        // Machines that have switched IPv6 off still have sockets for it.
+        IpAddr::V6(_) => vec![Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()],
+    };
+    ips.into_iter().map(|ip| SocketAddr::new(ip, listen.port())).collect()
+}
+
+/// Returns a directory for the service that does not exist yet.
+fn free_directory(key: &MemberKey) -> Result<PathBuf, String> {
+    let profiles = key.file.parent().and_then(Path::parent);
+    let services = profiles
+        .ok_or("The directory that contains your key could not be found.")?
+        .join(SERVICES);
+    fs::create_dir_all(&services).map_err(|why| format!("{}: {why}", services.display()))?;
+    let name = key.file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let name = name.trim_end_matches("_privk.pem");
+    let numbered = (2..=MAX_SAME).map(|number| format!("{name}-{number}"));
+    std::iter::once(name.to_owned())
+        .chain(numbered)
+        .map(|name| services.join(name))
+        .find(|directory| !directory.exists())
+        .ok_or_else(|| {
+            format!(
+                "{} already contains too many services with this name.",
+                services.display()
+            )
+        })
+}
+
+/// Writes the public part of the founder's key where the configuration expects it.
+fn store_certificates(directory: &Path, key: &MemberKey) -> Result<(), String> {
+    let failed = |path: &Path| {
+        let path = path.display().to_string();
+        move |why: std::io::Error| format!("{path}: {why}")
+    };
+    let file = directory.join("node.json");
+    let configuration = fs::read(&file).map_err(failed(&file))?;
+    let configuration: Value = serde_json::from_slice(&configuration).map_err(|why| why.to_string())?;
+    let member = configuration.pointer("/command/start/members/0");
+    let named = |name: &str| member.and_then(|member| member.get(name)?.as_str());
+    // After the certificate follows the public key for a recovery share.
+    let end = "-----END CERTIFICATE-----";
+    let (certificate, share) = key
+        .public
+        .split_once(end)
+        .ok_or("The key does not include a certificate.")?;
+    let certificate = format!("{certificate}{end}\n");
+    let parts = [
+        ("certificate_file", certificate.as_str()),
+        ("encryption_public_key_file", share.trim_start()),
+    ];
+    for (name, content) in parts {
+        let Some(path) = named(name).map(|path| directory.join(path)) else {
+            continue;
+        };
+        if content.is_empty() {
+            return Err(
+                "Your key does not include an encryption key for a recovery share. Start again with a key created in \
+                 the web UI."
+                    .into(),
+            );
+        }
+        fs::write(&path, content).map_err(failed(&path))?;
+    }
+    Ok(())
+}
+
+/// Starts the node, which goes on when the page ends. Returns the certificate of the service once the node answers at one of its
+/// addresses.
+fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
+    let log = directory.join("node.log");
+    let node = Process::spawn(&NODE, &log, None, true);
+    let mut node = node.map_err(|why| why.to_string())?;
+    let deadline = Instant::now() + START_TIMEOUT;
+    while Instant::now() < deadline {
+        if !matches!(node.has_ended(), Ok(None)) {
+            let log = fs::read_to_string(&log).unwrap_or_default();
+            let last = log.lines().last().unwrap_or("Its log is empty.").to_owned();
+            return Err(format!("The service exited during startup: {last}"));
+        }
+        let certificate = fs::read_to_string(directory.join("service_cert.pem")).unwrap_or_default();
+        let is_complete = Certificate::from_pem(&certificate).is_ok();
+        if is_complete && TcpStream::connect(addresses).is_ok() {
+            node.leave();
+            return Ok(certificate);
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+    // The node is stopped, since nobody would know of it.
+    Err(format!(
+        "The service is not responding. Check its log in {}.",
+        directory.display()
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_listens_in_the_family_of_its_address() {
+        for (address, listens, own) in [
+            ("10.0.0.5:8080", "0.0.0.0:8080", "127.0.0.1:8080"),
+            ("localhost:8080", "127.0.0.1:8080", "127.0.0.1:8080"),
+            ("127.0.0.1:8080", "127.0.0.1:8080", "127.0.0.1:8080"),
+            ("[2001:db8::5]:8080", "[::]:8080", "[::1]:8080, 127.0.0.1:8080"),
+            ("[::1]:8080", "[::1]:8080", "[::1]:8080"),
+        ] {
+            let listen = listen_address(address).unwrap();
+            let reached: Vec<String> = own_addresses(listen).iter().map(ToString::to_string).collect();
+            assert_eq!(
+                (listen.to_string(), reached.join(", ")),
+                (listens.into(), own.into()),
+                "{address}"
+            );
+        }
+    }
+
+    /// A name can have addresses of both families.
+    #[test]
+    fn a_node_with_a_host_name_is_reachable_in_both_families() {
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let listen = listen_address(&format!("cgs.ada.example:{port}")).unwrap();
+        let _listener = TcpListener::bind(listen).unwrap();
+        for own in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {
+            let has_family = TcpListener::bind((own, 0)).is_ok();
+            assert!(!has_family || TcpStream::connect((own, port)).is_ok(), "{own}");
+        }
+    }
+
+    #[test]
+    fn an_address_has_a_host_and_a_port() {
+        for address in [
+            "",
+            "8080",
+            ":8080",
+            "10.0.0.5",
+            "10.0.0.5:0",
+            "10.0.0.5:x",
+            "2001:db8::5:8080",
+            "[cgs]:8080",
+        ] {
+            assert_eq!(listen_address(address), None, "{address}");
+        }
+    }
+}

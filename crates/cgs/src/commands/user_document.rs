@@ -1,0 +1,415 @@
+//! `cgs user-document`: documents with their own approvers.
+
+use std::collections::BTreeMap;
+
+use client::{Approver, ApproverKind, ChangeKind, ClientError, ContractState, UserBallot, UserDocument, UserProposal};
+use serde_json::{Value, json};
+use workflows::{
+    CurrentText, DraftDetails, TextKind,
+    answers::{tables_of_analysis, warnings_for_approvers},
+};
+
+use crate::{
+    context::{Context, Session},
+    error::{Result, argument},
+    output::{Table, set_in, short},
+    support::{
+        dates::Dates,
+        draft::{self, AtVersion, Base, OutputFile, TextTarget},
+        files::{self, Source},
+        members::People,
+        review::ReviewArgs,
+        voting::YesOrNo,
+    },
+};
+
+/// Subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum UserDocumentCommand {
+    /// List user documents, most recently changed first
+    ///
+    ///   cgs user-document list
+    ///   cgs user-document list --label type:dataset --label owner:ada
+    #[command(verbatim_doc_comment)]
+    List {
+        /// Only list documents with this label; repeat the option to require several labels
+        #[arg(long, value_name = "NAME:VALUE")]
+        label: Vec<String>,
+    },
+    /// Show a user document and its approvers
+    ///
+    ///   cgs user-document show sales
+    ///   cgs user-document show sales --to sales.json      # save it for editing
+    ///   cgs user-document show sales --version 2.31       # show a previous draft
+    #[command(verbatim_doc_comment)]
+    Show {
+        /// Document ID
+        id: String,
+        /// Show a specific version, as listed by `cgs user-document versions`
+        #[arg(long = "version", id = "base", value_name = "VERSION")]
+        version: Option<String>,
+        #[command(flatten)]
+        output: OutputFile,
+    },
+    /// List a document's versions and their authors
+    ///
+    ///   cgs user-document versions sales
+    #[command(verbatim_doc_comment)]
+    Versions {
+        /// Document ID
+        id: String,
+    },
+    Create(CreateArgs),
+    /// Edit a draft document in your editor
+    ///
+    /// Works in the same way as `cgs contract edit`.
+    ///
+    ///   cgs user-document edit sales
+    #[command(verbatim_doc_comment)]
+    Edit {
+        /// Document ID
+        id: String,
+        /// Treat the draft as plain text instead of validating it as YAML
+        #[arg(long)]
+        text: bool,
+    },
+    Update(UpdateArgs),
+    /// Delete a draft that was never accepted
+    ///
+    ///   cgs user-document delete sales
+    #[command(verbatim_doc_comment)]
+    Delete {
+        /// Document ID
+        id: String,
+        #[command(flatten)]
+        at: AtVersion,
+    },
+    /// Propose the current draft to its approvers
+    ///
+    /// The approvers are taken from the draft or, if it lists none, from --approver. By default, an
+    /// analysis must be approved by the owners of the budgets it charges, and any other document must be
+    /// approved by the contract's parties.
+    ///
+    ///   cgs user-document propose sales
+    ///   cgs user-document propose sales --approver ada --approver user:8a3849c1
+    #[command(verbatim_doc_comment)]
+    Propose {
+        /// Document ID
+        id: String,
+        #[command(flatten)]
+        at: AtVersion,
+        /// Approver, given as a member name, a member ID or user:ID; can be repeated
+        #[arg(long, value_name = "WHO")]
+        approver: Vec<String>,
+    },
+    /// Vote on a proposed document as one of its approvers
+    ///
+    /// The document is rejected if any approver rejects it.
+    ///
+    ///   cgs user-document show sales
+    ///   cgs user-document vote sales --accept
+    #[command(verbatim_doc_comment)]
+    Vote {
+        /// Document ID
+        id: String,
+        #[command(flatten)]
+        choice: YesOrNo,
+        #[command(flatten)]
+        unread: ReviewArgs,
+    },
+    /// Withdraw your proposal for a document
+    ///
+    ///   cgs user-document withdraw sales
+    #[command(verbatim_doc_comment)]
+    Withdraw {
+        /// Document ID
+        id: String,
+    },
+}
+
+/// Create a draft user document for a contract
+///
+///   cgs user-document create sales --contract trial --file sales.json --label type:dataset
+///   cgs user-document create sales --contract trial --file sales.json --approver ada
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct CreateArgs {
+    /// ID for the new document
+    id: String,
+    /// Contract that the document belongs to
+    #[arg(long, value_name = "ID")]
+    contract: String,
+    #[command(flatten)]
+    source: Source,
+    #[command(flatten)]
+    more: More,
+}
+
+/// Update a draft document from a file
+///
+/// The existing labels and approvers are kept unless you specify new ones.
+///
+///   cgs user-document update sales --file sales.json --version 2.31
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct UpdateArgs {
+    /// Document ID
+    id: String,
+    #[command(flatten)]
+    source: Source,
+    #[command(flatten)]
+    base: Base,
+    #[command(flatten)]
+    more: More,
+}
+
+/// Labels and approvers of a user document.
+#[derive(Debug, clap::Args)]
+pub(crate) struct More {
+    /// Add a label that can be used to filter documents; can be repeated
+    #[arg(long, value_name = "NAME:VALUE")]
+    label: Vec<String>,
+    /// Require approval from this member (name or ID) or user:ID instead of the default approvers; can be repeated
+    #[arg(long, value_name = "WHO")]
+    approver: Vec<String>,
+}
+
+pub(crate) async fn run(verb: &UserDocumentCommand, context: &Context) -> Result {
+    context
+        .online(async |session| {
+            let target = |id| TextTarget::new(TextKind::UserDocument, id, session, context);
+            match verb {
+                UserDocumentCommand::List { label } => list(label, session, context).await,
+                UserDocumentCommand::Show { id, version, output } => {
+                    // A removed draft can still be shown, and `show_document` reports other errors.
+                    let tables = match session.user_document(id).await {
+                        Ok(found) => tables_of_analysis(session, &found.contract_id, &found.data).await?,
+                        Err(_) => BTreeMap::new(),
+                    };
+                    let describe = |now: &_, people: &_, table: &mut _| describe(now, people, &tables, table, context);
+                    target(id).show_document(version.as_deref(), output, describe).await
+                }
+                UserDocumentCommand::Versions { id } => target(id).list_versions().await,
+                UserDocumentCommand::Create(args) => {
+                    let given = DraftDetails {
+                        contract: Some(args.contract.clone()),
+                        ..args.more.read(session).await?
+                    };
+                    target(&args.id).with(given).write(&args.source, None).await
+                }
+                UserDocumentCommand::Edit { id, text } => target(id).edit(*text).await,
+                UserDocumentCommand::Update(args) => {
+                    let given = args.more.read(session).await?;
+                    target(&args.id).with(given).write(&args.source, Some(&args.base)).await
+                }
+                UserDocumentCommand::Delete { id, at } => target(id).remove(at).await,
+                UserDocumentCommand::Propose { id, at, approver } => {
+                    let now = target(id).proposable(at).await?;
+                    let Some(document) = &now.user_document else {
+                        return Ok(());
+                    };
+                    let approvers = match (&document.approvers, approver.as_slice()) {
+                        (Some(approvers), []) if !approvers.is_empty() => approvers.clone(),
+                        (_, []) => session.usual_approvers(&document.contract_id, &document.data).await?,
+                        (_, named) => approvers(named, session).await?,
+                    };
+                    let proposal = session.propose_user_document(document, &approvers).await?;
+                    print(id, &session.user_proposal(&proposal).await?, context)
+                }
+                UserDocumentCommand::Vote { id, choice, unread } => {
+                    let now = target(id).votable(None).await?;
+                    if choice.is_yes() && unread.is_required() {
+                        draft::text(&now).check(session, context)?;
+                    }
+                    show_signed(&now, session, context).await?;
+                    let ballot = if choice.is_yes() {
+                        UserBallot::Accepted
+                    } else {
+                        UserBallot::Rejected
+                    };
+                    let after = session.decide_user_proposal(&now.proposal, ballot).await?;
+                    print(id, &after, context)
+                }
+                UserDocumentCommand::Withdraw { id } => {
+                    let proposal = target(id).votable(None).await?.proposal;
+                    print(id, &session.withdraw_user_proposal(&proposal).await?, context)
+                }
+            }
+        })
+        .await
+}
+
+/// Returns the accepted user documents of a contract that the caller can read, sorted by ID.
+pub(crate) async fn accepted(contract: &str, session: &Session) -> Result<Vec<UserDocument>> {
+    let mut accepted = Vec::new();
+    for id in session.user_documents(None).await?.keys() {
+        let document = match session.user_document(id).await {
+            // A draft can be deleted after it was listed, and other clients can store IDs that this one cannot request.
+            Err(ClientError::Refused { status: 403 | 404, .. } | ClientError::Id { .. }) => continue,
+            document => document?,
+        };
+        if document.contract_id == contract && document.state == ContractState::Accepted {
+            accepted.push(document);
+        }
+    }
+    Ok(accepted)
+}
+
+/// Parses approvers: the name or id of a member, or `user:ID`.
+async fn approvers(named: &[String], session: &Session) -> Result<Vec<Approver>> {
+    let people = People::new(session.members().await?);
+    let approver = |who: &String| match who.strip_prefix("user:") {
+        Some(id) => Ok(Approver {
+            id: id.to_owned(),
+            kind: ApproverKind::User,
+        }),
+        None => people.find(who).map(|member| Approver {
+            id: member.id.clone(),
+            kind: ApproverKind::Member,
+        }),
+    };
+    named.iter().map(approver).collect()
+}
+
+impl More {
+    /// Returns the labels and approvers that were given.
+    async fn read(&self, session: &Session) -> Result<DraftDetails> {
+        let approvers = match self.approver.as_slice() {
+            [] => None,
+            named => Some(approvers(named, session).await?),
+        };
+        let labels = self.label.iter().map(|label| {
+            let (name, value) = label_of(label)?;
+            Ok((name.to_owned(), value.into()))
+        });
+        Ok(DraftDetails {
+            labels: labels.collect::<Result<_>>()?,
+            approvers,
+            ..DraftDetails::default()
+        })
+    }
+}
+
+/// Parses a label, `NAME:VALUE`.
+fn label_of(typed: &str) -> Result<(&str, &str)> {
+    let parts = typed
+        .split_once(':')
+        .filter(|(name, value)| !name.is_empty() && !value.is_empty());
+    let parts = parts.filter(|(_, value)| !typed.contains(',') && !value.contains(':'));
+    parts.ok_or_else(|| argument!("invalid label {typed:?}: expected NAME:VALUE, without commas"))
+}
+
+/// Identifies the document and repeats its warnings before the ballot is sent. `--verbose` adds its content.
+async fn show_signed(now: &CurrentText, session: &Session, context: &Context) -> Result {
+    if !context.output.is_json() {
+        let CurrentText { id, contract, data, .. } = now;
+        let contract = contract.as_deref().unwrap_or_default();
+        let mut text = format!("you are voting on {id}, which belongs to {contract}");
+        if context.verbose {
+            text += &set_in(&format!(":\n{}", files::shown(None, data)), 2);
+        }
+        context.note(text);
+        let tables = tables_of_analysis(session, contract, data).await?;
+        for (_, warning) in warnings_for_approvers(data, &tables) {
+            context.note(warning);
+        }
+    }
+    Ok(())
+}
+
+fn print(id: &str, proposal: &UserProposal, context: &Context) -> Result {
+    context.show(proposal, || {
+        let count = proposal.ballots.len();
+        let mut text = format!("the proposal for {id} is {} (votes cast: {count})", proposal.state);
+        if proposal.state == "Open" {
+            text += &format!("\napprovers can vote by running: cgs user-document vote {id} --accept");
+        }
+        text
+    })
+}
+
+async fn list(labels: &[String], session: &Session, context: &Context) -> Result {
+    labels.iter().try_for_each(|label| label_of(label).map(drop))?;
+    let selector = (!labels.is_empty()).then(|| labels.join(","));
+    let found = session.user_documents(selector.as_deref()).await?;
+    let dates = Dates::of_either(session, ChangeKind::UserDocuments, ChangeKind::AcceptedUserDocuments).await?;
+    let mut found: Vec<_> = found.into_iter().collect();
+    dates.sort(&mut found, |(id, _)| id);
+    let with_change = |(id, labels): &(String, _)| dates.with_change(&json!({ "id": id, "labels": labels }), id);
+    let value: Vec<Value> = found.iter().map(with_change).collect();
+    context.show(&value, || {
+        if found.is_empty() {
+            return context.complete(
+                "no matching documents found. To create one, run: cgs user-document create ID --contract ID --file \
+                 FILE",
+            );
+        }
+        let mut table = Table::new(["DOCUMENT", "CHANGED", "LABELS"]);
+        for (id, labels) in &found {
+            let text = |(name, value): (&String, &Value)| {
+                format!(
+                    "{name}:{}",
+                    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+                )
+            };
+            table.row([
+                id.clone(),
+                dates.shown(id),
+                labels.iter().map(text).collect::<Vec<_>>().join(" "),
+            ]);
+        }
+        table.to_string()
+    })
+}
+
+/// Adds the labels and approvers of a document to its description. Returns the next step.
+fn describe(
+    now: &CurrentText,
+    people: &People,
+    tables: &BTreeMap<String, tabular::Table>,
+    table: &mut Table,
+    context: &Context,
+) -> String {
+    let Some(document) = &now.user_document else {
+        return String::new();
+    };
+    for (name, value) in document.labels.iter().flatten() {
+        table.pair(&format!("label {name}"), value);
+    }
+    let votes = document.final_votes.as_deref().unwrap_or_default();
+    for Approver { id, kind } in document.approvers.iter().flatten() {
+        let name = if *kind == ApproverKind::Member {
+            people.name(id)
+        } else {
+            short(id)
+        };
+        let vote = votes.iter().find(|vote| vote.approver_id == *id);
+        let said = match vote.map(|vote| vote.ballot) {
+            Some(UserBallot::Accepted) => "yes",
+            Some(UserBallot::Rejected) => "no",
+            None => "approver",
+        };
+        table.pair(name, said);
+    }
+    for (label, warning) in warnings_for_approvers(&now.data, tables) {
+        table.pair(label, &warning);
+    }
+    if now.state != ContractState::Draft {
+        return String::new();
+    }
+    let next = format!("user-document propose {} --version {}", now.id, now.version);
+    format!("\n\nnext: {}", context.command(&next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_are_names_with_values() {
+        assert_eq!(label_of("type:dataset").unwrap(), ("type", "dataset"));
+        for bad in ["type", ":x", "x:", "a:b:c", "a:b,c:d"] {
+            assert!(label_of(bad).unwrap_err().to_string().contains("NAME:VALUE"), "{bad}");
+        }
+    }
+}

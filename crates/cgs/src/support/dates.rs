@@ -1,0 +1,192 @@
+//! Dates of the records in lists.
+
+use std::{cmp::Reverse, collections::HashMap, io::IsTerminal};
+
+use client::{Change, ChangeKind, ClientError, Names, TxId};
+use serde::Serialize;
+use serde_json::{Value, json};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use crate::{
+    context::{Context, Session},
+    error::Result,
+    output::Table,
+    support::files::extend,
+};
+
+/// The last changes of the records in a list.
+#[derive(Debug, Default)]
+pub(crate) struct Dates {
+    /// By id, with the position in the ledger, 0 for the latest change.
+    changes: HashMap<String, (usize, Change)>,
+}
+
+impl Dates {
+    /// Requests the last changes of a kind. There are none at a service of an earlier version, or for a caller who may see the
+    /// list, but not the changes.
+    pub(crate) async fn of(session: &Session, kind: ChangeKind) -> Result<Self> {
+        Ok(Self::new(changes(session, kind).await?))
+    }
+
+    /// Requests the last changes of records that are drafts first, and then something else.
+    pub(crate) async fn of_either(session: &Session, one: ChangeKind, other: ChangeKind) -> Result<Self> {
+        let (one, other) = tokio::join!(changes(session, one), changes(session, other));
+        let mut all = one?;
+        let other = other?;
+        all.extend(other);
+        all.sort_by_key(|change| Reverse(change.transaction_id.parse::<TxId>().ok()));
+        Ok(Self::new(all))
+    }
+
+    fn new(newest_first: Vec<Change>) -> Self {
+        let mut changes = HashMap::new();
+        for (rank, change) in newest_first.into_iter().enumerate() {
+            changes.entry(change.id.clone()).or_insert((rank, change));
+        }
+        Self { changes }
+    }
+
+    /// Sorts records, the latest change first.
+    pub(crate) fn sort<T>(&self, records: &mut [T], id: impl Fn(&T) -> &str) {
+        records.sort_by_key(|record| self.rank(id(record)));
+    }
+
+    /// The position of a record among the latest changes; records without a known change come last.
+    pub(crate) fn rank(&self, id: &str) -> usize {
+        self.changes.get(id).map_or(usize::MAX, |(rank, _)| *rank)
+    }
+
+    /// The date for a table; `-` if it is unknown.
+    pub(crate) fn shown(&self, id: &str) -> String {
+        self.time(id).map_or_else(|| "-".into(), minute)
+    }
+
+    /// The name of the author of the last change; `-` if the ledger names none.
+    pub(crate) fn author(&self, id: &str, names: &Names) -> String {
+        self.by(id).map_or_else(|| "-".into(), |by| names.of(by).to_owned())
+    }
+
+    /// Formats a list of ids: a table at a terminal, and otherwise one id in each line, as scripts expect it.
+    pub(crate) fn ids(&self, head: &str, ids: &[String], names: &Names) -> String {
+        if !std::io::stdout().is_terminal() {
+            return ids.join("\n");
+        }
+        let mut table = Table::new([head, "CHANGED", "BY"]);
+        ids.iter()
+            .for_each(|id| table.row([id.clone(), self.shown(id), self.author(id, names)]));
+        table.to_string()
+    }
+
+    fn by(&self, id: &str) -> Option<&str> {
+        self.changes.get(id)?.1.by.as_deref()
+    }
+
+    fn time(&self, id: &str) -> Option<i64> {
+        self.changes.get(id)?.1.time
+    }
+
+    /// The JSON of a record, with the time and the author of its last change.
+    pub(crate) fn with_change<T: Serialize>(&self, record: &T, id: &str) -> Value {
+        let mut record = self.with_time(record, id, "changedAt");
+        if let Some(by) = self.by(id) {
+            extend(&mut record, "", json!({ "changedBy": by }));
+        }
+        record
+    }
+
+    /// The JSON of a record, with the time of its last change as `name`.
+    pub(crate) fn with_time<T: Serialize>(&self, record: &T, id: &str, name: &str) -> Value {
+        let mut record = serde_json::to_value(record).unwrap_or_default();
+        if let Some(time) = self.time(id) {
+            extend(&mut record, "", json!({ name: timestamp(time) }));
+        }
+        record
+    }
+}
+
+/// A list of records, those that changed last first.
+pub(crate) struct RecordList<T, const N: usize> {
+    pub(crate) kind: ChangeKind,
+    pub(crate) id: fn(&T) -> &str,
+    /// What is said if there are no records, with the command that makes one.
+    pub(crate) none: &'static str,
+    pub(crate) head: [&'static str; N],
+    /// Returns the cells for a record and the date of its last change.
+    pub(crate) row: fn(&T, String) -> [String; N],
+}
+
+impl<T: Serialize, const N: usize> RecordList<T, N> {
+    /// Requests the records, and shows them as a table, or as JSON with the time and author of their last change.
+    pub(crate) async fn show(
+        self,
+        records: impl Future<Output = client::Result<Vec<T>>>,
+        session: &Session,
+        context: &Context,
+    ) -> Result {
+        let (records, dates) = tokio::join!(records, Dates::of(session, self.kind));
+        let mut records = records?;
+        let dates = dates?;
+        dates.sort(&mut records, self.id);
+        let with_change = |record: &T| dates.with_change(record, (self.id)(record));
+        context.show(&records.iter().map(with_change).collect::<Vec<_>>(), || {
+            let rows = records
+                .iter()
+                .map(|record| (self.row)(record, dates.shown((self.id)(record))));
+            Table::list(self.head, rows, &context.complete(self.none))
+        })
+    }
+}
+
+async fn changes(session: &Session, kind: ChangeKind) -> Result<Vec<Change>> {
+    match session.changes(kind).await {
+        Err(ClientError::Refused { .. }) => Ok(Vec::new()),
+        changes => Ok(changes?),
+    }
+}
+
+/// Formats a time for people, as `YYYY-MM-DD HH:MM` in UTC.
+pub(crate) fn minute(seconds: i64) -> String {
+    let form = time::macros::format_description!("[year]-[month]-[day] [hour]:[minute]");
+    OffsetDateTime::from_unix_timestamp(seconds)
+        .ok()
+        .and_then(|time| time.format(&form).ok())
+        .unwrap_or_else(|| "-".into())
+}
+
+/// Formats a time for programs (RFC 3339).
+pub(crate) fn timestamp(seconds: i64) -> String {
+    let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
+    time.and_then(|time| time.format(&Rfc3339).ok())
+        .unwrap_or_else(|| seconds.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn records_are_dated_and_ranked_by_their_last_change() {
+        let change = |id: &str, time: Option<i64>| {
+            serde_json::from_value::<Change>(json!({"id": id, "transactionId": "2.1", "time": time})).unwrap()
+        };
+        let dates = Dates::new(vec![
+            change("new", Some(1_700_000_000)),
+            change("old", None),
+            change("new", None),
+        ]);
+        assert_eq!(
+            (dates.rank("new"), dates.rank("old"), dates.rank("x")),
+            (0, 1, usize::MAX)
+        );
+        assert_eq!(
+            (dates.shown("new").as_str(), dates.shown("old").as_str()),
+            ("2023-11-14 22:13", "-")
+        );
+        let record = json!({"id": "new"});
+        let dated = json!({"id": "new", "changedAt": "2023-11-14T22:13:20Z"});
+        assert_eq!(dates.with_time(&record, "new", "changedAt"), dated);
+        assert_eq!(dates.with_time(&record, "old", "changedAt"), record);
+    }
+}

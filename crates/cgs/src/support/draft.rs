@@ -1,0 +1,411 @@
+//! The verbs that contracts and documents share: drafts with optimistic concurrency, and the checks before a proposal or a vote.
+
+mod change;
+mod edit;
+mod editor;
+mod output_file;
+mod versions;
+
+use client::{Action, ContractState, MemberDocument, TxId};
+use serde_json::{Value, json};
+use workflows::{CurrentText, DraftDetails, Seal, TextKind, terms::is_sealed};
+
+use crate::{
+    commands::deployment,
+    context::{Context, Session},
+    error::{CliError, Result, bail, usage},
+    output::{Table, short},
+    support::{
+        files::{self, Form, Source},
+        members::People,
+        review::{ReviewArgs, Text},
+        terms,
+        voting::{self, Choice},
+    },
+};
+pub(crate) use output_file::OutputFile;
+pub(crate) use versions::{earlier, is_unknown, show as show_earlier};
+
+/// Option of commands that are about the present draft.
+#[derive(Debug, clap::Args)]
+pub(crate) struct AtVersion {
+    /// Fail unless the draft is still at this version
+    #[arg(long = "version", id = "base", value_name = "VERSION")]
+    version: Option<String>,
+}
+
+/// Options of updates.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Base {
+    /// Version that your changes are based on
+    #[arg(long = "version", id = "base", value_name = "VERSION")]
+    version: String,
+    /// If the draft has changed since that version, merge your changes unless they conflict
+    #[arg(long)]
+    merge: bool,
+}
+
+/// The contract or document that a command is about.
+pub(crate) struct TextTarget<'a> {
+    pub(crate) kind: TextKind,
+    pub(crate) id: &'a str,
+    /// What the caller gives beside the text. Everything else stays as it is.
+    pub(crate) given: DraftDetails,
+    pub(crate) session: &'a Session,
+    pub(crate) context: &'a Context,
+}
+
+/// A draft that this command has written.
+struct WrittenDraft {
+    version: TxId,
+    data: Value,
+    terms: Option<Value>,
+}
+
+impl<'a> TextTarget<'a> {
+    pub(crate) fn new(kind: TextKind, id: &'a str, session: &'a Session, context: &'a Context) -> Self {
+        Self {
+            kind,
+            id,
+            given: DraftDetails::default(),
+            session,
+            context,
+        }
+    }
+
+    /// Adds what the caller gives beside the text.
+    pub(crate) fn with(self, given: DraftDetails) -> Self {
+        Self { given, ..self }
+    }
+
+    /// Reads the contract or document.
+    async fn now(&self) -> Result<CurrentText> {
+        Ok(self.kind.read(self.session, self.id).await?)
+    }
+
+    /// Writes a draft in place of `before`, or a new one, and records that the caller knows its text.
+    async fn put(&self, data: &Value, before: Option<&CurrentText>) -> Result<WrittenDraft> {
+        let Self {
+            kind,
+            id,
+            session,
+            context,
+            ..
+        } = self;
+        let details = self.details(before);
+        if let Some(contract) = details.contract.as_deref() {
+            note_readers_of_document(contract, session, context).await;
+        }
+        let base = before.map(|before| before.version.as_str());
+        let version = kind.write(session, id, data, &details, base).await?;
+        if *kind == TextKind::Contract {
+            deployment::warn_of_mistake(id, data, context);
+        }
+        if *kind == TextKind::UserDocument && data.as_str().is_some_and(|text| text.starts_with("analysis:")) {
+            context.note(
+                "note: this document was stored as plain text, but clean rooms can only run analyses written in JSON",
+            );
+        }
+        let text = Text {
+            noun: kind.name(),
+            id,
+            contract: details.contract.as_deref(),
+            data,
+            terms: details.terms.as_ref(),
+        };
+        // Members sign the commitment in place of a sealed text: see `settle`.
+        if !is_sealed(text.terms) {
+            text.record_version(&version.to_string(), session, context)?;
+        }
+        Ok(WrittenDraft {
+            version,
+            data: data.clone(),
+            terms: details.terms,
+        })
+    }
+
+    /// Writes the draft in place of `before`. Without that it writes a new one, unless there is one. Returns the text as it is now.
+    pub(crate) async fn ensure(&self, data: &Value, before: Option<&CurrentText>) -> Result<CurrentText> {
+        if before.is_none()
+            && let Some(now) = unless_removed(self.now().await)?
+        {
+            return Ok(now);
+        }
+        let written = self.put(data, before).await?;
+        self.settle(&written).await?;
+        self.now().await
+    }
+
+    /// Returns what is written beside the text. The version ensures that the rest is that of the draft which is replaced.
+    fn details(&self, before: Option<&CurrentText>) -> DraftDetails {
+        let kept = before.map(CurrentText::details).unwrap_or_default();
+        let given = &self.given;
+        let terms = match &given.terms {
+            Some(terms) => Some(self.still_sealed(terms, kept.terms.as_ref())),
+            None => kept.terms,
+        };
+        DraftDetails {
+            contract: kept.contract.or_else(|| given.contract.clone()),
+            // The service takes an empty object for no terms, and so does the record of what was read.
+            terms: terms.filter(|terms| terms.as_object().is_none_or(|terms| !terms.is_empty())),
+            labels: if given.labels.is_empty() {
+                kept.labels
+            } else {
+                given.labels.clone()
+            },
+            approvers: given.approvers.clone().or(kept.approvers),
+        }
+    }
+
+    /// Returns new terms, which keep the seal of a draft. Without it, all members would read the text because an option was left out.
+    fn still_sealed(&self, terms: &Value, before: Option<&Value>) -> Value {
+        let mut terms = terms.clone();
+        if is_sealed(before)
+            && !is_sealed(Some(&terms))
+            && let Some(terms) = terms.as_object_mut()
+        {
+            terms.insert("sealed".into(), true.into());
+            self.context.note(format!(
+                "note: the text of {} remains sealed. To make it readable by all members, create a new contract with \
+                 the same text",
+                self.id
+            ));
+        }
+        terms
+    }
+
+    /// Records a sealed text as it is signed, and returns an error if the draft was proposed before it was written.
+    async fn settle(&self, written: &WrittenDraft) -> Result {
+        let after = self.now().await?;
+        if is_sealed(written.terms.as_ref()) && after.data == written.data && after.terms == written.terms {
+            text(&after).record_read(self.session, self.context)?;
+        }
+        if after.state == ContractState::Proposed && after.version != written.version.to_string() {
+            return Err(self
+                .in_vote(
+                    "your changes were saved after the draft was proposed",
+                    &after.proposal,
+                    None,
+                )
+                .await?);
+        }
+        Ok(())
+    }
+
+    /// Returns an error unless the text is a draft: `result` is said during a vote, and `accepted` of an accepted text.
+    async fn require_draft(&self, now: &CurrentText, result: &str, accepted: &str) -> Result {
+        match now.state {
+            ContractState::Draft => Ok(()),
+            ContractState::Proposed => Err(self.in_vote(result, &now.proposal, None).await?),
+            ContractState::Accepted => Err(usage!("{} is {} and {accepted}", self.id, now.state)),
+        }
+    }
+
+    /// Removes a draft that was never accepted, and prints how to get its text back.
+    pub(crate) async fn remove(&self, at: &AtVersion) -> Result {
+        let Self { id, context, .. } = self;
+        let noun = self.kind.name();
+        let now = self.now().await?;
+        self.require_draft(
+            &now,
+            "nothing was deleted",
+            "cannot be deleted; only drafts can be deleted",
+        )
+        .await?;
+        let version = &now.version;
+        if let Some(wanted) = at.version.as_ref().filter(|wanted| *wanted != version) {
+            let show = context.command(&format!("{noun} show {id}"));
+            return Err(CliError::Conflict(format!(
+                "nothing was deleted, because {id} is now at version {version}, not {wanted}. To review it, run: \
+                 {show}"
+            )));
+        }
+        self.session.delete_draft(now.draft(), version.parse().ok()).await?;
+        let value = json!({ "id": id, "version": version, "removed": true });
+        context.show(&value, || {
+            if now.seal != Seal::None {
+                return format!("deleted {id} and its sealed text");
+            }
+            let show = context.command(&format!("{noun} show {id} --version {version} --to FILE"));
+            format!("deleted {id}. Its text remains in the ledger. To retrieve it, run: {show}")
+        })
+    }
+
+    /// Returns the draft for a proposal, once it is clear that its text can be signed.
+    pub(crate) async fn proposable(&self, at: &AtVersion) -> Result<CurrentText> {
+        let now = self.now().await?;
+        check_proposable(&now, at.version.as_deref())?;
+        text(&now).check(self.session, self.context)?;
+        Ok(now)
+    }
+
+    /// Returns the text if it is proposed, by the `wanted` proposal.
+    pub(crate) async fn votable(&self, wanted: Option<&str>) -> Result<CurrentText> {
+        let now = self.now().await?;
+        check_votable(&now, wanted)?;
+        Ok(now)
+    }
+
+    /// Votes on the proposal of the text. It must have no other action, and a yes vote requires that the text was reviewed.
+    pub(crate) async fn vote(&self, wanted: Option<&str>, choice: &Choice, unread: ReviewArgs) -> Result {
+        let Self {
+            id, session, context, ..
+        } = self;
+        let now = self.votable(wanted).await?;
+        // The proposal has the text itself, unless that is sealed.
+        if choice.is_yes() && now.seal != Seal::None {
+            deployment::warn_of_mistake(id, &now.data, context);
+        }
+        let proposal = &now.proposal;
+        let actions = session.proposal_actions(proposal).await?;
+        let Some(text) = self.text_in(&actions) else {
+            let short = short(proposal);
+            bail!(
+                "the proposal for {id} also contains other actions. Review the whole proposal with `cgs proposal \
+                 show {short}`, then vote with `cgs proposal vote {short} --accept`"
+            );
+        };
+        if choice.is_yes() && unread.is_required() {
+            text.check(session, context)?;
+        }
+        voting::cast(proposal, &actions, &choice.ballot(), &choice.reason, session, context).await
+    }
+
+    /// The text that the proposal asks the members to accept, unless it has other actions.
+    fn text_in<'t>(&self, actions: &'t [Action]) -> Option<Text<'t>> {
+        let mut actions = actions.iter().filter(|action| action.name != "assert_service_identity");
+        let (Some(action), None) = (actions.next(), actions.next()) else {
+            return None;
+        };
+        Text::of(action).filter(|text| text.noun == self.kind.name() && text.id == self.id)
+    }
+
+    /// Shows a document, or an earlier version of one. `end` is added to the present one.
+    pub(crate) async fn show_document(
+        &self,
+        version: Option<&str>,
+        output: &OutputFile,
+        end: impl Fn(&CurrentText, &People, &mut Table) -> String,
+    ) -> Result {
+        let Self { session, context, .. } = self;
+        let found = self.now().await;
+        if let Some(version) = version.filter(|version| found.as_ref().map_or(true, |now| now.version != *version)) {
+            let now = unless_removed(found)?;
+            let draft = now.as_ref().map_or(self.kind.draft(None, self.id), CurrentText::draft);
+            let earlier = earlier(draft, version, session).await?;
+            return show_earlier(self.kind, &earlier, output, session, context).await;
+        }
+        let now = found?;
+        self.save(output, &now.data, false).await?;
+        let value = match &now.user_document {
+            Some(document) => json!(document),
+            // Without fields of a later version of the service.
+            None => json!(serde_json::from_value::<MemberDocument>(now.whole.clone()).ok()),
+        };
+        // Users with tokens may not list the members.
+        let people = People::new(session.members().await.unwrap_or_default());
+        context.show(&value, || {
+            let mut table = describe(&now, &people);
+            let end = end(&now, &people, &mut table);
+            format!("{table}\n{}{end}", files::shown(output.path(), &now.data))
+        })?;
+        text(&now).record_version(&now.version, session, context)
+    }
+
+    /// Creates the draft, or replaces the version that was read, if there is a `base`.
+    pub(crate) async fn write(&self, source: &Source, base: Option<&Base>) -> Result {
+        change::write(self, source, base).await
+    }
+}
+
+/// The text and terms that members must review before they sign.
+pub(crate) fn text(now: &CurrentText) -> Text<'_> {
+    Text {
+        noun: now.kind.name(),
+        id: &now.id,
+        contract: now.contract.as_deref(),
+        data: now.recorded(),
+        terms: now.terms.as_ref(),
+    }
+}
+
+/// Describes a text, without the details of its kind.
+pub(crate) fn describe(now: &CurrentText, people: &People) -> Table {
+    let mut table = Table::pairs();
+    table.pair(now.kind.noun(), &now.id);
+    if let Some(contract) = &now.contract {
+        table.pair("contract", contract);
+    }
+    table.pair("state", now.state);
+    table.pair("version", &now.version);
+    if let Some(form) = Form::of(&now.data).name() {
+        table.pair("format", form);
+    }
+    if !now.proposal.is_empty() && now.kind != TextKind::UserDocument {
+        table.pair("proposal", &now.proposal);
+    }
+    for vote in now.votes.iter().flatten() {
+        table.pair(people.name(&vote.member_id), if vote.vote { "yes" } else { "no" });
+    }
+    table
+}
+
+/// Returns an error unless this is a draft, and still at the `wanted` version.
+fn check_proposable(now: &CurrentText, wanted: Option<&str>) -> Result {
+    let CurrentText { id, state, version, .. } = now;
+    let noun = now.kind.name();
+    match state {
+        ContractState::Draft => {}
+        ContractState::Proposed => {
+            bail!(
+                "{id} has already been proposed (proposal {}). To vote on it, run: cgs {noun} vote {id} --accept",
+                short(&now.proposal)
+            );
+        }
+        ContractState::Accepted => {
+            bail!("{id} is {state} and can no longer be changed");
+        }
+    }
+    match wanted.filter(|wanted| wanted != version) {
+        None => Ok(()),
+        Some(wanted) => Err(CliError::Conflict(format!(
+            "{id} is now at version {version}, not {wanted}. Review it again with `cgs {noun} show {id}`"
+        ))),
+    }
+}
+
+/// Returns an error unless this is proposed, by the `wanted` proposal.
+fn check_votable(now: &CurrentText, wanted: Option<&str>) -> Result {
+    let CurrentText {
+        id, state, proposal, ..
+    } = now;
+    if *state != ContractState::Proposed {
+        bail!("{id} is not open for voting (state: {state})");
+    }
+    match wanted.filter(|wanted| !proposal.starts_with(*wanted)) {
+        None => Ok(()),
+        Some(wanted) => Err(CliError::Conflict(format!(
+            "the current proposal for {id} is {proposal}, not {wanted}. Review it again with `cgs {} show {id}`",
+            now.kind.name()
+        ))),
+    }
+}
+
+/// Returns a text; `None` if there is none now.
+fn unless_removed(found: Result<CurrentText>) -> Result<Option<CurrentText>> {
+    match found {
+        Err(why) if why.status() == Some(404) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Says that all members read a document, if the text of its contract is sealed.
+async fn note_readers_of_document(contract: &str, session: &Session, context: &Context) {
+    // The service refuses a document of an unknown contract.
+    let whole = session.contract_json(contract).await.unwrap_or_default();
+    if is_sealed(terms::of_contract(&whole)) {
+        context.note(format!(
+            "note: all members can read this document. Only the text of {contract} itself is sealed"
+        ));
+    }
+}

@@ -1,0 +1,191 @@
+//! Creates and updates drafts of contracts and documents.
+
+use client::ContractState;
+use crypto::{shell_path, shell_word};
+use serde_json::{Value, json};
+use text_diff::{Merged, merge};
+use workflows::CurrentText;
+
+use super::{Base, TextTarget, WrittenDraft, versions};
+use crate::{
+    error::{CliError, Result},
+    output::short,
+    support::{files::Source, members::People, terms},
+};
+
+/// Writes the draft, and prints its version. While a proposal is open nothing is written, since the proposed text does not change
+/// with the draft. A proposal that was made concurrently is reported as a conflict.
+pub(super) async fn write(target: &TextTarget<'_>, source: &Source, base: Option<&Base>) -> Result {
+    let data = &source.read()?;
+    let change = DraftChange {
+        target,
+        source,
+        data,
+        base,
+    };
+    let TextTarget { id, context, .. } = target;
+    let noun = target.kind.name();
+    let before = match base {
+        Some(base) => Some((target.now().await?, &base.version)),
+        None => None,
+    };
+    if let Some((before, _)) = before
+        .as_ref()
+        .filter(|(before, _)| before.state == ContractState::Proposed)
+    {
+        let again = Some(change.again(&before.version));
+        return Err(target.in_vote("nothing was written", &before.proposal, again).await?);
+    }
+    // If the draft has another version, the service refuses the change.
+    let replaced = before.map(|(before, version)| CurrentText {
+        version: version.clone(),
+        ..before
+    });
+    let written = match target.put(data, replaced.as_ref()).await {
+        Ok(written) => written,
+        Err(why) if why.status() == Some(409) => {
+            let again = change.again(&target.now().await?.version);
+            let show = context.command(&format!("{noun} show {}", shell_word(id)));
+            return Err(CliError::Conflict(format!(
+                "the {noun} {id} already exists. To view it, run: {show}\nTo replace it with your file, run: {again}"
+            )));
+        }
+        Err(why) if why.status() == Some(412) => change.merge(&target.now().await?).await?,
+        Err(other) => return Err(other),
+    };
+    target.settle(&written).await?;
+    // That is rarely intended.
+    match replaced.map(|replaced| (replaced.data.is_string(), data.is_string())) {
+        Some((true, false)) => context.note(format!("note: the format of {id} changed from plain text to JSON")),
+        Some((false, true)) => context.note(format!("note: the format of {id} changed from JSON to plain text")),
+        _ => {}
+    }
+    let version = written.version;
+    let value = json!({ "id": id, "version": version.to_string() });
+    context.show(&value, || {
+        let text = format!("saved {id} as version {version}");
+        let parties = target.given.terms.as_ref().and_then(terms::parties);
+        if parties.is_some_and(|parties| !parties.iter().any(|party| target.session.me() == Some(party))) {
+            return format!("{text}\nonly its parties can propose it");
+        }
+        let next = context.command(&format!("{noun} propose {id} --version {version}"));
+        format!("{text}\nnext: {next}")
+    })
+}
+
+/// A new draft, or an update of one.
+struct DraftChange<'a> {
+    target: &'a TextTarget<'a>,
+    source: &'a Source,
+    data: &'a Value,
+    /// The version that the update is based on; `None` for a new draft.
+    base: Option<&'a Base>,
+}
+
+impl DraftChange<'_> {
+    /// Adds this change to a draft that was changed concurrently, if the caller has asked for it and both changes touch different
+    /// places. Otherwise nothing is written.
+    async fn merge(&self, now: &CurrentText) -> Result<WrittenDraft> {
+        let id = self.target.id;
+        let version = &now.version;
+        let current = format!("{id}, version {version}");
+        let base = self.base.map(|base| base.version.as_str()).unwrap_or_default();
+        let read = versions::known(self.target, now, base).await;
+        let merged = match read.map(|read| merge(&read, self.data, &now.data, &current)) {
+            Some(Merged::Clean(merged)) => merged,
+            _ => return Err(self.explain_conflict(now, base, false)),
+        };
+        if !self.base.is_some_and(|base| base.merge) {
+            return Err(self.explain_conflict(now, base, true));
+        }
+        // The caller knows its own text. The rest must be shown, since the merged text counts as read.
+        let file = self.source.file.display().to_string();
+        let others = text_diff::documents(&file, "merged draft", self.data, &merged);
+        self.target.context.note(format!(
+            "{id} has changed since version {base}. Your changes were merged into version {version}, so the draft \
+             now differs from your file:\n\n{others}"
+        ));
+        self.target.put(&merged, Some(now)).await
+    }
+
+    /// Reports a concurrent change, with the difference between the current draft and this one.
+    fn explain_conflict(&self, now: &CurrentText, base: &str, can_merge: bool) -> CliError {
+        let id = self.target.id;
+        let version = &now.version;
+        let file = self.source.file.display().to_string();
+        let difference = text_diff::documents(&format!("{id}, version {version}"), &file, &now.data, self.data);
+        let advice = match (can_merge, self.base.is_some_and(|base| base.merge)) {
+            (true, _) => format!(
+                "Your changes do not conflict. To apply them to the current draft, run: {}\nAlternatively, merge",
+                self.command(base, " --merge")
+            ),
+            (false, true) => "The changes conflict and cannot be merged automatically. Merge".to_owned(),
+            (false, false) => "Merge".to_owned(),
+        };
+        CliError::Conflict(format!(
+            "nothing was written, because {id} has changed since version {base}. Your file differs from the current \
+             draft as follows:\n\n{difference}\n{advice} the changes into your file, then run: {}",
+            self.again(version),
+        ))
+    }
+
+    /// The command that writes this change on top of a version.
+    fn again(&self, version: &str) -> String {
+        self.command(version, "")
+    }
+
+    fn command(&self, version: &str, more: &str) -> String {
+        let TextTarget { id, context, .. } = self.target;
+        let noun = self.target.kind.name();
+        let source = self.source;
+        // The command line of a new draft has no version to replace.
+        let command = context.follow_up().repeat_with_version(version).unwrap_or_else(|| {
+            let form = if source.text { " --text" } else { "" };
+            let id = shell_word(id);
+            let file = shell_path(&source.file);
+            context.command(&format!("{noun} update {id} --file {file}{form} --version {version}"))
+        });
+        let input = if source.file.as_os_str() == "-" {
+            "   # with the same standard input"
+        } else {
+            ""
+        };
+        format!("{command}{more}{input}")
+    }
+}
+
+impl TextTarget<'_> {
+    /// Explains that the proposed text does not change with the draft, and lists the steps to propose the change. `again` is the
+    /// command that writes the draft, if it is not written yet.
+    pub(super) async fn in_vote(&self, result: &str, proposal: &str, again: Option<String>) -> Result<CliError> {
+        let Self {
+            id, session, context, ..
+        } = self;
+        let noun = self.kind.name();
+        let named = shell_word(id);
+        let (proposer, withdraw) = if self.kind == workflows::TextKind::UserDocument {
+            let proposer = session.user_proposal(proposal).await?.proposer_id;
+            (proposer, format!("{noun} withdraw {named}"))
+        } else {
+            let proposer = session.proposal(proposal).await?.proposer_id;
+            (proposer, format!("proposal withdraw {}", short(proposal)))
+        };
+        let withdraw = context.command(&withdraw);
+        let (who, end) = if session.me() == Some(&proposer) {
+            ("Withdraw your proposal".to_owned(), withdraw)
+        } else {
+            // Users with tokens may not list the members.
+            let people = People::new(session.members().await.unwrap_or_default());
+            let name = people.name(&proposer);
+            let who = format!("Vote against the proposal, or ask {name} to withdraw it (`{withdraw}`)");
+            (who, context.command(&format!("{noun} vote {named} --reject")))
+        };
+        let propose = context.command(&format!("{noun} propose {named}"));
+        let steps = [Some(end), again, Some(propose)].into_iter().flatten();
+        let steps = steps.map(|step| format!("\n  {step}")).collect::<String>();
+        Ok(CliError::Conflict(format!(
+            "{result}: {id} is open for voting, and changing the draft does not change the proposed text. {who}, \
+             then propose the updated draft:{steps}"
+        )))
+    }
+}

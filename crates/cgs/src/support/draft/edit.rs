@@ -1,0 +1,214 @@
+//! Drafts in the user's editor, merged with concurrent changes.
+
+use client::ContractState;
+use crypto::shell_path;
+use serde_json::{Value, json};
+use text_diff::{Merged, has_markers, merge};
+use workflows::{CurrentText, Seal};
+
+use super::{
+    TextTarget, WrittenDraft,
+    editor::{EditedFile, asks_again},
+};
+use crate::{
+    error::{CliError, Result, bail},
+    signals::stop_requested,
+    support::files::{self, Form},
+};
+
+/// Most concurrent changes that are merged before the caller has to start again.
+const MAX_MERGES: usize = 20;
+
+impl TextTarget<'_> {
+    /// Opens the current draft in the editor and writes the result. Concurrent changes are merged. If something fails, the edited
+    /// text stays in its file.
+    pub(crate) async fn edit(&self, as_text: bool) -> Result {
+        let Self { id, context, .. } = self;
+        let noun = self.kind.name();
+        let read = self.now().await?;
+        self.require_draft(&read, "cannot edit the draft", "can no longer be changed")
+            .await?;
+        if read.seal == Seal::Closed {
+            bail!("the text of {id} is sealed, and only its parties can read it");
+        }
+        let form = if as_text && read.data.is_string() {
+            Form::Text
+        } else {
+            Form::of(&read.data)
+        };
+        let is_sealed = read.seal == Seal::Open;
+        let file = EditedFile::create(id, form.extension(), &files::editable(&read.data).0, is_sealed)?;
+        let mut editing = Editing {
+            target: self,
+            form,
+            base: read,
+            file,
+            unresolved: None,
+        };
+        let outcome = match editing.run().await {
+            Ok(Some((written, difference))) => {
+                let settled = self.settle(&written).await;
+                settled.map(|()| Some((written.version, difference)))
+            }
+            Ok(None) => Ok(None),
+            Err(why) => Err(why),
+        };
+        match outcome {
+            Ok(None) => {
+                let version = editing.base.version;
+                if editing.file.is_perhaps_open() {
+                    let path = editing.file.keep();
+                    let update = format!("{noun} update {id} --file {} --version {version}", shell_path(&path));
+                    context.note(format!(
+                        "the editor exited without making any changes. If the file is still open in a window, save \
+                         it there; it is kept in {}\nto update the draft afterwards, run: {}\nnext time, set EDITOR \
+                         to a command that waits until the file is closed",
+                        path.display(),
+                        context.command(&update)
+                    ));
+                }
+                let value = json!({ "id": id, "version": version, "changed": false });
+                context.show(&value, || {
+                    format!("no changes were made; {id} is still at version {version}")
+                })
+            }
+            Ok(Some((version, difference))) => {
+                let value = json!({ "id": id, "version": version.to_string(), "changed": true, "diff": difference });
+                context.show(&value, || {
+                    let next = context.command(&format!("{noun} propose {id} --version {version}"));
+                    format!("{difference}\nsaved {id} as version {version}\nnext: {next}")
+                })
+            }
+            Err(why) => {
+                if editing.file.is_changed() || editing.unresolved.is_some() {
+                    let sealed = if is_sealed {
+                        ". The text is sealed, so delete the file when you are done"
+                    } else {
+                        ""
+                    };
+                    let path = editing.file.keep();
+                    context.note(format!("your edits are kept in {}{sealed}", path.display()));
+                }
+                Err(why)
+            }
+        }
+    }
+}
+
+/// A draft that is being edited.
+struct Editing<'a> {
+    target: &'a TextTarget<'a>,
+    form: Form,
+    /// The version that the text in the file is based on.
+    base: CurrentText,
+    file: EditedFile,
+    /// Length of the markers of a conflict in the file.
+    unresolved: Option<usize>,
+}
+
+impl Editing<'_> {
+    /// Edits until the draft is written. Returns it with the difference; `None` without a change.
+    async fn run(&mut self) -> Result<Option<(WrittenDraft, String)>> {
+        for _ in 0..MAX_MERGES {
+            let Some(mut mine) = self.edited().await? else {
+                return Ok(None);
+            };
+            loop {
+                let written = tokio::select! {
+                    written = self.target.put(&mine, Some(&self.base)) => written,
+                    interrupted = stop_requested() => {
+                        interrupted?;
+                        Err(CliError::Interrupted)
+                    }
+                };
+                match written {
+                    Ok(written) => return Ok(Some((written, self.difference(&mine)))),
+                    Err(why) if why.status() != Some(412) => return Err(why),
+                    Err(_) => {}
+                }
+                match self.merge(&mine).await? {
+                    Some(merged) => mine = merged,
+                    None => break,
+                }
+            }
+        }
+        Err(CliError::Conflict(format!(
+            "nothing was written, because other members keep changing {}",
+            self.target.id
+        )))
+    }
+
+    fn difference(&self, mine: &Value) -> String {
+        let CurrentText { id, version, data, .. } = &self.base;
+        text_diff::documents(&format!("{id}, version {version}"), "your change", data, mine)
+    }
+
+    /// Opens the editor until the text is well-formed. Returns the document; `None` if nothing was changed.
+    async fn edited(&mut self) -> Result<Option<Value>> {
+        loop {
+            let text = self.file.edit().await?;
+            if !self.file.is_changed() && self.unresolved.is_none() {
+                return Ok(None);
+            }
+            let why = match self.parse(&text) {
+                Ok(document) if document == self.base.data => return Ok(None),
+                Ok(document) => {
+                    self.unresolved = None;
+                    return Ok(Some(document));
+                }
+                Err(why) => why,
+            };
+            if !asks_again(&why.to_string())? {
+                return Err(why);
+            }
+        }
+    }
+
+    fn parse(&self, text: &str) -> Result<Value> {
+        if self.unresolved.is_some_and(|length| has_markers(text, length)) {
+            return Err(CliError::Conflict(format!(
+                "nothing was written, because the file still contains conflict markers (<<<<<<<, >>>>>>>). Resolve \
+                 the conflicts and remove the markers in {}",
+                self.file.path().display()
+            )));
+        }
+        self.form.parse(self.file.path(), text)
+    }
+
+    /// Merges the text with the current draft. Returns the merged document; `None` if both changes touch the same place, which
+    /// the file then shows.
+    async fn merge(&mut self, mine: &Value) -> Result<Option<Value>> {
+        let TextTarget { id, context, .. } = self.target;
+        let now = self.target.now().await?;
+        let before = &self.base.version;
+        let version = &now.version;
+        if now.state != ContractState::Draft {
+            return Err(CliError::Conflict(format!(
+                "nothing was written, because {id} is now {}",
+                now.state
+            )));
+        }
+        let current = format!("{id}, version {version}");
+        let others = text_diff::documents(&format!("{id}, version {before}"), &current, &self.base.data, &now.data);
+        context.note(format!("{id} was changed while you were editing it:\n\n{others}"));
+        let merged = match merge(&self.base.data, mine, &now.data, &current) {
+            Merged::Clean(merged) => {
+                context.note("your changes do not conflict, so they were merged into this version");
+                Some(merged)
+            }
+            Merged::Conflict(text, length) => {
+                self.file.write(&text)?;
+                self.unresolved = Some(length);
+                context.note("the changes conflict; the editor shows both versions between <<<<<<< and >>>>>>>");
+                None
+            }
+            Merged::TooDifferent => {
+                return Err(CliError::Conflict(format!(
+                    "nothing was written, because the two versions of {id} are too different to merge"
+                )));
+            }
+        };
+        self.base = now;
+        Ok(merged)
+    }
+}

@@ -1,0 +1,283 @@
+//! Texts in the user's editor.
+
+use std::{
+    fs::Permissions,
+    io::{self, BufRead, IsTerminal, Write as _},
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use rustix::fs::{Access, access};
+use tempfile::TempDir;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::{
+    error::{CliError, Result, usage},
+    output::visible,
+    support::files,
+};
+
+/// Directories in memory, the first with the higher priority.
+const IN_MEMORY: [&str; 1] = ["/dev/shm"];
+/// Most characters of an id in the name of a file.
+const MAX_NAME_CHARS: usize = 64;
+
+/// A private file with a text to edit. It is removed with its directory, which also has the backups of the editor, unless it is
+/// [kept](Self::keep).
+pub(super) struct EditedFile {
+    directory: TempDir,
+    path: PathBuf,
+    /// The text as it was written last by this program.
+    written: String,
+    /// Whether the last editor has returned without a change, and may have a window with the text all the same.
+    is_perhaps_open: bool,
+}
+
+/// Editors that return at once, since they have a window of their own, with the option that makes them wait.
+const WITH_WINDOW: [(&[&str], &str); 6] = [
+    (
+        &[
+            "zed",
+            "zeditor",
+            "atom",
+            "pulsar",
+            "code",
+            "code-insiders",
+            "code-oss",
+            "codium",
+            "vscodium",
+            "cursor",
+            "windsurf",
+            "subl",
+            "sublime_text",
+            "gedit",
+            "pluma",
+            "xed",
+            "mate",
+            "bbedit",
+            "idea",
+            "pycharm",
+            "webstorm",
+            "rustrover",
+        ],
+        "--wait",
+    ),
+    (&["gvim", "mvim"], "--nofork"),
+    (&["kate"], "--block"),
+    (&["mousepad"], "--disable-server"),
+    (&["geany"], "--new-instance"),
+    (&["gnome-text-editor"], "--standalone"),
+];
+/// Short forms of these options.
+const WAITING: [&str; 5] = ["-w", "-f", "-b", "-i", "-s"];
+/// Editors in the terminal, which return when the user has finished.
+const IN_TERMINAL: [&str; 16] = [
+    "vi",
+    "vim",
+    "nvim",
+    "view",
+    "nano",
+    "pico",
+    "emacs",
+    "emacsclient",
+    "ed",
+    "ex",
+    "micro",
+    "hx",
+    "helix",
+    "kak",
+    "joe",
+    "mcedit",
+];
+
+/// Returns the command line of an editor that waits until the text is closed, and whether it is known to wait.
+fn waiting(editor: &str) -> (String, bool) {
+    let words: Vec<&str> = editor.split_whitespace().collect();
+    // The program stands after assignments of variables.
+    let program = words
+        .iter()
+        .find(|word| !word.contains('=') && **word != "env")
+        .copied()
+        .unwrap_or_default();
+    let program = program.trim_matches(['"', '\'']).rsplit('/').next().unwrap_or_default();
+    if IN_TERMINAL.contains(&program) {
+        return (editor.to_owned(), true);
+    }
+    match WITH_WINDOW.iter().find(|(names, _)| names.contains(&program)) {
+        Some((_, option)) if words.iter().any(|word| word == option || WAITING.contains(word)) => {
+            (editor.to_owned(), true)
+        }
+        Some((_, option)) => (format!("{editor} {option}"), true),
+        None => (editor.to_owned(), false),
+    }
+}
+
+impl EditedFile {
+    /// Writes a text to a new file. That of a sealed text is in memory, where the system has such a directory.
+    pub(super) fn create(id: &str, extension: &str, text: &str, is_sealed: bool) -> Result<Self> {
+        let base = is_sealed.then(in_memory).flatten().unwrap_or_else(std::env::temp_dir);
+        let directory = tempfile::Builder::new()
+            .prefix("cgs-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(&base);
+        let directory = directory.map_err(CliError::file(base.as_path()))?;
+        let name: String = id.chars().take(MAX_NAME_CHARS).collect();
+        let path = directory.path().join(format!("{name}.{extension}"));
+        let mut file = Self {
+            directory,
+            path,
+            written: String::new(),
+            is_perhaps_open: false,
+        };
+        file.write(text)?;
+        Ok(file)
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn write(&mut self, text: &str) -> Result {
+        files::save_private(&self.path, text)?;
+        text.clone_into(&mut self.written);
+        Ok(())
+    }
+
+    /// Opens the editor, waits for its end, and returns the text. A line end after the last line is not a change, since editors
+    /// add it.
+    pub(super) async fn edit(&mut self) -> Result<String> {
+        let has_waited = open(&self.path).await?;
+        if !has_waited && !self.is_changed() {
+            wait_for_window().await?;
+        }
+        self.is_perhaps_open = !has_waited && !self.is_changed();
+        let mut text = files::text(&self.path)?;
+        if !self.written.ends_with('\n') && text.ends_with('\n') {
+            text.pop();
+        }
+        Ok(text)
+    }
+
+    /// Whether a window of an editor may still have the text, so that the file must stay.
+    pub(super) fn is_perhaps_open(&self) -> bool {
+        self.is_perhaps_open
+    }
+
+    /// Whether the file has another text than this program has written.
+    pub(super) fn is_changed(&self) -> bool {
+        std::fs::read(&self.path).map_or(true, |bytes| bytes != self.written.as_bytes())
+    }
+
+    /// Leaves the file where it is, and returns its path.
+    pub(super) fn keep(self) -> PathBuf {
+        // The path stays valid: only the removal of the directory is cancelled.
+        let _ = self.directory.keep();
+        self.path
+    }
+}
+
+/// Returns a directory in memory that the user can write to.
+fn in_memory() -> Option<PathBuf> {
+    let own = std::env::var_os("XDG_RUNTIME_DIR")
+        .map(PathBuf::from)
+        .filter(|path| path.is_absolute());
+    let mut all = own.into_iter().chain(IN_MEMORY.map(PathBuf::from));
+    all.find(|path| path.is_dir() && access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok())
+}
+
+/// Waits at a terminal until the user has closed the text in a window of its own. Without a terminal, nobody can tell.
+async fn wait_for_window() -> Result {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    eprint!(
+        "The editor exited without making any changes. If the file is still open in a window, save it there, then \
+         press Enter "
+    );
+    let answered = tokio::task::spawn_blocking(|| io::stdin().lock().read_line(&mut String::new()));
+    answered.await.map_err(io::Error::other)??;
+    Ok(())
+}
+
+/// Runs the editor of `$VISUAL` or `$EDITOR`, which may have arguments. Returns whether it is known to wait for the user.
+async fn open(file: &Path) -> Result<bool> {
+    let named = ["VISUAL", "EDITOR"]
+        .into_iter()
+        .find_map(|name| std::env::var(name).ok().filter(|text| !text.trim().is_empty()));
+    let editor = match named {
+        Some(editor) => editor,
+        None if io::stdin().is_terminal() => "vi".to_owned(),
+        None => {
+            return Err(CliError::usage(
+                "no editor is configured. Set the EDITOR environment variable, for example EDITOR=nano",
+            ));
+        }
+    };
+    let (editor, waits) = waiting(&editor);
+    let mut command = Command::new("sh");
+    command.arg("-c").arg(format!("{editor} \"$@\"")).arg("sh").arg(file);
+    // Ctrl-C is for the editor.
+    let _interrupts = signal(SignalKind::interrupt())?;
+    let status = tokio::task::spawn_blocking(move || command.status())
+        .await
+        .map_err(io::Error::other)??;
+    if status.success() {
+        return Ok(waits);
+    }
+    Err(usage!(
+        "nothing was written, because the editor ({editor}) failed ({status})"
+    ))
+}
+
+/// Asks at the terminal whether to edit the text again; without a terminal, the answer is no.
+pub(super) fn asks_again(why: &str) -> Result<bool> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(false);
+    }
+    let mut terminal = io::stderr().lock();
+    write!(terminal, "{}\nedit it again? [Y/n] ", visible(why))?;
+    terminal.flush()?;
+    let mut answer = String::new();
+    let is_answered = io::stdin().lock().read_line(&mut answer)? > 0;
+    Ok(is_answered && matches!(answer.trim().to_lowercase().as_str(), "" | "y" | "yes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn editors_with_a_window_are_told_to_wait() {
+        for (editor, command) in [
+            ("zed", "zed --wait"),
+            ("/usr/bin/code -n", "/usr/bin/code -n --wait"),
+            ("LANG=C subl -w", "LANG=C subl -w"),
+            ("gvim", "gvim --nofork"),
+            ("vim", "vim"),
+        ] {
+            assert_eq!(waiting(editor), (command.to_owned(), true));
+        }
+        assert_eq!(waiting("./my-editor"), ("./my-editor".to_owned(), false));
+    }
+
+    #[test]
+    fn files_are_private_and_removed_unless_kept() {
+        let id = format!("{}:x", "a".repeat(200));
+        for is_sealed in [false, true] {
+            let file = EditedFile::create(&id, "json", "{}\n", is_sealed).unwrap();
+            let directory = file.path().parent().unwrap().to_path_buf();
+            assert_eq!(directory.metadata().unwrap().permissions().mode() & 0o777, 0o700);
+            assert!(!file.is_changed());
+            std::fs::write(directory.join("backup~"), "{}").unwrap();
+            drop(file);
+            assert!(!directory.exists());
+        }
+        let file = EditedFile::create("c", "txt", "a", false).unwrap();
+        std::fs::write(file.path(), "b").unwrap();
+        assert!(file.is_changed());
+        let kept = file.keep();
+        assert_eq!(std::fs::read_to_string(&kept).unwrap(), "b");
+        std::fs::remove_dir_all(kept.parent().unwrap()).unwrap();
+    }
+}

@@ -1,0 +1,124 @@
+//! Saves a contract or document to a file, without overwriting local edits.
+
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+};
+
+use client::ClientError;
+use serde_json::Value;
+use workflows::CurrentText;
+
+use super::{TextTarget, earlier, unless_removed};
+use crate::{
+    error::{CliError, Exit, Result, bail},
+    support::{files, new_file::write_new},
+};
+
+/// Paths that refer to a stream, even if the shell has redirected the stream to a regular file.
+const STREAMS: [&str; 3] = ["/dev/stdout", "/dev/stderr", "/dev/fd"];
+
+/// Options of the `show` commands that save the content to a file.
+#[derive(Debug, clap::Args)]
+pub(crate) struct OutputFile {
+    /// Save the content to this file. An existing file is overwritten only if it has no local edits
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// Overwrite the file even if it has local edits
+    #[arg(long, requires = "to")]
+    force: bool,
+    /// The previous name of `--to`, which overwrites local edits after backing them up
+    #[arg(long, short, value_name = "FILE", hide = true, conflicts_with = "to")]
+    file: Option<PathBuf>,
+}
+
+impl OutputFile {
+    pub(crate) fn path(&self) -> Option<&Path> {
+        self.to.as_deref().or(self.file.as_deref())
+    }
+}
+
+impl TextTarget<'_> {
+    /// Writes `content` to the output file, if there is one. Only the user can read the file of a sealed text.
+    pub(crate) async fn save(&self, output: &OutputFile, content: &Value, is_sealed: bool) -> Result {
+        let Some(file) = output.path() else { return Ok(()) };
+        // --force does not replace a private key, so it must not be suggested for one.
+        files::refuse_key(file)?;
+        if output.to.is_some() && !output.force && self.has_local_edits(file, content).await? {
+            bail!(
+                "refusing to overwrite {}, because it does not match any available version of {} and may contain your \
+                 edits. Use --force to overwrite it, or choose another file name",
+                file.display(),
+                self.id
+            );
+        }
+        // Existing scripts rely on --file to overwrite, for example when they fetch a draft again after a conflict.
+        if output.file.is_some() && self.has_local_edits(file, content).await.unwrap_or(true) {
+            self.context.note(format!(
+                "warning: {} may contain your edits, so it was copied to {} before being overwritten. Use --to instead of \
+                 --file to refuse to overwrite edits",
+                file.display(),
+                back_up(file)?.display()
+            ));
+        }
+        if is_sealed {
+            files::write_private(file, content)
+        } else {
+            files::write(file, content)
+        }
+    }
+
+    /// Whether replacing the file with `content` would lose something that the service cannot return.
+    async fn has_local_edits(&self, file: &Path, content: &Value) -> Result<bool> {
+        // Scripts often pass an empty file from mktemp.
+        let has_content = file.metadata().is_ok_and(|found| found.is_file() && found.len() > 0);
+        if !has_content || STREAMS.iter().any(|stream| file.starts_with(stream)) {
+            return Ok(false);
+        }
+        let Ok(text) = files::text(file) else { return Ok(true) };
+        let json = files::parse(file, &text).ok();
+        let is_same = |version: &Value| version.as_str() == Some(&text) || json.as_ref() == Some(version);
+        if is_same(content) {
+            return Ok(false);
+        }
+        let current = unless_removed(self.now().await)?;
+        if current.as_ref().is_some_and(|current| is_same(&current.data)) {
+            return Ok(false);
+        }
+        let draft = || {
+            current
+                .as_ref()
+                .map_or(self.kind.draft(None, self.id), CurrentText::draft)
+        };
+        let versions = match self.session.draft_versions(draft())?.all().await {
+            // Older services do not list versions.
+            Err(ClientError::Refused { status: 404 | 405, .. }) => Vec::new(),
+            versions => versions?,
+        };
+        for version in versions.iter().rev() {
+            match earlier(draft(), &version.version, self.session).await {
+                Ok(previous) if is_same(&previous.data) => return Ok(false),
+                // The service does not keep previous versions of a sealed text, which only rules out that version.
+                Err(why) if !matches!(why.exit(), Exit::Failed | Exit::Refused) => return Err(why),
+                _ => {}
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// Copies a file to `FILE.bak`, or to `FILE.N.bak` if that name is taken. Returns the copy's path.
+fn back_up(file: &Path) -> Result<PathBuf> {
+    let mut backup = file.with_added_extension("bak");
+    let mut number = 1_u64;
+    while backup.symlink_metadata().is_ok() {
+        number += 1;
+        backup = file.with_added_extension(format!("{number}.bak"));
+    }
+    let mut original = File::open(file).map_err(CliError::file(file))?;
+    write_new(&backup, |copy| {
+        io::copy(&mut original, copy).map_err(CliError::file(&backup))
+    })?;
+    Ok(backup)
+}

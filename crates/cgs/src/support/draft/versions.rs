@@ -1,0 +1,201 @@
+//! Earlier versions of drafts.
+
+use client::{
+    ApproverKind, Author, ChangeKind, ClientError, ContractState, DraftId, DraftVersion, EarlierDraft, TxId,
+    sealed_commitment,
+};
+use serde::Serialize;
+use serde_json::Value;
+use workflows::{CurrentText, TextKind, terms::is_sealed};
+
+use super::{OutputFile, TextTarget};
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result, argument, bail},
+    output::{Table, short},
+    support::{
+        dates::{minute, timestamp},
+        files::{self, Form},
+        members::People,
+        review,
+    },
+};
+
+/// A version in the list.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct VersionRow {
+    version: String,
+    state: ContractState,
+    #[serde(skip)]
+    time: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    changed_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    by: Option<Author>,
+}
+
+impl VersionRow {
+    fn new(version: String, state: ContractState, time: Option<i64>, by: Option<Author>) -> Self {
+        Self {
+            version,
+            state,
+            time,
+            changed_at: time.map(timestamp),
+            by,
+        }
+    }
+}
+
+impl TextTarget<'_> {
+    /// Prints the versions of the text, the latest first.
+    pub(crate) async fn list_versions(&self) -> Result {
+        let Self {
+            kind,
+            id,
+            session,
+            context,
+            ..
+        } = self;
+        let found = self.now().await;
+        let name = found.as_ref().map_or(kind.draft(None, id), CurrentText::draft);
+        let drafts = session.draft_versions(name)?.all().await?;
+        let now = match found {
+            Err(why) if drafts.is_empty() || why.status() != Some(404) => return Err(why),
+            now => now.ok(),
+        };
+        let accepted = match &now {
+            Some(now) => accepted(now, session).await,
+            None => None,
+        };
+        let draft = |DraftVersion { version, time, by, .. }| VersionRow::new(version, ContractState::Draft, time, by);
+        let rows: Vec<VersionRow> = accepted
+            .into_iter()
+            .chain(drafts.into_iter().rev().map(draft))
+            .collect();
+        let people = People::new(session.members().await.unwrap_or_default());
+        context.show(&rows, || {
+            if rows.is_empty() {
+                return format!("{id} has no versions");
+            }
+            let mut table = Table::new(["VERSION", "STATE", "CHANGED", "BY"]);
+            for row in &rows {
+                let by = if row.state == ContractState::Accepted {
+                    "vote".into()
+                } else {
+                    author(row.by.as_ref(), &people)
+                };
+                table.row([row.version.clone(), row.state.to_string(), date(row.time), by]);
+            }
+            let show = context.command(&format!("{} show {id} --version VERSION", kind.name()));
+            let removed = if now.is_none() {
+                format!("\n{id} has no current draft")
+            } else {
+                String::new()
+            };
+            format!("{table}{removed}\nto view a version, run: {show}")
+        })
+    }
+}
+
+/// Returns the accepted version, if there is one.
+async fn accepted(now: &CurrentText, session: &Session) -> Option<VersionRow> {
+    if now.state != ContractState::Accepted {
+        return None;
+    }
+    let kind = match now.kind {
+        TextKind::Contract => ChangeKind::AcceptedContracts,
+        TextKind::Document => ChangeKind::AcceptedDocuments,
+        TextKind::UserDocument => ChangeKind::AcceptedUserDocuments,
+    };
+    // Without a known time, the list has the version all the same.
+    let changes = session.changes(kind).await.unwrap_or_default();
+    let change = changes.into_iter().find(|change| change.id == now.id);
+    let time = change.and_then(|change| change.time);
+    Some(VersionRow::new(now.version.clone(), now.state, time, None))
+}
+
+fn date(time: Option<i64>) -> String {
+    time.map_or_else(|| "-".into(), minute)
+}
+
+/// Prints an earlier version, or writes its text to a file. It does not count as read: members sign the current text.
+pub(crate) async fn show(
+    kind: TextKind,
+    earlier: &EarlierDraft,
+    output: &OutputFile,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let target = TextTarget::new(kind, &earlier.id, session, context);
+    target
+        .save(output, &earlier.data, is_sealed(earlier.terms.as_ref()))
+        .await?;
+    let people = People::new(session.members().await.unwrap_or_default());
+    context.show(earlier, || {
+        let mut table = Table::pairs();
+        table.pair(kind.name(), &earlier.id);
+        table.pair("state", "previous draft");
+        table.pair("version", &earlier.version);
+        table.pair("changed", date(earlier.time));
+        table.pair("by", author(earlier.by.as_ref(), &people));
+        if let Some(form) = Form::of(&earlier.data).name() {
+            table.pair("format", form);
+        }
+        if let Some(terms) = &earlier.terms {
+            crate::support::terms::describe(&mut table, terms, None, &people);
+        }
+        format!("{table}\n{}", files::shown(output.path(), &earlier.data))
+    })
+}
+
+fn author(by: Option<&Author>, people: &People) -> String {
+    match by {
+        Some(Author {
+            id,
+            kind: ApproverKind::Member,
+            ..
+        }) => people.name(id).to_owned(),
+        Some(Author { id, .. }) => format!("user {}", short(id)),
+        None => "-".into(),
+    }
+}
+
+/// Reads an earlier version. A sealed text can be read only if it is still the latest one.
+pub(crate) async fn earlier(draft: DraftId<'_>, version: &str, session: &Session) -> Result<EarlierDraft> {
+    let version: TxId = version.parse().map_err(|_| {
+        argument!("invalid version {version:?}: expected a number such as 2.31, as listed by the `versions` command")
+    })?;
+    let mut found = session.draft_version(draft, version).await?;
+    if sealed_commitment(&found.data).is_none() {
+        return Ok(found);
+    }
+    let text = session.sealed_text(&found.id).await.ok();
+    let Some(text) = text.and_then(|text| text.open(&found.id, &found.data).ok()) else {
+        bail!(
+            "the text of {} was sealed in version {version}. The service keeps only the latest sealed text, and only \
+             the parties can read it",
+            found.id
+        );
+    };
+    found.data = text.data;
+    Ok(found)
+}
+
+/// Returns the text of an earlier version for a merge: as this profile has read it, or else from the service; `None` if neither
+/// has it.
+pub(super) async fn known(target: &TextTarget<'_>, now: &CurrentText, version: &str) -> Option<Value> {
+    let TextTarget {
+        id, session, context, ..
+    } = target;
+    if let Ok(Some(text)) = review::version(target.kind.name(), id, version, session, context) {
+        return Some(text);
+    }
+    let earlier = earlier(now.draft(), version, session).await;
+    earlier.ok().map(|draft| draft.data)
+}
+
+/// Whether the service has answered that there was no such version.
+pub(crate) fn is_unknown(why: &CliError) -> bool {
+    matches!(why, CliError::Client(ClientError::Refused { code, .. }) if code == "VersionNotFound")
+}

@@ -1,0 +1,383 @@
+//! Files with certificates and keys, in any usual form, and keys in tokens and vaults. Only the public part that a command needs is
+//! read from them: private keys stay where they are.
+
+use std::{
+    cell::Cell,
+    io::Write as _,
+    os::unix::fs::OpenOptionsExt as _,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use client::{ClientError, Member, Profile};
+use crypto::{
+    Certificate, KeyFile, KeyFileError, SigningKey, Zeroizing, encrypt_private_key,
+    issue::{Validity, member_certificate},
+    shell_path, shell_word,
+};
+use signer::{ExternalKey, KeyReference, SignerError};
+
+use crate::{
+    error::{CliError, Result, bail, usage},
+    output::{Printer, visible},
+    support::{
+        files,
+        new_file::{directory, sync_directory},
+    },
+};
+
+/// Cache of typed passphrases, so that each is asked for once.
+static TYPED: Mutex<Vec<(PathBuf, Zeroizing<String>)>> = Mutex::new(Vec::new());
+
+/// Asks for the passphrase of a file at the terminal.
+pub(crate) fn ask_passphrase(file: &Path) -> Result<Zeroizing<String>, String> {
+    let mut typed = TYPED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, passphrase)) = typed.iter().find(|(path, _)| path == file) {
+        return Ok(passphrase.clone());
+    }
+    let secret = if KeyReference::parse(file).is_some() {
+        "PIN"
+    } else {
+        "passphrase"
+    };
+    let passphrase = prompt(&format!(
+        "{secret} for {} (input is hidden): ",
+        visible(&file.display().to_string())
+    ))?;
+    typed.push((file.to_path_buf(), passphrase.clone()));
+    Ok(passphrase)
+}
+
+fn prompt(question: &str) -> Result<Zeroizing<String>, String> {
+    let typed = rpassword::prompt_password(question).map(Zeroizing::new);
+    typed.map_err(|why| format!("cannot prompt for it without a terminal ({why})"))
+}
+
+/// Returns the passphrase for a new key, from the same places as that of an existing one. A typed one is asked for twice.
+pub(crate) fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
+    let needed = |why: String| usage!("{} requires a passphrase: {why}", file.display());
+    let passphrase = client::passphrase_for(file).map_err(needed)?;
+    let is_typed = TYPED
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .iter()
+        .any(|(path, _)| path == file);
+    if is_typed && *prompt("repeat the passphrase: ").map_err(needed)? != *passphrase {
+        bail!("the passphrases do not match, so nothing was written");
+    }
+    if passphrase.is_empty() {
+        Err(needed("the passphrase cannot be empty".into()))
+    } else {
+        Ok(passphrase)
+    }
+}
+
+/// Extracts an item from a file. `expected` names the expected content. Also returns whether the file has a private key.
+fn take<T>(file: &Path, expected: &str, take: impl FnOnce(&KeyFile) -> Result<T, KeyFileError>) -> Result<(T, bool)> {
+    let bytes = Zeroizing::new(files::bytes(file)?);
+    let read = KeyFile::read(file, &bytes, &|| client::passphrase_for(file));
+    let taken = read.and_then(|keys| Ok((take(&keys)?, keys.has_private_key())));
+    taken.map_err(|why| usage!("{} is not {expected}: {why}", file.display()))
+}
+
+/// Extracts an item that will be sent, and notes a private key in the file.
+fn take_public<T>(
+    file: &Path,
+    expected: &str,
+    output: Printer,
+    of: impl FnOnce(&KeyFile) -> Result<T, KeyFileError>,
+) -> Result<T> {
+    let (taken, has_private_key) = take(file, expected, of)?;
+    if has_private_key {
+        output.remark(format!(
+            "{} also contains a private key, which will not be sent",
+            file.display()
+        ));
+    }
+    Ok(taken)
+}
+
+/// Reads the certificate of a service: the first one in a file.
+pub(crate) fn of_service(file: &Path) -> Result<Certificate> {
+    let first = |keys: &KeyFile| {
+        keys.certificates()
+            .first()
+            .map_or_else(|| keys.certificate(), Ok)
+            .cloned()
+    };
+    take(file, "a certificate", first).map(|(certificate, _)| certificate)
+}
+
+/// Reads the certificate of a member, whose key must be able to sign requests.
+pub(crate) fn of_member(file: &Path, output: Printer) -> Result<Certificate> {
+    take_public(file, "a member certificate", output, |keys| {
+        keys.member_certificate().cloned()
+    })
+}
+
+/// Reads the certificate of a user.
+pub(crate) fn of_user(file: &Path, output: Printer) -> Result<Certificate> {
+    take_public(file, "a certificate", output, |keys| keys.certificate().cloned())
+}
+
+/// Reads all certificates of a file as concatenated PEM.
+pub(crate) fn bundle(file: &Path, output: Printer) -> Result<String> {
+    take_public(file, "a certificate bundle", output, |keys| {
+        keys.certificate()
+            .or_else(|why| keys.certificates().first().ok_or(why))?;
+        Ok(keys.certificates().iter().map(Certificate::to_pem).collect())
+    })
+}
+
+/// Reads the public key that encrypts a recovery share, PEM.
+pub(crate) fn for_share(file: &Path, output: Printer) -> Result<String> {
+    take_public(file, "an encryption key", output, KeyFile::encryption_key)
+}
+
+/// Reads the private key of a member.
+pub(crate) fn of_signer(file: &Path) -> Result<SigningKey> {
+    take(file, "a member's private key", |keys| {
+        keys.signing_key(&|| client::passphrase_for(file))
+    })
+    .map(|(key, _)| key)
+}
+
+/// Reads the private key that decrypts a recovery share, PEM.
+pub(crate) fn of_share(file: &Path) -> Result<Zeroizing<String>> {
+    take(file, "a private key for decrypting recovery shares", |keys| {
+        keys.decryption_key(&|| client::passphrase_for(file))
+    })
+    .map(|(key, _)| key)
+}
+
+/// Writes a new file, which is on the disk when this returns: a service may rely on its key from then on. A failure leaves nothing.
+pub(crate) fn write_new(path: &Path, content: &[u8], mode: u32) -> Result {
+    let mut options = std::fs::OpenOptions::new();
+    let opened = options.write(true).create_new(true).mode(mode).open(path);
+    let mut file = opened.map_err(CliError::file(path))?;
+    let written = file.write_all(content).and_then(|()| file.sync_all());
+    let written = written
+        .map_err(CliError::file(path))
+        .and_then(|()| sync_directory(directory(path)));
+    if written.is_err() {
+        // The first error says more.
+        let _ = std::fs::remove_file(path);
+    }
+    written
+}
+
+/// Writes a private key to a new file that only its owner can read, encrypted if there is a passphrase.
+pub(crate) fn write_private(path: &Path, pem: &str, passphrase: Option<&str>) -> Result {
+    match passphrase {
+        Some(passphrase) => write_new(path, encrypt_private_key(pem, passphrase)?.as_bytes(), 0o600),
+        None => write_new(path, pem.as_bytes(), 0o600),
+    }
+}
+
+/// Returns whether the private key in a file has a passphrase; `None` if the file is no text that can be read.
+pub(crate) fn has_passphrase(file: &Path) -> Option<bool> {
+    let content = std::fs::read_to_string(file).map(Zeroizing::new).ok()?;
+    Some(content.contains("ENCRYPTED"))
+}
+
+/// Adds the present version to a reference to a vault. Paths and other references stay as they are.
+pub(crate) fn with_version(path: &Path) -> Result<PathBuf> {
+    let Some(reference) = KeyReference::parse(path) else {
+        return Ok(path.to_path_buf());
+    };
+    let resolved = reference.and_then(|reference| signer::resolve(&reference));
+    Ok(resolved.map_err(ClientError::from)?.to_string().into())
+}
+
+// Certificates that were renewed while a profile names an earlier one.
+
+/// Returns the command that has a profile use another certificate and key.
+pub(crate) fn login_command(profile: &str, url: &str, certificate: &Path, key: &Path) -> String {
+    format!(
+        "cgs login {profile} --url {url} --member-cert {} --member-key {}",
+        shell_path(certificate),
+        shell_path(key)
+    )
+}
+
+/// Returns a name without the number that a renewal has added: `ada` for `ada-2`.
+pub(crate) fn without_number(name: &str) -> &str {
+    let numbered = name
+        .rsplit_once('-')
+        .filter(|(_, number)| number.parse::<u32>().is_ok());
+    numbered.map_or(name, |(base, _)| base)
+}
+
+/// Explains to a member whom the service does not know that its certificate was renewed: the new files are beside the earlier ones.
+/// Another directory of profiles does not follow by itself, nor does any if the machine stopped meanwhile.
+pub(crate) fn explain_earlier(name: &str, profile: &Profile, members: &[Member]) -> Option<String> {
+    const MAX_RENEWALS: u32 = 100;
+    let earlier = profile.member_certificate_file.as_deref()?;
+    let base = without_number(earlier.file_name()?.to_str()?.strip_suffix("_cert.pem")?);
+    let read = |file: &Path| Certificate::from_pem(&std::fs::read_to_string(file).ok()?).ok();
+    // Files of other members can have such names, too.
+    let id = read(earlier)?.member_id();
+    let me = members.iter().find(|member| member.id == id)?;
+    let present = Certificate::from_pem(&me.certificate).ok()?;
+    let file = |number: u32, ending: &str| earlier.with_file_name(format!("{base}-{number}_{ending}.pem"));
+    let number = (2..=MAX_RENEWALS)
+        .rev()
+        .find(|number| read(&file(*number, "cert")).as_ref() == Some(&present))?;
+    let key = Some(file(number, "privk")).filter(|key| key.exists());
+    let key = key.or_else(|| profile.member_key_file.clone())?;
+    Some(format!(
+        "Your certificate was renewed, but this profile still uses the previous one. To switch to the new files, \
+         run: {}",
+        login_command(name, &profile.url, &file(number, "cert"), &key)
+    ))
+}
+
+/// Explains to a member whom the service does not know that its vault has renewed the certificate: the profile may name it without a
+/// version, as those of earlier releases do.
+pub(crate) async fn explain_renewal(name: &str, profile: Profile, members: Vec<Member>) -> Option<String> {
+    let find = move || {
+        let file = profile.member_certificate_file?;
+        let reference = KeyReference::parse(&file)?.ok()?;
+        if !reference.follows_versions() {
+            return None;
+        }
+        let versions = signer::versions(&reference).ok()?;
+        let (newest, earlier) = versions.split_first()?;
+        let is_known = |certificate: Certificate| members.iter().any(|member| member.id == certificate.id());
+        let known = earlier
+            .iter()
+            .find(|version| signer::certificate(version).is_ok_and(is_known))?;
+        let key = profile.member_key_file.filter(|key| *key != file);
+        let identity = match key.as_ref().and_then(|key| key.to_str()) {
+            Some(key) => format!("--member-cert {known} --member-key {}", shell_word(key)),
+            None => format!("--member-key {known}"),
+        };
+        Some((newest.to_string(), identity, profile.url))
+    };
+    let (newest, identity, url) = tokio::task::spawn_blocking(find).await.ok()??;
+    Some(format!(
+        "The vault renewed your certificate, so the profile now uses {newest}, which the service does not recognise. \
+         To use the registered version, run: cgs login {name} --url {url} {identity}"
+    ))
+}
+
+/// A key that stays in a token or vault.
+#[derive(Debug)]
+pub(crate) struct PlacedKey {
+    pub(crate) key: Arc<dyn ExternalKey>,
+    /// Reference for profiles.
+    pub(crate) place: PathBuf,
+    /// Whether the key was generated now.
+    pub(crate) is_new: bool,
+}
+
+impl PlacedKey {
+    /// Opens the key that a reference names, or generates it if there is none.
+    pub(crate) fn open_or_generate(place: &Path) -> Result<Self> {
+        let reference = KeyReference::parse(place).ok_or_else(|| {
+            let file = place.display();
+            usage!(
+                "{file} does not refer to a key in a token or vault. The reference must start with pkcs11: or \
+                 https://"
+            )
+        })?;
+        let reference = reference.map_err(ClientError::from)?;
+        let pin = || client::passphrase_for(place);
+        let mut opened = signer::open(&reference, &pin);
+        let is_new = matches!(opened, Err(SignerError::NotFound(_)));
+        if is_new {
+            opened = signer::generate(&reference, &pin);
+        }
+        let opened = opened.map_err(ClientError::from)?;
+        Ok(Self {
+            key: opened.key,
+            place: opened.reference.to_string().into(),
+            is_new,
+        })
+    }
+
+    /// Creates the certificate of a member for this key. A later one names the id that the member has from its first.
+    pub(crate) fn certify(&self, name: &str, member_id: Option<&str>, validity: Validity) -> Result<Certificate> {
+        let failure = Cell::new(None);
+        let sign = |data: &[u8]| self.key.sign(data).map_err(|why| failure.set(Some(why))).ok();
+        let certificate = member_certificate(self.key.public(), name, member_id, validity, sign);
+        match failure.take() {
+            Some(why) => Err(ClientError::from(why).into()),
+            None => Ok(certificate?),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crypto::{
+        Curve, SigningKey,
+        issue::{Validity, self_signed},
+        wrap,
+    };
+
+    use super::*;
+    use crate::output::Format;
+
+    #[test]
+    fn private_keys_stay_in_their_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("both.pem");
+        let output = Printer::new(Format::Table);
+        let key = SigningKey::generate(Curve::P256).unwrap();
+        let certificate = self_signed(&key, "x", &[], Validity { from: 0, days: 1 }).unwrap();
+        let (public, private) = wrap::generate_rsa_pair().unwrap();
+        let both = [
+            key.to_pem().unwrap().as_str(),
+            &certificate.to_pem(),
+            &certificate.to_pem(),
+        ]
+        .concat();
+        std::fs::write(&file, both.replace('\n', "\r\n")).unwrap();
+        assert_eq!(bundle(&file, output).unwrap(), certificate.to_pem().repeat(2));
+        assert_eq!(of_member(&file, output).unwrap(), certificate);
+        std::fs::write(&file, [private.as_str(), &public].concat()).unwrap();
+        assert_eq!(for_share(&file, output).unwrap(), public);
+        let why = bundle(&file, output).unwrap_err().to_string();
+        assert!(
+            why.contains("both.pem is not a certificate bundle: expected a certificate"),
+            "{why}"
+        );
+    }
+
+    #[test]
+    fn a_renewed_certificate_of_another_member_is_not_offered() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = |number: u32| directory.path().join(format!("team-{number}_cert.pem"));
+        let make = |member_id: Option<&str>| {
+            let key = SigningKey::generate(Curve::P384).unwrap();
+            let validity = Validity { from: 0, days: 1 };
+            member_certificate(key.public(), "x", member_id, validity, |data| key.sign(data).ok()).unwrap()
+        };
+        let member = |id: &str, present: &Certificate| -> Member {
+            let member = serde_json::json!({
+                "memberId": id, "certificate": present.to_pem(), "recoveryRole": "NonParticipant", "status": "Active",
+            });
+            serde_json::from_value(member).unwrap()
+        };
+        let mine = make(None);
+        let other = make(None);
+        let renewed = make(Some(&mine.id()));
+        for (number, certificate) in [(1, &mine), (2, &other)] {
+            std::fs::write(file(number), certificate.to_pem()).unwrap();
+        }
+        let profile = Profile {
+            url: "https://127.0.0.1:1".into(),
+            service_certificate: String::new(),
+            member_certificate_file: Some(file(1)),
+            member_key_file: Some(directory.path().join("team-1_privk.pem")),
+            nodes: None,
+            token_file: None,
+        };
+        let members = [member(&other.id(), &other), member(&mine.id(), &renewed)];
+        assert_eq!(explain_earlier("me", &profile, &members), None);
+        std::fs::write(file(3), renewed.to_pem()).unwrap();
+        let said = explain_earlier("me", &profile, &members).unwrap();
+        assert!(said.contains("team-3_cert.pem"), "{said}");
+    }
+}

@@ -1,0 +1,510 @@
+//! A service on this machine for trials: its nodes, its members and a clean room, for `cgs demo` and `cgs dev`.
+
+use std::{
+    fs::{File, OpenOptions},
+    net::TcpListener,
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    process::{Child, Command, ExitStatus, Stdio},
+    time::Duration,
+};
+
+use attestation::uvm;
+use client::{Ballot, ClientError, Connection, PinPolicy, Profile, Profiles, Proposal, Service};
+use crypto::Certificate;
+use hyper::Method;
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::{
+    THIS_PROGRAM,
+    commands::member::MemberFiles,
+    error::{CliError, Result, bail, usage},
+    support::{
+        files::extend,
+        local_api::{self, Answer},
+        new_file::{self, make_directory},
+    },
+};
+
+/// Genuine evidence of a confidential container. Its private key is published, so it proves nothing about this machine.
+pub(crate) const EVIDENCE: &str = include_str!("../../../../tests/data/attestation/caci/encryption/attestation.json");
+
+/// Values of that evidence, one a line: its container policy in base64, and the SHA-256 of it.
+const VALUES: &str = include_str!("../../../../tests/data/attestation/caci/values.txt");
+
+/// A placeholder for the issuer URL of ID tokens.
+pub(crate) const ISSUER: &str = "https://cgs.example/oidc";
+
+const READY_TIMEOUT: Duration = Duration::from_secs(15);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The log of a node in its directory.
+const LOG: &str = "node.log";
+
+/// The certificate of the service in the directory of a node.
+const CERTIFICATE: &str = "service_cert.pem";
+
+/// Lines of a log that explain an error.
+const LAST_LINES: usize = 12;
+
+/// Lowest port that is chosen, above those of well-known services.
+const MIN_PORT: u16 = 10_000;
+
+/// Attempts to find a free port below those of outgoing connections.
+const MAX_ATTEMPTS: usize = 50;
+
+/// Returns a port that no program uses, and that no outgoing connection gets: one that polls it before its server listens would
+/// otherwise connect to itself, and take it.
+pub(crate) fn free_port() -> Result<u16> {
+    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
+    let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
+    let first_outgoing = range
+        .split_whitespace()
+        .next()
+        .and_then(|first| first.parse::<u16>().ok());
+    let count = first_outgoing.unwrap_or_default().saturating_sub(MIN_PORT);
+    for _ in 0..MAX_ATTEMPTS {
+        let random = u16::from_be_bytes(crypto::random_bytes()?);
+        let port = random.checked_rem(count).map(|offset| MIN_PORT + offset);
+        if let Some(port) = port.filter(is_free) {
+            return Ok(port);
+        }
+    }
+    Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
+}
+
+/// The directory of a trial. Without a chosen one it is temporary.
+#[derive(Debug)]
+pub(crate) struct Workplace {
+    pub(crate) path: PathBuf,
+    /// Deletes the directory on drop.
+    pub(crate) temporary: Option<TempDir>,
+}
+
+impl Workplace {
+    /// Takes the chosen directory, which must be empty or missing, or makes a temporary one.
+    pub(crate) fn new(chosen: Option<&Path>, prefix: &str) -> Result<Self> {
+        let Some(directory) = chosen else {
+            let temporary = tempfile::Builder::new().prefix(prefix).tempdir()?;
+            return Ok(Self {
+                path: temporary.path().to_path_buf(),
+                temporary: Some(temporary),
+            });
+        };
+        make_directory(directory)?;
+        let mut entries = std::fs::read_dir(directory).map_err(CliError::file(directory))?;
+        if entries.next().is_some() {
+            bail!("{} is not empty. Choose a different --dir", directory.display());
+        }
+        Ok(Self {
+            path: std::path::absolute(directory).map_err(CliError::file(directory))?,
+            temporary: None,
+        })
+    }
+}
+
+/// Returns the last lines of a log, to explain an error.
+pub(crate) fn end_of_log(log: &Path) -> String {
+    let text = std::fs::read_to_string(log).unwrap_or_default();
+    let lines: Vec<&str> = text.lines().collect();
+    lines
+        .get(lines.len().saturating_sub(LAST_LINES)..)
+        .unwrap_or_default()
+        .join("\n")
+}
+
+/// Returns a command that runs this program. Lists of processes show it by its name.
+pub(crate) fn this_program() -> Command {
+    let mut command = Command::new(THIS_PROGRAM);
+    command.arg0("cgs");
+    command
+}
+
+/// Runs this program and parses its JSON output. It gets no profile, key or address from this process.
+pub(crate) fn run_cgs(arguments: &[&str], files: &[&Path]) -> Result<Value> {
+    let mut command = this_program();
+    command
+        .args(arguments)
+        .args(files)
+        .args(["--output", "json"])
+        .stdin(Stdio::null());
+    let output = command
+        .env_remove("CGS_PROFILE")
+        .env("CGS_PROFILE_DIR", "/nonexistent")
+        .output()?;
+    if !output.status.success() {
+        let said = String::from_utf8_lossy(&output.stderr);
+        return Err(CliError::Demo(format!(
+            "cgs {} failed ({}): {said}",
+            arguments.join(" "),
+            output.status
+        )));
+    }
+    serde_json::from_slice(&output.stdout).map_err(|why| CliError::Demo(format!("cgs {}: {why}", arguments.join(" "))))
+}
+
+// The nodes and the members of the service.
+
+/// A member with which a service begins.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Founder<'a> {
+    /// The name in its member record.
+    pub(crate) name: &'a str,
+    pub(crate) files: &'a MemberFiles,
+}
+
+/// Arguments of this program that run a node with the configuration in its directory.
+pub(crate) const NODE: [&str; 3] = ["node", "--config", "node.json"];
+
+/// A node on this machine, which has a directory of its own.
+#[derive(Debug)]
+pub(crate) struct TrialNode {
+    pub(crate) directory: PathBuf,
+    /// Its address, HOST:PORT.
+    pub(crate) address: String,
+    pub(crate) process: Process,
+}
+
+impl TrialNode {
+    /// Starts the node of a new service with these arguments, such as [`NODE`]. If it `outlives` this process, it goes on after the end.
+    pub(crate) fn found(
+        directory: PathBuf,
+        founders: &[Founder<'_>],
+        arguments: &[&str],
+        outlives: bool,
+    ) -> Result<Self> {
+        make_directory(&directory)?;
+        let mut members = Vec::new();
+        for (number, founder) in founders.iter().enumerate() {
+            let data = format!("member{number}_data.json");
+            write(
+                &directory.join(&data),
+                json!({ "identifier": founder.name }).to_string(),
+            )?;
+            let mut member = json!({ "certificate_file": founder.files.certificate, "data_json_file": data });
+            if let Some(key) = &founder.files.encryption_certificate {
+                extend(&mut member, "", json!({ "encryption_public_key_file": key }));
+            }
+            members.push(member);
+        }
+        Self::run(directory, arguments, outlives, |configuration| {
+            // Without this setting the node uses the shipped constitution.
+            if let Some(start) = configuration
+                .pointer_mut("/command/start")
+                .and_then(Value::as_object_mut)
+            {
+                start.remove("constitution_files");
+            }
+            extend(configuration, "/command/start", json!({ "members": members }));
+        })
+    }
+
+    /// Starts another node, which asks this one to join the service.
+    pub(crate) fn start_beside(&self, directory: PathBuf, arguments: &[&str], outlives: bool) -> Result<Self> {
+        make_directory(&directory)?;
+        let certificate = directory.join(CERTIFICATE);
+        std::fs::copy(self.certificate(), &certificate).map_err(CliError::file(&certificate))?;
+        Self::run(directory, arguments, outlives, |configuration| {
+            let join = json!({ "target_rpc_address": self.address });
+            let command = json!({ "type": "Join", "service_certificate_file": CERTIFICATE, "join": join });
+            extend(configuration, "", json!({ "command": command }));
+        })
+    }
+
+    /// Starts a node at a free port, with the usual configuration after a change.
+    fn run(directory: PathBuf, arguments: &[&str], outlives: bool, change: impl FnOnce(&mut Value)) -> Result<Self> {
+        let address = format!("127.0.0.1:{}", free_port()?);
+        let mut configuration = node::config::example(&address, &["iPAddress:127.0.0.1", "dNSName:localhost"]);
+        change(&mut configuration);
+        write(&directory.join("node.json"), format!("{configuration:#}"))?;
+        let process = Process::spawn(arguments, &directory.join(LOG), None, outlives)?;
+        Ok(Self {
+            directory,
+            address,
+            process,
+        })
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("https://{}", self.address)
+    }
+
+    /// The file with the certificate of the service.
+    pub(crate) fn certificate(&self) -> PathBuf {
+        self.directory.join(CERTIFICATE)
+    }
+
+    /// Returns the last lines of the log, to explain an error.
+    pub(crate) fn end_of_log(&self) -> String {
+        end_of_log(&self.directory.join(LOG))
+    }
+
+    /// Waits until the node answers, and returns the certificate of the service.
+    pub(crate) async fn until_answering(&mut self) -> Result<String> {
+        let deadline = tokio::time::Instant::now() + READY_TIMEOUT;
+        while tokio::time::Instant::now() < deadline {
+            if let Some(status) = self.process.has_ended()? {
+                return Err(CliError::Demo(format!("the node exited during startup ({status})")));
+            }
+            if let Some(certificate) = self.answer().await? {
+                return Ok(certificate);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Err(CliError::Demo(format!(
+            "the node did not respond within {READY_TIMEOUT:?}"
+        )))
+    }
+
+    async fn answer(&self) -> Result<Option<String>> {
+        let pem = std::fs::read_to_string(self.certificate()).unwrap_or_default();
+        // The file may exist before it is complete.
+        let Ok(certificate) = Certificate::from_pem(&pem) else {
+            return Ok(None);
+        };
+        let service = Service::without_pin(Connection::new(&self.url(), certificate, None)?);
+        match service.network().await {
+            Ok(_) => Ok(Some(pem)),
+            Err(ClientError::Unreachable { .. } | ClientError::Refused { .. }) => Ok(None),
+            Err(other) => Err(other.into()),
+        }
+    }
+}
+
+/// Writes a file of the trial.
+pub(crate) fn write(file: &Path, content: impl AsRef<[u8]>) -> Result {
+    std::fs::write(file, content).map_err(CliError::file(file))
+}
+
+/// Stores the profile of a member and connects to the service, as `cgs login` does.
+pub(crate) async fn log_in(
+    login: &str,
+    files: &MemberFiles,
+    (url, certificate): (&str, &str),
+    profiles: &Profiles,
+) -> Result<Service> {
+    let profile = Profile {
+        url: url.to_owned(),
+        service_certificate: certificate.to_owned(),
+        member_certificate_file: Some(files.certificate.clone()),
+        member_key_file: Some(files.key.clone()),
+        nodes: None,
+        token_file: None,
+    };
+    profiles.save(login, &profile)?;
+    Ok(Service::open(profiles, login, PinPolicy::Enforce).await?)
+}
+
+/// Has the parties vote for a proposal as long as it is open, and returns its state.
+pub(crate) async fn vote_for(proposal: Proposal, parties: &[&Service]) -> Result<String> {
+    let mut state = proposal.state;
+    for service in parties {
+        if state == "Open" {
+            state = service.vote(&proposal.id, &Ballot::Accept).await?.state;
+        }
+    }
+    Ok(state)
+}
+
+/// Waits until the service is open for clean rooms. `failed` makes the error if it stays closed.
+pub(crate) async fn until_open(service: &Service, failed: fn(String) -> CliError) -> Result {
+    let opening = async {
+        while !service.is_open().await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok::<(), CliError>(())
+    };
+    let late = |_| failed("the service did not open after the vote".into());
+    tokio::time::timeout(OPEN_TIMEOUT, opening).await.map_err(late)?
+}
+
+// Clean rooms.
+
+/// Returns a value of the canned evidence.
+pub(crate) fn evidence_value(name: &str) -> &'static str {
+    VALUES
+        .lines()
+        .find_map(|line| line.strip_prefix(name))
+        .unwrap_or_default()
+        .trim()
+}
+
+/// Returns the claims of a policy that the canned evidence meets: its container policy, a utility VM that Microsoft endorsed, and
+/// no debugging.
+pub(crate) fn policy() -> Value {
+    json!({
+        "x-ms-sevsnpvm-hostdata": [evidence_value("hostdata:")],
+        "x-ms-sevsnpvm-is-debuggable": false,
+        "uvm_endorsements-did": [uvm::AZURE_ISSUER],
+        "uvm_endorsements-feed": [uvm::AZURE_FEED],
+    })
+}
+
+/// A running `cgs sidecar` with canned evidence.
+#[derive(Debug)]
+pub(crate) struct Sidecar {
+    pub(crate) process: Process,
+    port: u16,
+}
+
+/// The clean room of a sidecar.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Room<'a> {
+    /// Receives the evidence, the log and, at the end, the pin.
+    pub(crate) directory: &'a Path,
+    /// The node that it asks.
+    pub(crate) node: &'a TrialNode,
+    pub(crate) contract: &'a str,
+    pub(crate) port: u16,
+    /// Evidence that it presents, such as [`EVIDENCE`].
+    pub(crate) evidence: &'a str,
+}
+
+impl Sidecar {
+    /// Starts a clean room and waits until it is ready. It gets the pin of the previous one in its directory.
+    pub(crate) async fn start(room: Room<'_>, options: &[&str]) -> Result<Self> {
+        let directory = room.directory;
+        make_directory(directory)?;
+        write(&directory.join("attestation.json"), room.evidence)?;
+        let next = directory.join("pin.json");
+        let has_pin = std::fs::rename(&next, directory.join("last-pin.json")).is_ok();
+        let port = room.port.to_string();
+        let url = room.node.url();
+        let certificate = room.node.certificate();
+        let mut arguments = vec!["sidecar", "--port", &port, "--endpoint", &url];
+        arguments.extend(["--service-cert", utf8(&certificate)?, "--contract", room.contract]);
+        arguments.extend(["--attestation-report", "attestation.json"]);
+        arguments.extend(options);
+        if has_pin {
+            arguments.extend(["--pin", "last-pin.json"]);
+        }
+        let log = directory.join("sidecar.log");
+        let mut sidecar = Self {
+            process: Process::spawn(&arguments, &log, Some(&next), false)?,
+            port: room.port,
+        };
+        sidecar.until_ready(&log).await?;
+        Ok(sidecar)
+    }
+
+    async fn until_ready(&mut self, log: &Path) -> Result {
+        let deadline = tokio::time::Instant::now() + READY_TIMEOUT;
+        while self.process.has_ended()?.is_none() && tokio::time::Instant::now() < deadline {
+            if self
+                .ask(Method::GET, "/ready", None)
+                .await
+                .is_ok_and(|answer| answer.status == 200)
+            {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Err(CliError::Demo(format!(
+            "the sidecar did not become ready:\n{}",
+            end_of_log(log)
+        )))
+    }
+
+    /// Sends a request to the local API.
+    pub(crate) async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Answer> {
+        let failed = |why: String| CliError::Demo(format!("the sidecar request to {path} failed: {why}"));
+        local_api::ask(&format!("127.0.0.1:{}", self.port), method, path, body)
+            .await
+            .map_err(failed)
+    }
+}
+
+pub(crate) fn utf8(path: &Path) -> Result<&str> {
+    path.to_str().ok_or_else(|| {
+        usage!(
+            "the path {} is not valid UTF-8. Choose a different --dir",
+            path.display()
+        )
+    })
+}
+
+// Processes.
+
+/// A child process that runs this program as a node or a sidecar.
+#[derive(Debug)]
+pub(crate) struct Process {
+    child: Option<Child>,
+}
+
+impl Process {
+    /// Starts `cgs` with these arguments, as [`Self::start`] does. Unless `outlives` is set, the child stops with this process, however
+    /// that ends.
+    pub(crate) fn spawn(arguments: &[&str], log: &Path, output: Option<&Path>, outlives: bool) -> Result<Self> {
+        let mut command = this_program();
+        command.args(arguments);
+        if !outlives {
+            command.arg("--stop-with-parent");
+        }
+        Self::start(command, log, output)
+    }
+
+    /// Starts a command in the directory of its log. Standard output goes into the log too, unless a file is named for it.
+    pub(crate) fn start(mut command: Command, log: &Path, output: Option<&Path>) -> Result<Self> {
+        let directory = new_file::directory(log);
+        let log = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(log)
+            .map_err(CliError::file(log))?;
+        let output = match output {
+            Some(file) => File::create(file).map_err(CliError::file(file))?,
+            None => log.try_clone()?,
+        };
+        // In its own process group, so that Ctrl-C reaches only this process, which then stops its children.
+        command.process_group(0).stdin(Stdio::null()).stdout(output).stderr(log);
+        command.current_dir(directory);
+        Ok(Self {
+            child: Some(command.spawn()?),
+        })
+    }
+
+    /// The exit status, once the process has ended.
+    pub(crate) fn has_ended(&mut self) -> Result<Option<ExitStatus>> {
+        match &mut self.child {
+            Some(child) => Ok(child.try_wait()?),
+            None => Ok(None),
+        }
+    }
+
+    /// Sends SIGTERM, and kills the process after a timeout.
+    pub(crate) async fn stop(&mut self) {
+        let Some(mut child) = self.child.take() else { return };
+        // An error means that the process has ended already.
+        let _ = kill_process(Pid::from_child(&child), Signal::TERM);
+        let deadline = tokio::time::Instant::now() + STOP_TIMEOUT;
+        while tokio::time::Instant::now() < deadline {
+            if !matches!(child.try_wait(), Ok(None)) {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let _ = child.kill();
+        let _ = child.wait();
+    }
+
+    /// Leaves the process running and returns its id.
+    pub(crate) fn leave(&mut self) -> u32 {
+        self.child.take().map_or(0, |child| child.id())
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if let Some(child) = &mut self.child {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}

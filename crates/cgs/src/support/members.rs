@@ -1,0 +1,247 @@
+//! The members of a service by id and by name, and the data that the consortium stores about them.
+
+use client::{Member, Names, Removal};
+use serde_json::{Map, Value};
+
+use crate::{
+    error::{Result, argument, question, usage},
+    output::{cut, one_line, short},
+    support::dates::minute,
+};
+
+/// Shortest accepted prefix of an id, in characters.
+const LEAST: usize = 4;
+
+/// Widest name in a column of a table.
+const MAX_NAME_WIDTH: usize = 40;
+
+/// The members, searchable by id and by name.
+#[derive(Debug)]
+pub(crate) struct People {
+    members: Vec<Member>,
+    names: Names,
+}
+
+impl People {
+    pub(crate) fn new(members: Vec<Member>) -> Self {
+        Self {
+            names: Names::new(&members),
+            members,
+        }
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter()
+    }
+
+    /// The displayed names.
+    pub(crate) fn names(&self) -> &Names {
+        &self.names
+    }
+
+    /// The displayed name of a member.
+    pub(crate) fn name<'a>(&'a self, id: &'a str) -> &'a str {
+        self.names.of(id)
+    }
+
+    /// Describes the decision of all others to remove a member.
+    pub(crate) fn removal(&self, id: &str, removal: &Removal) -> String {
+        format!(
+            "all other members have voted to remove {}. The removal takes effect on {} unless the member signs any \
+             request before then",
+            self.name(id),
+            minute(removal.until)
+        )
+    }
+
+    /// Replaces the ids of members in a text by their names, also where an id is part of another: `ID_data-key`. A name cannot
+    /// end a quotation or a line of the text.
+    pub(crate) fn in_text(&self, text: &str) -> String {
+        self.members
+            .iter()
+            .filter(|member| text.contains(&member.id))
+            .fold(text.to_owned(), |text, member| {
+                let name = one_line(self.name(&member.id)).replace('"', "\\\"");
+                text.replace(&format!("m[{}]", member.id), &member.id)
+                    .replace(&member.id, &name)
+            })
+    }
+
+    /// Replaces each `m[ID]` in a refusal by the member's name and short ID.
+    pub(crate) fn in_refusal(&self, text: &str) -> String {
+        self.members.iter().fold(text.to_owned(), |text, member| {
+            let (name, id) = (one_line(self.name(&member.id)), short(&member.id));
+            // The displayed name includes the ID if the member has no name, or shares it with another member.
+            let shown = if name.contains(id.get(..8).unwrap_or(id)) {
+                name.into_owned()
+            } else {
+                format!("{name} ({id})")
+            };
+            text.replace(&format!("m[{}]", member.id), &shown)
+        })
+    }
+
+    /// Returns the id of the member that [`Self::find`] finds.
+    pub(crate) fn id(&self, who: &str) -> Result<String> {
+        self.find(who).map(|member| member.id.clone())
+    }
+
+    /// As [`Self::id`], for several members.
+    pub(crate) fn ids(&self, who: &[String]) -> Result<Vec<String>> {
+        who.iter().map(|who| self.id(who)).collect()
+    }
+
+    /// Finds a member by name, id, or prefix of an id.
+    pub(crate) fn find(&self, who: &str) -> Result<&Member> {
+        if let Some(member) = self.members.iter().find(|member| member.id == who) {
+            return Ok(member);
+        }
+        // Members choose their names. One that is a prefix of another member's id must not be preferred to that.
+        let is_meant = |member: &&Member| {
+            member.name() == Some(who) || self.name(&member.id) == who || (who.len() >= 4 && member.id.starts_with(who))
+        };
+        let mut found = self.members.iter().filter(is_meant);
+        match found.next() {
+            Some(_) if found.next().is_some() => {
+                Err(argument!("{who:?} matches more than one member. Use the full ID"))
+            }
+            Some(member) => Ok(member),
+            None => {
+                let names = self.members.iter().map(|member| self.name(&member.id));
+                let question = question(who, names);
+                Err(usage!(
+                    "member {who:?} not found. Run `cgs member list` to see all members{question}"
+                ))
+            }
+        }
+    }
+}
+
+/// The name of a member for a column beside its id: of a long one, the beginning.
+pub(crate) fn name_in_column(member: &Member) -> String {
+    cut(member.name().unwrap_or("-"), MAX_NAME_WIDTH).into_owned()
+}
+
+/// The roles of a member; without an operator role it has a vote.
+pub(crate) fn roles(member: &Member) -> String {
+    let flags = [("isOperator", "operator"), ("isRecoveryOperator", "recovery operator")];
+    let mut roles: Vec<&str> = flags
+        .into_iter()
+        .filter(|(flag, _)| member.flag(flag))
+        .map(|(_, name)| name)
+        .collect();
+    roles.extend(
+        ["cgsOperator", "contractOperator"]
+            .into_iter()
+            .filter(|role| member.has_role(role)),
+    );
+    if member.is_counted() {
+        roles.push("votes");
+    }
+    roles.join(", ")
+}
+
+/// Finds an id by a unique prefix. `list` is the command that shows all ids.
+pub(crate) fn find_id<'a>(noun: &str, list: &str, ids: impl Iterator<Item = &'a str>, who: &str) -> Result<&'a str> {
+    let meant = |id: &&str| *id == who || (who.len() >= LEAST && id.starts_with(&who.to_ascii_lowercase()));
+    let mut found = ids.filter(meant);
+    match (found.next(), found.next()) {
+        (Some(id), None) => Ok(id),
+        (Some(_), Some(_)) => Err(argument!("{who:?} matches more than one {noun}. Use the full ID")),
+        (None, _) => Err(usage!(
+            "{noun} {who:?} not found. Run `{list}` to see what is available"
+        )),
+    }
+}
+
+// Data of members and users. A proposal replaces all of it.
+
+/// Warns of stored fields that the new data does not have; `None` if there are none.
+pub(crate) fn removed_fields(now: &Value, new: &Map<String, Value>) -> Option<String> {
+    let names = now.as_object()?.keys().filter(|name| !new.contains_key(*name));
+    let names: Vec<String> = names.map(|name| Value::from(name.as_str()).to_string()).collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "warning: this proposal replaces all stored data and would remove {}. To keep these fields, add them to \
+             the --data file and propose again",
+            names.join(", ")
+        )
+    })
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    pub(crate) fn people() -> People {
+        let member = |id: &str, name: &str| {
+            let data = json!({ "identifier": name });
+            let member = json!({
+                "memberId": id, "certificate": "", "memberData": data, "recoveryRole": "Participant", "status": "Active",
+            });
+            serde_json::from_value(member).unwrap()
+        };
+        People::new(vec![
+            member("aaaa1111", "ada"),
+            member("aaaa2222", "birch"),
+            member("bbbb", "birch"),
+        ])
+    }
+
+    #[test]
+    fn members_are_found_by_name_id_or_its_beginning() {
+        let people = people();
+        assert_eq!(people.find("ada").unwrap().id, "aaaa1111");
+        assert_eq!(people.find("aaaa2").unwrap().id, "aaaa2222");
+        assert_eq!(people.find("bbbb").unwrap().id, "bbbb");
+        for (who, says) in [
+            ("birch", "more than one"),
+            ("aaaa", "more than one"),
+            ("bbb", "not found"),
+            ("x", "not found"),
+        ] {
+            assert!(people.find(who).unwrap_err().to_string().contains(says), "{who}");
+        }
+        let mut hostile = people.members.clone();
+        hostile[2].member_data = json!({"identifier": "aaaa1"});
+        let hostile = People::new(hostile);
+        assert!(hostile.find("aaaa1").unwrap_err().to_string().contains("more than one"));
+        assert_eq!(hostile.find("aaaa1111").unwrap().name(), Some("ada"));
+        assert_eq!(
+            people.in_text("m[aaaa2222], bbbb_key, cccc"),
+            "birch (aaaa2222), birch (bbbb)_key, cccc"
+        );
+        assert_eq!(
+            people.in_refusal("m[aaaa1111], m[aaaa2222], m[cccc], aaaa1111_key"),
+            "ada (aaaa1111), birch (aaaa2222), m[cccc], aaaa1111_key"
+        );
+        assert_eq!(
+            (people.name("aaaa1111"), people.name("0123456789abcdef")),
+            ("ada", "0123456789ab")
+        );
+    }
+
+    #[test]
+    fn ids_are_found_by_a_unique_prefix() {
+        let of = |who| find_id("user", "cgs user list", ["aaaa11", "aaaa22", "bbbb"].into_iter(), who);
+        assert_eq!((of("aaaa1").unwrap(), of("BBBB").unwrap()), ("aaaa11", "bbbb"));
+        for (who, says) in [("aaaa", "more than one"), ("bbb", "cgs user list"), ("", "not found")] {
+            assert!(of(who).unwrap_err().to_string().contains(says), "{who}");
+        }
+    }
+
+    #[test]
+    fn removed_fields_are_named() {
+        let of = |now: Value, new: Value| removed_fields(&now, new.as_object().unwrap());
+        let now = json!({"identifier": "ada", "isOperator": true, "tenantId": "t"});
+        let warning = of(now.clone(), json!({"tenantId": "u"})).unwrap();
+        assert!(
+            warning.contains("would remove \"identifier\", \"isOperator\""),
+            "{warning}"
+        );
+        assert_eq!(of(now.clone(), now), None);
+        assert_eq!(of(Value::Null, json!({"a": 1})), None);
+    }
+}

@@ -1,0 +1,260 @@
+//! The program that answers questions (`packages/answers`), and a Python that runs it.
+//!
+//! Its sources are part of this binary. Its libraries are those of the `python3` that the shell finds, or of an environment that is made
+//! once in the user's data directory, from pinned digests.
+
+mod dry_run;
+
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+    thread,
+    time::Duration,
+};
+
+pub(crate) use dry_run::PageTrials;
+
+use crate::{
+    context::Context,
+    error::{CliError, Result, bail, usage},
+    support::{
+        environment::variable,
+        new_file::{Work, directory, make_directory},
+    },
+};
+
+/// Files of the Python packages `answers` and `cgs`, with their paths in a folder for modules.
+const SOURCES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/answers.rs"));
+/// Libraries of the program with the digests of their files, for pip.
+const REQUIREMENTS: &str = include_str!("../../../../packages/answers/requirements.txt");
+/// Libraries that a `python3` must have in the same version.
+const LIBRARIES: [&str; 2] = ["duckdb", "opendp"];
+/// Prints the versions of the libraries in the arguments.
+const VERSIONS: &str = "import sys; from importlib.metadata import version; \
+                        assert sys.version_info >= (3, 10); print(*map(version, sys.argv[1:]))";
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Longest end of pip's output in an error, in bytes.
+const MAX_SHOWN: usize = 2000;
+
+/// The program, ready to run.
+#[derive(Debug, Clone)]
+pub(crate) struct Answers {
+    python: PathBuf,
+    /// Folder with its modules.
+    sources: PathBuf,
+}
+
+impl Answers {
+    /// Writes the sources into a folder, and finds a Python or makes an environment for them.
+    pub(crate) async fn install(folder: &Path, context: &Context) -> Result<Self> {
+        let python = match find_python()? {
+            Some(python) => python,
+            None => make_environment(context).await?,
+        };
+        Self::write(python, folder)
+    }
+
+    /// Returns the program in the user's data directory; `None` if no Python has the libraries.
+    fn find() -> Result<Option<Self>> {
+        find_python()?.map(Self::in_data_folder).transpose()
+    }
+
+    /// Returns the program for the commands that need none of the libraries, and so run with any `python3`.
+    fn without_libraries() -> Result<Self> {
+        Self::in_data_folder(PathBuf::from("python3"))
+    }
+
+    fn in_data_folder(python: PathBuf) -> Result<Self> {
+        let sources: String = SOURCES.iter().map(|(path, text)| format!("{path}\n{text}\n")).collect();
+        Self::write(python, &data_folder("answers", &sources)?)
+    }
+
+    fn write(python: PathBuf, folder: &Path) -> Result<Self> {
+        for (path, text) in SOURCES {
+            let file = folder.join(path);
+            // Another page may be reading it.
+            if fs::read(&file).is_ok_and(|found| found == text.as_bytes()) {
+                continue;
+            }
+            make_directory(file.parent().unwrap_or(folder))?;
+            fs::write(&file, text).map_err(CliError::file(&file))?;
+        }
+        Ok(Self {
+            python,
+            sources: folder.to_owned(),
+        })
+    }
+
+    /// Returns whether its sources are still there. People clean up their data directories.
+    fn is_complete(&self) -> bool {
+        SOURCES.iter().all(|(path, _)| self.sources.join(path).is_file())
+    }
+
+    /// Returns the words of the command `python3 -m answers`.
+    pub(crate) fn words(&self) -> [&std::ffi::OsStr; 3] {
+        [self.python.as_os_str(), "-m".as_ref(), "answers".as_ref()]
+    }
+
+    /// Returns the variables with which Python finds the program, and nothing in the working directory instead.
+    pub(crate) fn variables(&self) -> [(&'static str, String); 3] {
+        [
+            ("PYTHONPATH", self.sources.display().to_string()),
+            ("PYTHONSAFEPATH", "1".to_owned()),
+            ("PYTHONDONTWRITEBYTECODE", "1".to_owned()),
+        ]
+    }
+}
+
+/// Returns the versions that [`LIBRARIES`] must have.
+fn pinned_versions() -> Vec<&'static str> {
+    let version = |library: &&str| {
+        let pin = REQUIREMENTS
+            .lines()
+            .find_map(|line| line.strip_prefix(library)?.strip_prefix("=="));
+        pin.and_then(|pin| pin.split_whitespace().next())
+    };
+    LIBRARIES.iter().filter_map(version).collect()
+}
+
+/// Returns the first Python that has the libraries: the one of the shell, or that of the environment.
+fn find_python() -> Result<Option<PathBuf>> {
+    let own = environment_folder()?.join("bin/python3");
+    let candidates = [PathBuf::from("python3"), own];
+    Ok(candidates.into_iter().find(|python| has_libraries(python)))
+}
+
+fn has_libraries(python: &Path) -> bool {
+    let asked = Command::new(python)
+        .args(["-c", VERSIONS])
+        .args(LIBRARIES)
+        .env("PYTHONSAFEPATH", "1")
+        .stdin(Stdio::null())
+        .output();
+    asked.is_ok_and(|answer| {
+        let found = String::from_utf8_lossy(&answer.stdout);
+        answer.status.success() && found.split_whitespace().eq(pinned_versions())
+    })
+}
+
+/// Returns a folder for files that this program can make again. Another content has another folder.
+fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
+    let own = variable("XDG_DATA_HOME").map(PathBuf::from);
+    let base = own.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/share")));
+    let base = base.ok_or_else(|| CliError::usage("cannot locate the data directory. Set XDG_DATA_HOME or HOME"))?;
+    let digest = hex::encode(crypto::sha256(content.as_bytes()));
+    let digest = digest.get(..12).unwrap_or(&digest);
+    Ok(base.join("cgs").join(format!("{name}-{digest}")))
+}
+
+/// Returns the folder of the environment.
+fn environment_folder() -> Result<PathBuf> {
+    data_folder("python", REQUIREMENTS)
+}
+
+/// Makes the environment, and returns its Python.
+async fn make_environment(context: &Context) -> Result<PathBuf> {
+    let folder = environment_folder()?;
+    make_directory(directory(&folder))?;
+    if folder.exists() {
+        // Its Python has been replaced or removed since.
+        fs::remove_dir_all(&folder).map_err(CliError::file(&folder))?;
+    }
+    let [duckdb, opendp] = LIBRARIES;
+    context.note(format!(
+        "installing the Python packages {duckdb} and {opendp} in {} (a one-time download of about 100 MB)",
+        folder.display()
+    ));
+    let target = folder.clone();
+    let made = Work::run(move |work| work.make_folder(&target, |new| fill_environment(new, work))).await;
+    let python = folder.join("bin/python3");
+    // Another `cgs dev --answers` may have been faster.
+    if !has_libraries(&python) {
+        made?;
+        bail!(
+            "the Python environment in {} is broken. Remove it and try again",
+            folder.display()
+        );
+    }
+    context.note("installed");
+    Ok(python)
+}
+
+fn fill_environment(folder: &Path, work: &Work) -> Result {
+    let mut make = Command::new("python3");
+    make.args(["-I", "-m", "venv"]).arg(folder);
+    let way_out = "install Python 3.10 or later with the venv module (on Debian and Ubuntu: apt install python3-venv)";
+    run(make, folder, work, way_out)?;
+    let requirements = folder.join("requirements.txt");
+    fs::write(&requirements, REQUIREMENTS).map_err(CliError::file(&requirements))?;
+    let mut install = Command::new(folder.join("bin/python3"));
+    install
+        .args([
+            "-I",
+            "-m",
+            "pip",
+            "install",
+            "--disable-pip-version-check",
+            "--no-input",
+            "--no-cache-dir",
+        ])
+        .args(["--only-binary", ":all:", "--require-hashes", "--requirement"])
+        .arg(&requirements);
+    let way_out = "check your connection to the package index (pip uses PIP_INDEX_URL and HTTPS_PROXY) and try again";
+    run(install, folder, work, way_out)
+}
+
+/// Runs a command to its end, or until a signal arrives. An error has the end of its output.
+fn run(mut command: Command, folder: &Path, work: &Work, way_out: &str) -> Result {
+    let log = folder.join("install.log");
+    let output = File::create(&log).map_err(CliError::file(&log))?;
+    let errors = output.try_clone()?;
+    command.stdin(Stdio::null()).stdout(output).stderr(errors);
+    let program = command.get_program().display().to_string();
+    let started = command.spawn();
+    let mut child = Running(started.map_err(|why| usage!("failed to start {program} ({why}): {way_out}"))?);
+    let status = loop {
+        if let Some(status) = child.0.try_wait()? {
+            break status;
+        }
+        work.check()?;
+        thread::sleep(POLL_INTERVAL);
+    };
+    if status.success() {
+        return Ok(());
+    }
+    let said = fs::read_to_string(&log).unwrap_or_default();
+    let end = said.ceil_char_boundary(said.len().saturating_sub(MAX_SHOWN));
+    let said = said.get(end..).unwrap_or_default().trim();
+    bail!("{program} failed ({status}): {way_out}\n{said}")
+}
+
+/// A child process that ends with its owner.
+struct Running(std::process::Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // An error means that it has ended already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_binary_has_the_program_and_its_pins() {
+        for path in [
+            "answers/__main__.py",
+            "answers/py.typed",
+            "cgs/__init__.py",
+            "cgs/testing/__init__.py",
+        ] {
+            assert!(SOURCES.iter().any(|(source, _)| *source == path), "{path}");
+        }
+        assert_eq!(pinned_versions().len(), LIBRARIES.len());
+        assert!(REQUIREMENTS.matches("--hash=sha256:").count() > LIBRARIES.len());
+    }
+}

@@ -1,0 +1,349 @@
+//! The recovery of a service, as its operators and members follow it.
+
+use std::time::{Duration, Instant};
+
+use client::{
+    Action, Ballot, ClientError, Member, PinPolicy, Proposal, Service, TxId,
+    recovery::{Progress, Recovering, Shares, votes_to_reopen},
+};
+use crypto::Certificate;
+use serde_json::{Value, json};
+
+use crate::{
+    commands::member::rollback,
+    context::Context,
+    error::{CliError, Result, usage},
+    output::one_line,
+    support::{members::People, voting},
+};
+
+const OPEN: &str = "transition_service_to_open";
+/// Pause between two looks at the service.
+const PAUSE: Duration = Duration::from_secs(1);
+/// How long the service may be unreachable while it is followed.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A service that is being recovered, for the member of a profile.
+pub(crate) struct Recovery<'a> {
+    pub(crate) recovering: Recovering,
+    context: &'a Context,
+}
+
+/// The progress of a recovery.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct RecoveryState {
+    /// `Recovering`, `WaitingForRecoveryShares` or `Open`.
+    pub(crate) status: String,
+    /// The last transaction that was recovered; `None` if the service was never recovered.
+    pub(crate) last: Option<String>,
+    /// The identities before and after the recovery, PEM.
+    identities: Option<(String, String)>,
+    /// The proposal to open the service.
+    pub(crate) proposal: Option<Proposal>,
+    /// Names of the members whose votes the proposal waits for.
+    pub(crate) votes: Vec<String>,
+    /// The number of votes that the proposal still needs.
+    missing_votes: usize,
+    /// Whether the proposal waits for the caller's vote.
+    awaits_me: bool,
+    /// The shares, while the service waits for them.
+    pub(crate) shares: Option<Shares>,
+    /// Names of the members who could give a share.
+    pub(crate) holders: Vec<String>,
+    private: Option<Progress>,
+    url: String,
+}
+
+impl<'a> Recovery<'a> {
+    /// Connects to the service of the profile, at a new address if there is one.
+    pub(crate) async fn connect(context: &'a Context, url: Option<&str>) -> Result<Self> {
+        let name = context.profile()?;
+        let profiles = context.profiles()?;
+        let recovering = match url {
+            Some(url) => Recovering::connect_at(profiles, &name, url).await?,
+            None => Recovering::connect(profiles, &name).await?,
+        };
+        Ok(Self { recovering, context })
+    }
+
+    fn service(&self) -> &Service {
+        self.recovering.service()
+    }
+
+    /// The member id of the caller.
+    pub(crate) fn me(&self) -> Result<&str> {
+        Ok(self.service().connection().identity()?.id())
+    }
+
+    /// The displayed name of a member.
+    pub(crate) async fn name_of(&self, member: &str) -> Result<String> {
+        let people = People::new(self.service().members().await?);
+        Ok(one_line(people.name(member)).into_owned())
+    }
+
+    /// Checks that the recovered ledger has the last transaction that this profile has seen, and returns it.
+    pub(crate) async fn check_pin(&self) -> Result<Option<TxId>> {
+        if self.context.pin() == PinPolicy::Forget {
+            self.context
+                .note("warning: skipped the check for missing transactions (--accept-rollback)");
+            rollback::tell_report(self.recovering.accept_rollback().await?, self.context);
+            return Ok(None);
+        }
+        let pin = self.recovering.check_pin().await.inspect_err(|why| {
+            if matches!(why, ClientError::Forked { .. }) {
+                self.context.note(
+                    "the service was recovered from an incomplete ledger, so nothing was sent to it. Ask the other \
+                     members whether they have a newer backup",
+                );
+            }
+        })?;
+        pin.map(Some).ok_or_else(|| {
+            CliError::usage(
+                "cannot check for missing transactions, because this profile has never connected to the service or \
+                 has already accepted a rollback. Use a different profile, or compare the last transaction with \
+                 another member and then pass --accept-rollback",
+            )
+        })
+    }
+
+    /// Has the profile go on with the recovered service if the caller has accepted the loss of transactions. Later commands then
+    /// do not miss them again.
+    pub(crate) async fn accept_loss(&self, state: &RecoveryState) -> Result {
+        if self.context.pin() != PinPolicy::Forget {
+            return Ok(());
+        }
+        if state.is_open() {
+            // The members' signatures prove its identity.
+            let service = Service::open(self.context.profiles()?, &self.context.profile()?, PinPolicy::Forget).await?;
+            rollback::tell_report(service.report_rollback().await?, self.context);
+            service.keep_pin().await?;
+        } else {
+            self.recovering.forget_pin()?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn state(&self) -> Result<RecoveryState> {
+        let service = self.service();
+        let status = service.network().await?.service_status;
+        let recoveries = self.recovering.recoveries().await?;
+        let last = recoveries.recoveries.last();
+        let mut state = RecoveryState {
+            last: last.map(|last| last.last_transaction_id.clone()),
+            identities: last.map(|last| (last.previous_service_identity.clone(), last.service_identity.clone())),
+            proposal: None,
+            votes: Vec::new(),
+            missing_votes: 0,
+            awaits_me: false,
+            shares: last
+                .and_then(|last| last.shares.clone())
+                .filter(|_| status == "WaitingForRecoveryShares"),
+            holders: Vec::new(),
+            private: recoveries.private,
+            url: service.connection().url().to_owned(),
+            status,
+        };
+        if state.is_open() {
+            return Ok(state);
+        }
+        let people = People::new(service.members().await?);
+        if let Some(shares) = &state.shares {
+            let name = |id: &str| match shares.owners.iter().any(|owner| owner == id) {
+                true => format!("{} (can recover alone)", people.name(id)),
+                false => people.name(id).to_owned(),
+            };
+            state.holders = shares.missing().map(name).collect();
+        } else if let Some(proposal) = self.pending(&state).await? {
+            let threshold = service.service_info().await?.configuration.recovery_threshold;
+            let members: Vec<Member> = people.iter().cloned().collect();
+            let needed = votes_to_reopen(&members, threshold, &service.constitution().await?);
+            let mut given = 0;
+            for member in people.iter().filter(|member| member.decides()) {
+                if service.ballot(&proposal.id, &member.id).await?.is_none() {
+                    state.votes.push(people.name(&member.id).to_owned());
+                    state.awaits_me |= member.id == self.me()?;
+                } else {
+                    given += 1;
+                }
+            }
+            state.missing_votes = needed.saturating_sub(given);
+            state.proposal = Some(proposal);
+        }
+        Ok(state)
+    }
+
+    /// Finds the open proposal to open the recovered service.
+    async fn pending(&self, state: &RecoveryState) -> Result<Option<Proposal>> {
+        let is_opening = |open: &[Action]| matches!(open, [only] if state.is_opened_by(only));
+        voting::find_open(self.service(), is_opening).await
+    }
+
+    /// Votes for opening the recovered service, and proposes it if nobody has. Others may decide it at the same moment.
+    pub(crate) async fn support(&self, state: &RecoveryState) -> Result {
+        let outcome = self.try_support(state).await;
+        if outcome.is_err() && self.service().network().await?.service_status != "Recovering" {
+            return Ok(());
+        }
+        outcome
+    }
+
+    async fn try_support(&self, state: &RecoveryState) -> Result {
+        let service = self.service();
+        let proposal = match &state.proposal {
+            Some(proposal) => proposal.clone(),
+            None => {
+                let action = state
+                    .action()
+                    .ok_or_else(|| CliError::usage("the service does not report a recovery in progress"))?;
+                service.propose(&[action]).await?
+            }
+        };
+        let voted = match proposal.is_open() && service.ballot(&proposal.id, self.me()?).await?.is_none() {
+            true => service.vote(&proposal.id, &Ballot::Accept).await?,
+            false => proposal,
+        };
+        match voted.failure {
+            Some(why) => Err(usage!("the service cannot be opened: {}", voting::reason(&why))),
+            None => Ok(()),
+        }
+    }
+
+    /// Withdraws proposals of the caller to open the service after another one was accepted: members who began at the same
+    /// moment made one each.
+    pub(crate) async fn withdraw_surplus(&self, state: &RecoveryState) -> Result {
+        let service = self.service();
+        let me = self.me()?;
+        let is_mine = |proposal: &Proposal| proposal.is_open() && proposal.proposer_id == me;
+        for proposal in service.proposals().await?.into_iter().filter(is_mine) {
+            if let [only] = service.proposal_actions(&proposal.id).await?.as_slice()
+                && state.is_opened_by(only)
+            {
+                service.withdraw(&proposal.id).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Prints each change until the recovery has come as far as `is_done` says.
+    pub(crate) async fn follow(&self, is_done: impl Fn(&RecoveryState) -> bool) -> Result<RecoveryState> {
+        let mut shown = String::new();
+        let mut seen = Instant::now();
+        loop {
+            match self.state().await {
+                Ok(state) if is_done(&state) => return Ok(state),
+                // Members who begin at the same moment make a proposal each. All vote for the first one.
+                Ok(state) if state.awaits_me => self.support(&state).await?,
+                Ok(state) => {
+                    seen = Instant::now();
+                    let text = state.text(self.context);
+                    if text != shown {
+                        self.context.note(&text);
+                        shown = text;
+                    }
+                }
+                Err(CliError::Client(ClientError::Unreachable { .. })) if seen.elapsed() < PATIENCE => {}
+                Err(why) => return Err(why),
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+impl RecoveryState {
+    pub(crate) fn is_open(&self) -> bool {
+        self.status == "Open"
+    }
+
+    /// Whether there are enough shares, so that the service completes the recovery by itself.
+    pub(crate) fn completes(&self) -> bool {
+        self.private.is_some()
+    }
+
+    /// Whether the members have decided to open the service, so that it takes shares.
+    pub(crate) fn takes_shares(&self) -> bool {
+        self.shares.is_some() && self.private.is_none()
+    }
+
+    /// The action that opens the service, which names it before and after the recovery.
+    fn action(&self) -> Option<Action> {
+        let (previous, next) = self.identities.as_ref()?;
+        let arguments = json!({ "previous_service_identity": previous, "next_service_identity": next });
+        Some(Action::new(OPEN, arguments))
+    }
+
+    fn is_opened_by(&self, action: &Action) -> bool {
+        let named = |name: &str| action.args.as_ref()?.get(name)?.as_str();
+        let same = |name: &str, pem: &str| {
+            let certificate = |pem: &str| Certificate::from_pem(pem).ok();
+            named(name)
+                .and_then(certificate)
+                .is_some_and(|named| Some(named) == certificate(pem))
+        };
+        let (previous, next) = match &self.identities {
+            Some(identities) => identities,
+            None => return false,
+        };
+        action.name == OPEN && same("previous_service_identity", previous) && same("next_service_identity", next)
+    }
+
+    /// The progress, and the next step of those who are needed.
+    pub(crate) fn text(&self, context: &Context) -> String {
+        let names = |names: &[String]| one_line(&names.join(", ")).into_owned();
+        let recover = format!("member recover --url {}", self.url);
+        let mut typed = format!("they should run: cgs {recover}");
+        if context.pin() == PinPolicy::Forget {
+            let own = context.command(&format!("{recover} --accept-rollback"));
+            typed += &format!("\nif that includes you, pass the flag again: {own}");
+        }
+        match (self.status.as_str(), &self.shares, self.private) {
+            ("Open", ..) => match &self.last {
+                Some(last) => format!("the service is open. It was recovered up to transaction {last}"),
+                None => "the service is open and has never been recovered".into(),
+            },
+            (_, _, Some(Progress { done, total, .. })) => {
+                format!("reading the private data: {}%", done.saturating_mul(100) / total.max(1))
+            }
+            (_, Some(shares), None) => {
+                let needed = shares.needed;
+                let given = shares.submitted.len();
+                let holders = names(&self.holders);
+                format!(
+                    "{given} of {needed} recovery shares submitted. Waiting for {holders} (running `service recover` \
+                     does not submit a share)\n{typed}"
+                )
+            }
+            ("Recovering", None, None) if self.proposal.is_some() => {
+                let missing = self.missing_votes;
+                let whose = if missing < self.votes.len() {
+                    format!(
+                        "{} from any of",
+                        crate::commands::ledger::counted(missing as u64, "more vote")
+                    )
+                } else {
+                    "a vote from".to_owned()
+                };
+                format!("opening the service requires {whose} {}\n{typed}", names(&self.votes))
+            }
+            ("Recovering", None, None) => {
+                format!(
+                    "no one has proposed opening the service yet\nnext: {}",
+                    context.command("service recover")
+                )
+            }
+            (other, ..) => format!("the service is {}", one_line(other)),
+        }
+    }
+
+    pub(crate) fn value(&self) -> Value {
+        json!({
+            "status": self.status,
+            "lastTransactionId": self.last,
+            "proposal": self.proposal.as_ref().map(|proposal| &proposal.id),
+            "waitingForVotes": self.votes,
+            "missingVotes": self.missing_votes,
+            "shares": self.shares,
+            "waitingForShares": self.holders,
+            "private": self.private,
+        })
+    }
+}

@@ -1,0 +1,58 @@
+//! The confirmation of a restart by the members, as commands show it.
+
+use client::resume::Status;
+
+use crate::support::members::People;
+
+/// Says whose confirmation is missing, and what waits for it; `None` if nothing does.
+pub(crate) fn awaited(status: &Status, people: &People) -> Option<String> {
+    let is_leaving = |id: &&String| status.leaving.contains(id);
+    let (leaving, awaited): (Vec<&String>, Vec<&String>) = status.awaited.iter().partition(is_leaving);
+    let names = |ids: &[&String]| ids.iter().map(|id| people.name(id)).collect::<Vec<_>>().join(", ");
+    let mut parts = Vec::new();
+    if !awaited.is_empty() {
+        let signed = status.signed.len();
+        let all = signed + awaited.len();
+        let have = if signed == 1 { "has" } else { "have" };
+        parts.push(format!(
+            "waiting for {} ({signed} of {all} {have} confirmed)",
+            names(&awaited)
+        ));
+    }
+    if !leaving.is_empty() {
+        parts.push(format!(
+            "withholding data that belongs to {} (pending removal) until they confirm the restart",
+            names(&leaving)
+        ));
+    }
+    (!parts.is_empty()).then(|| parts.join(", and "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::support::members::tests::people;
+
+    #[test]
+    fn members_who_are_awaited_are_named() {
+        let status = |awaited: &[&str]| {
+            let statement = json!({
+                "counter": 1, "nonce": "", "previousRoot": "", "previousTransactionId": "2.1", "transactionId": "3.2",
+            });
+            let status = json!({ "counter": 1, "statement": statement, "awaited": awaited, "signed": ["bbbb"] });
+            serde_json::from_value::<Status>(status).unwrap()
+        };
+        let text = awaited(&status(&["aaaa1111", "unknown"]), &people());
+        assert_eq!(text.as_deref(), Some("waiting for ada, unknown (1 of 3 has confirmed)"));
+        assert_eq!(awaited(&status(&[]), &people()), None);
+        let mut with_leaving = status(&["aaaa1111"]);
+        with_leaving.leaving = vec!["aaaa1111".into()];
+        let text = awaited(&with_leaving, &people()).unwrap();
+        assert!(
+            text.starts_with("withholding data that belongs to ada (pending removal)"),
+            "{text}"
+        );
+    }
+}

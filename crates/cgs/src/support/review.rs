@@ -1,0 +1,306 @@
+//! Records of the texts that a profile was shown or has written. Members sign only texts that they have reviewed: a draft may
+//! change in the meantime, and a dishonest service may show different texts.
+
+use client::{Action, ClientError};
+use serde_json::{Value, json};
+
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result, usage},
+    output::short,
+    support::terms,
+};
+
+/// The command group of proposals.
+const PROPOSAL: &str = "proposal";
+
+/// Option to vote without a review.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct ReviewArgs {
+    /// Skip the check that you have read the text with this profile (for scripts that verify the text themselves)
+    #[arg(long)]
+    unread: bool,
+}
+
+impl ReviewArgs {
+    /// Whether the text must have been reviewed.
+    pub(crate) fn is_required(self) -> bool {
+        !self.unread
+    }
+}
+
+/// A text for review: a contract, a document with its contract, or all actions of a proposal.
+pub(crate) struct Text<'a> {
+    /// The command group: `contract`, `document`, `user-document` or `proposal`.
+    pub(crate) noun: &'static str,
+    pub(crate) id: &'a str,
+    pub(crate) contract: Option<&'a str>,
+    pub(crate) data: &'a Value,
+    /// The terms of a contract, if it has any.
+    pub(crate) terms: Option<&'a Value>,
+}
+
+/// Member of the record of a contract with terms. A contract whose data has it is recorded in the same way, so that no contract
+/// without terms looks like one with terms.
+const TERMS: &str = "terms of the contract";
+
+impl<'a> Text<'a> {
+    /// The contract or document in an action.
+    pub(crate) fn of(action: &'a Action) -> Option<Self> {
+        let args = action.args.as_ref()?;
+        let (noun, key) = match action.name.as_str() {
+            "set_contract" => ("contract", "contractId"),
+            "set_member_document" => ("document", "documentId"),
+            _ => return None,
+        };
+        let text = args.get(noun)?;
+        let contract = text
+            .get("contractId")
+            .and_then(Value::as_str)
+            .filter(|_| noun == "document");
+        let terms = terms::of_contract(text).filter(|_| noun == "contract");
+        Some(Self {
+            noun,
+            id: args.get(key)?.as_str()?,
+            contract,
+            data: text.get("data")?,
+            terms,
+        })
+    }
+
+    /// All actions of a proposal.
+    pub(crate) fn whole(id: &'a str, actions: &'a Value) -> Self {
+        Self {
+            noun: PROPOSAL,
+            id,
+            contract: None,
+            data: actions,
+            terms: None,
+        }
+    }
+
+    /// Records that the profile was shown or has written the text.
+    pub(crate) fn record_read(&self, session: &Session, context: &Context) -> Result {
+        self.keep("read", session, context)
+    }
+
+    /// As [`Self::record_read`], and keeps the text of the version, with which later changes are merged.
+    pub(crate) fn record_version(&self, version: &str, session: &Session, context: &Context) -> Result {
+        let value = json!({ "version": version, "data": self.data });
+        context
+            .profiles()?
+            .remember(&session.profile, &self.file("version"), &value)?;
+        self.record_read(session, context)
+    }
+
+    /// Records that the profile has made a proposal, without having been shown it.
+    pub(crate) fn record_made(&self, session: &Session, context: &Context) -> Result {
+        self.keep("made", session, context)
+    }
+
+    fn keep(&self, how: &str, session: &Session, context: &Context) -> Result {
+        Ok(context
+            .profiles()?
+            .remember(&session.profile, &self.file(how), &self.value()?)?)
+    }
+
+    /// Returns an error unless this is the text that the profile was shown or has written last.
+    ///
+    /// # Errors
+    /// [`CliError::Usage`] if the text was never reviewed, [`CliError::Conflict`] if it has changed since.
+    pub(crate) fn check(&self, session: &Session, context: &Context) -> Result {
+        let now = self.value()?;
+        let profiles = context.profiles()?;
+        let recall = |how: &str| profiles.recall::<Value>(&session.profile, &self.file(how));
+        let read = match recall("read")? {
+            None if self.noun == PROPOSAL => recall("made")?,
+            read => read,
+        };
+        let Some(read) = read else {
+            return Err(self.unread(context));
+        };
+        if now == read {
+            return Ok(());
+        }
+        let id = self.name();
+        let show = self.show(context);
+        let difference = text_diff::documents("the version you read", "the current version", &read, &now);
+        Err(CliError::Conflict(format!(
+            "nothing was signed: {id} has changed since you last read or edited it.\n\n{difference}\nRead it again \
+             before you continue: {show}"
+        )))
+    }
+
+    /// Like [`Self::check`], but accepts a review with any profile of the same person. This is sufficient for proposals, since they
+    /// do not change.
+    fn check_person(&self, session: &Session, context: &Context) -> Result {
+        let now = self.value()?;
+        let profiles = context.profiles()?;
+        for name in profiles.names()? {
+            if profiles
+                .recall(&name, &self.file("read"))?
+                .is_some_and(|read: Value| read == now)
+            {
+                return Ok(());
+            }
+        }
+        self.check(session, context)
+    }
+
+    fn unread(&self, context: &Context) -> CliError {
+        usage!(
+            "nothing was signed: you have not read {} yet. Read it before you continue: {}\n(scripts that verify the \
+             text themselves can vote with --unread)",
+            self.name(),
+            self.show(context)
+        )
+    }
+
+    /// The name of the text for messages.
+    fn name(&self) -> String {
+        if self.noun == PROPOSAL {
+            format!("proposal {}", short(self.id))
+        } else {
+            self.id.to_owned()
+        }
+    }
+
+    /// The command that shows the text.
+    fn show(&self, context: &Context) -> String {
+        let id = if self.noun == PROPOSAL { short(self.id) } else { self.id };
+        context.command(&format!("{} show {id}", self.noun))
+    }
+
+    /// The value that is compared, with numbers as the service writes them: `1` for `1.0`.
+    fn value(&self) -> Result<Value> {
+        let whole = match self.noun {
+            "contract" if self.terms.is_some() || self.data.get(TERMS).is_some() => {
+                json!({ TERMS: self.terms, "data": self.data })
+            }
+            "contract" | PROPOSAL => self.data.clone(),
+            _ => json!({ "contractId": self.contract, "data": self.data }),
+        };
+        let malformed = |why: serde_json::Error| ClientError::Malformed {
+            what: "the text",
+            why: why.to_string(),
+        };
+        Ok(serde_json::from_str(&handler::to_js_text(&whole)).map_err(malformed)?)
+    }
+
+    fn file(&self, how: &str) -> String {
+        file(how, self.noun, self.id)
+    }
+}
+
+/// Returns the text of a version, if it is the one that the profile has read or written last.
+pub(crate) fn version(
+    noun: &str,
+    id: &str,
+    version: &str,
+    session: &Session,
+    context: &Context,
+) -> Result<Option<Value>> {
+    let kept: Option<Value> = context
+        .profiles()?
+        .recall(&session.profile, &file("version", noun, id))?;
+    let kept = kept.filter(|kept| kept.get("version").is_some_and(|kept| kept == version));
+    Ok(kept.and_then(|mut kept| kept.get_mut("data").map(Value::take)))
+}
+
+/// The name of the file with a record about a text.
+fn file(how: &str, noun: &str, id: &str) -> String {
+    let digest = hex::encode(crypto::sha256(format!("{noun} {id}").as_bytes()));
+    format!("{how}-{}.json", digest.get(..32).unwrap_or_default())
+}
+
+/// Returns an error if a proposal has a text that the profile has not reviewed. A contract or document may have been read by its
+/// name; other texts are reviewed with their proposal.
+pub(crate) fn check(id: &str, actions: &[Action], session: &Session, context: &Context) -> Result {
+    if let [action] = actions
+        && let Some(text) = Text::of(action)
+    {
+        return text.check(session, context);
+    }
+    let whole = json!(actions);
+    let whole = Text::whole(id, &whole);
+    if actions
+        .iter()
+        .any(|action| Text::of(action).is_some() || action.name == "set_constitution")
+    {
+        whole.check(session, context)
+    } else if actions.iter().any(has_text) {
+        whole.check_person(session, context)
+    } else {
+        Ok(())
+    }
+}
+
+/// Whether an action has a text for review, other than a contract, a document or a constitution.
+fn has_text(action: &Action) -> bool {
+    match action.name.as_str() {
+        "set_deployment_spec" | "set_deployment_info" | "set_clean_room_policy" | "extend_contract" => true,
+        // A program that decides which nodes may get the keys.
+        "set_node_join_policy" => true,
+        // Has the container policy of the nodes to be trusted.
+        "add_snp_host_data" => {
+            let policy = action
+                .args
+                .as_ref()
+                .and_then(|args| args.get("security_policy")?.as_str());
+            policy.is_some_and(|policy| !policy.is_empty())
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contracts_and_documents_are_found_in_actions() {
+        let of = |name: &str, args: Value| {
+            let action = Action::new(name, args);
+            Text::of(&action).map(|text| (text.noun, text.id.to_owned(), text.value().unwrap()))
+        };
+        let contract = json!({"contractId": "c", "contract": {"data": {"epsilon": 1.0}, "version": "2.1"}});
+        assert_eq!(
+            of("set_contract", contract),
+            Some(("contract", "c".into(), json!({"epsilon": 1})))
+        );
+        let with = |contract: Value| {
+            of("set_contract", json!({"contractId": "c", "contract": contract}))
+                .unwrap()
+                .2
+        };
+        let [ends, open] =
+            [json!({"validUntil": "x"}), json!({})].map(|terms| with(json!({"data": 1, "terms": terms})));
+        assert!(ends != open && open == json!(1), "terms are part of the text");
+        assert_ne!(with(json!({ "data": ends })), ends, "a text that looks like terms");
+        let document = |contract: &str| json!({"documentId": "d", "document": {"data": 1, "contractId": contract}});
+        let [one, other] = ["a", "b"].map(|contract| of("set_member_document", document(contract)).unwrap());
+        assert_eq!(
+            (one.0, &*one.1, &one.2),
+            ("document", "d", &json!({"contractId": "a", "data": 1}))
+        );
+        assert_ne!(one, other, "the same text for another contract");
+        let hidden = of(
+            "set_member_document",
+            json!({"documentId": "d", "document": {"data": one.2}}),
+        )
+        .unwrap();
+        assert_ne!(one, hidden, "one that looks like it, and belongs to none");
+        assert_eq!(of("remove_member", json!({"member_id": "m"})), None);
+    }
+
+    #[test]
+    fn templates_and_policies_require_a_review_and_settings_do_not() {
+        let has = |name: &str, args: Value| has_text(&Action::new(name, args));
+        for name in ["set_deployment_spec", "set_deployment_info", "set_clean_room_policy"] {
+            assert!(has(name, json!({})), "{name}");
+        }
+        assert!(has("add_snp_host_data", json!({"security_policy": "package policy"})));
+        assert!(!has("add_snp_host_data", json!({"security_policy": ""})));
+        assert!(!has("set_member", json!({"cert": "PEM"})) && !has("trigger_snapshot", json!({})));
+    }
+}

@@ -1,0 +1,215 @@
+//! Keys that the service holds for clean rooms. Members vote to enable or rotate a key; then any member asks the service to
+//! generate it.
+
+use client::Action;
+use serde_json::{Value, json};
+
+use crate::{
+    context::{Context, Session},
+    error::{CliError, Result, bail, usage},
+    support::{dates::minute, files::extend, voting::Proposing},
+};
+
+/// The keys of the service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ServiceKeyKind {
+    /// Signs ID tokens.
+    Issuer,
+    /// Signs payloads of clean rooms.
+    Signing,
+}
+
+impl ServiceKeyKind {
+    fn noun(self) -> &'static str {
+        match self {
+            Self::Issuer => "oidc",
+            Self::Signing => "signing",
+        }
+    }
+
+    fn enabling(self) -> Result<Action> {
+        let kid = hex::encode(crypto::random_bytes::<16>()?);
+        let name = match self {
+            Self::Issuer => "enable_oidc_issuer",
+            Self::Signing => "enable_signing",
+        };
+        Ok(Action::new(name, json!({ "kid": kid })))
+    }
+
+    fn rotating(self) -> Action {
+        let name = match self {
+            Self::Issuer => "oidc_issuer_enable_rotate_signing_key",
+            Self::Signing => "signing_enable_rotate_signing_key",
+        };
+        Action::new(name, json!({}))
+    }
+
+    async fn is_enabled(self, session: &Session) -> Result<bool> {
+        Ok(match self {
+            Self::Issuer => session.issuer().await?.enabled,
+            Self::Signing => session.signing().await?.enabled,
+        })
+    }
+
+    /// Returns `{reqId, kid}`, and `signsFrom` if the key signs only later.
+    async fn generate(self, session: &Session) -> Result<Value> {
+        Ok(match self {
+            Self::Issuer => json!(session.make_issuer_key().await?),
+            Self::Signing => json!(session.generate_signing_key().await?),
+        })
+    }
+}
+
+/// Proposes to enable a key, and generates it if the proposal is accepted at once.
+pub(crate) async fn enable(kind: ServiceKeyKind, how: Proposing, session: &Session, context: &Context) -> Result {
+    let noun = kind.noun();
+    if kind.is_enabled(session).await? {
+        bail!(
+            "this feature is already enabled. Run `cgs {noun} generate-key` to generate its key, or `cgs {noun} \
+             rotate` to propose a new key"
+        );
+    }
+    propose(kind, kind.enabling()?, how, session, context).await
+}
+
+/// Proposes to rotate a key, and generates the new one if the proposal is accepted at once.
+pub(crate) async fn rotate(kind: ServiceKeyKind, how: Proposing, session: &Session, context: &Context) -> Result {
+    require_enabled(kind, session).await?;
+    propose(kind, kind.rotating(), how, session, context).await
+}
+
+/// Proposes to replace the signing key of tokens, which somebody else has.
+pub(crate) async fn replace_compromised_issuer_key(how: Proposing, session: &Session, context: &Context) -> Result {
+    let kind = ServiceKeyKind::Issuer;
+    require_enabled(kind, session).await?;
+    let action = Action::new("oidc_issuer_replace_compromised_signing_key", json!({}));
+    propose(kind, action, how, session, context).await
+}
+
+async fn require_enabled(kind: ServiceKeyKind, session: &Session) -> Result {
+    if kind.is_enabled(session).await? {
+        return Ok(());
+    }
+    Err(usage!(
+        "there is no key to rotate. Run `cgs {} enable` first",
+        kind.noun()
+    ))
+}
+
+async fn propose(kind: ServiceKeyKind, action: Action, how: Proposing, session: &Session, context: &Context) -> Result {
+    let make = async || kind.generate(session).await;
+    let next = format!("cgs {} generate-key", kind.noun());
+    propose_and_make(action, how, make, &next, session, context).await
+}
+
+/// Makes a proposal, and runs `make` if it is accepted at once. Otherwise prints `next`, the command that generates the key.
+pub(crate) async fn propose_and_make(
+    action: Action,
+    how: Proposing,
+    make: impl AsyncFnOnce() -> Result<Value>,
+    next: &str,
+    session: &Session,
+    context: &Context,
+) -> Result {
+    let actions = [action];
+    let made = session.propose(&actions).await?;
+    let outcome = how.vote_if_asked(session, made, &actions).await?;
+    let is_accepted = outcome.proposal.state == "Accepted";
+    let key = if is_accepted { Some(make().await?) } else { None };
+    let mut value = outcome.value();
+    if let Some(key) = &key {
+        extend(&mut value, "", json!({ "key": key }));
+    }
+    context.show(&value, || match &key {
+        Some(key) => {
+            format!(
+                "{}\nthe service generated key {}",
+                outcome.text(context),
+                context.complete(&describe(key))
+            )
+        }
+        None => format!(
+            "{}\n{}",
+            outcome.text(context),
+            context.complete(&format!("once the proposal is accepted, run: {next}"))
+        ),
+    })?;
+    outcome.check()
+}
+
+/// Generates the keys that an accepted proposal asks for, and says so. The command of the last vote does it, so that nobody has to
+/// come back.
+pub(crate) async fn make_accepted(actions: &[Action], session: &Session, context: &Context) {
+    for action in actions {
+        let contract = action
+            .args
+            .as_ref()
+            .and_then(|args| args.get("contractId")?.as_str())
+            .unwrap_or_default();
+        let (made, next) = match action.name.as_str() {
+            "enable_oidc_issuer"
+            | "oidc_issuer_enable_rotate_signing_key"
+            | "oidc_issuer_replace_compromised_signing_key" => (
+                ServiceKeyKind::Issuer.generate(session).await,
+                "oidc generate-key".to_owned(),
+            ),
+            "enable_signing" | "signing_enable_rotate_signing_key" => (
+                ServiceKeyKind::Signing.generate(session).await,
+                "signing generate-key".to_owned(),
+            ),
+            "enable_ca" | "ca_enable_rotate_signing_key" | "ca_replace_compromised_signing_key" => {
+                let made = session.generate_authority_key(contract).await;
+                let key = made
+                    .map(|request| json!({ "requestId": request }))
+                    .map_err(CliError::from);
+                (key, format!("ca generate-key {}", crypto::shell_word(contract)))
+            }
+            _ => continue,
+        };
+        context.remark(&match made {
+            Ok(key) => format!("the service generated key {}", describe(&key)),
+            Err(why) => format!("the service has not generated the key yet ({why})\nnext: cgs {next}"),
+        });
+    }
+}
+
+/// The id of a key, and the step that is due before it signs.
+pub(crate) fn describe(key: &Value) -> String {
+    let name = key
+        .get("kid")
+        .or_else(|| key.get("requestId"))
+        .and_then(Value::as_str)
+        .unwrap_or_default();
+    match key.get("signsFrom").and_then(Value::as_i64) {
+        None => name.to_owned(),
+        Some(from) => format!(
+            "{name}, which becomes active at {} UTC\nnext: cgs oidc export DIR, and publish the result before then \
+             so that verifiers have the new key",
+            minute(from)
+        ),
+    }
+}
+
+/// Generates a key after its proposal was accepted.
+pub(crate) async fn generate(kind: ServiceKeyKind, session: &Session, context: &Context) -> Result {
+    let key = kind.generate(session).await?;
+    context.show(&key, || {
+        context.complete(&format!("the service has key {}", describe(&key)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_with_a_waiting_time_is_published_first() {
+        assert_eq!(describe(&json!({"reqId": "1", "kid": "k-1"})), "k-1");
+        assert_eq!(describe(&json!({"requestId": "2"})), "2");
+        let waits = describe(&json!({"reqId": "2", "kid": "k-2", "signsFrom": 1_700_000_000}));
+        assert!(
+            waits.starts_with("k-2, which becomes active at 2023-11-14 22:13 UTC") && waits.contains("cgs oidc export"),
+            "{waits}"
+        );
+    }
+}

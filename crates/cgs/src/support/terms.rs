@@ -1,0 +1,398 @@
+//! Terms of contracts, as commands take and show them.
+
+mod args;
+
+use client::{Budget, ClientError, Limit, Terms, TermsStatus};
+use serde_json::Value;
+use strict_input::amount::Amount;
+pub(crate) use workflows::moment;
+use workflows::{Phrase, terms::UNITS};
+
+use crate::{
+    context::{Context, Session},
+    error::{Result, argument},
+    output::Table,
+    support::members::People,
+};
+pub(crate) use args::{Ends, TermsArgs};
+
+const FORM: &[time::format_description::BorrowedFormatItem<'_>] =
+    time::macros::format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
+
+const KINDS: [&str; 4] = ["secret", "token", "certificate", "signature"];
+
+/// Returns the terms in a contract as the service shows it, unless it has none.
+pub(crate) fn of_contract(contract: &Value) -> Option<&Value> {
+    contract
+        .get("terms")
+        .filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty()))
+}
+
+/// Adds the terms to a table of names and values. `status` is that of an accepted contract.
+pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsStatus>, people: &People) {
+    let in_force = status.and_then(|status| status.terms.clone());
+    let Some(terms) = in_force.or_else(|| serde_json::from_value::<Terms>(terms.clone()).ok()) else {
+        // Terms of a later version are shown as they are, not left out.
+        table.pair("terms", terms);
+        return;
+    };
+    if let Some(parties) = &terms.parties {
+        table.pair("parties", workflows::terms::parties(parties, people.names()));
+    }
+    if let Some(end) = &terms.valid_until {
+        table.pair("expires", format!("{}; key releases stop at that time", moment(end)));
+    }
+    for (at, limit) in terms.limits.iter().enumerate() {
+        let left = status.and_then(|status| status.left.get(at)).copied();
+        table.pair("limit", workflows::terms::limit(limit, left, people.names()));
+    }
+    for budget in &terms.budgets {
+        let left = status.and_then(|status| status.budgets.iter().find(|one| one.name == budget.name));
+        table.pair("budget", workflows::terms::budget(budget, left, people.names()));
+    }
+    if let Some(replaced) = &terms.replaces {
+        let consequence = match status {
+            Some(_) => {
+                ", which ended when this contract was accepted. Its secrets and keys carried over, as did the \
+                 spending against budgets with the same name"
+            }
+            None => workflows::terms::REPLACED,
+        };
+        table.pair("replaces", format!("{replaced}{consequence}"));
+    }
+    for (name, value) in &terms.other {
+        match (name.as_str(), workflows::terms::results(value, people.names())) {
+            ("sealed", _) if *value == Value::Bool(true) => {
+                table.pair("text", workflows::terms::SEALED);
+            }
+            ("results", Some(text)) => table.pair("results", text),
+            _ => table.pair(name, value),
+        }
+    }
+    if let Some(status) = status {
+        describe_obstacle(table, status, people);
+    }
+}
+
+/// Says for each budget of a contract that replaces another one whether it goes on or begins anew.
+pub(crate) async fn renewed_budgets(terms: &Value, session: &Session) -> Result<Vec<Phrase>> {
+    let Ok(terms) = serde_json::from_value::<Terms>(terms.clone()) else {
+        return Ok(Vec::new());
+    };
+    let spent = session.spending_before(&terms).await?;
+    Ok(spent
+        .map(|spent| workflows::terms::renewed_budgets(&terms, &spent))
+        .unwrap_or_default())
+}
+
+/// Says why the clean rooms of a contract get nothing, if they do not.
+pub(crate) fn describe_obstacle(table: &mut Table, status: &TermsStatus, people: &People) {
+    if let Some(reason) = &status.reason {
+        table.pair(
+            "status",
+            format!("key releases are blocked: {}", people.in_text(&reason.message)),
+        );
+    }
+}
+
+/// Adds the policy that replaces the present one of a contract, if there is one.
+pub(crate) fn describe_next_policy(table: &mut Table, contract: &str, status: &TermsStatus, context: &Context) {
+    if let Some(next) = &status.next_policy {
+        let keep = context.command(&format!("policy cancel-replacement {contract}"));
+        table.pair(
+            "policy",
+            format!(
+                "will be replaced at {}. Until then, any party can keep it by running: {keep}",
+                moment(&next.from)
+            ),
+        );
+    }
+}
+
+/// Returns the terms in force of an accepted contract; `None` from a service of an earlier version.
+pub(crate) async fn status(contract: &str, session: &Session) -> Result<Option<TermsStatus>> {
+    match session.contract_terms(contract).await {
+        Ok(status) => Ok(Some(status)),
+        Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
+        Err(other) => Err(other.into()),
+    }
+}
+
+/// Returns the parties that terms name.
+pub(crate) fn parties(terms: &Value) -> Option<Vec<String>> {
+    serde_json::from_value::<Terms>(terms.clone()).ok()?.parties
+}
+
+/// Parses `privacy of vitals-2025: 8.000; warning at 80%; protects ada and birch; only approved analyses`.
+pub(crate) fn parse_budget(text: &str, people: &People) -> Result<Budget> {
+    let wrong = || {
+        argument!(
+            "invalid budget {text:?}: expected a name and an amount with at most nine decimal places, such as \
+             \"privacy of vitals-2025: 8.000\". You can add \"warning at 80%\", \"protects ada and birch\" or \"only \
+             approved analyses\", separated by semicolons"
+        )
+    };
+    let mut parts = text.split(';').map(str::trim);
+    let first = parts.next().and_then(|first| first.rsplit_once(':'));
+    let (name, most) = first.ok_or_else(wrong)?;
+    let most = Amount::parse(most.trim()).ok_or_else(wrong)?;
+    let mut budget = Budget::new(name.trim(), most.thousandths_up());
+    budget.exact_most = most.finer().map(|exact| exact.to_string());
+    for part in parts {
+        let share = part
+            .strip_prefix("warning at ")
+            .and_then(|share| share.strip_suffix('%'));
+        if let Some(share) = share {
+            budget.warn_at = Some(share.parse().map_err(|_| wrong())?);
+        } else if let Some(owners) = part.strip_prefix("protects ") {
+            let owners = owners.replace(" and ", ",");
+            let owners = owners.split(',').map(|who| people.id(who.trim()));
+            budget.owners = Some(owners.collect::<Result<_, _>>()?);
+        } else if part == "only approved analyses" {
+            budget.only_approved = true;
+        } else {
+            return Err(wrong());
+        }
+    }
+    Ok(budget)
+}
+
+// Ends, limits and budgets as they are typed. `member` formats them.
+
+/// Converts a date or time to the form in terms. A date is its beginning.
+pub(crate) fn parse_moment(text: &str) -> Result<String> {
+    let full = match text.len() {
+        10 => format!("{text}T00:00:00Z"),
+        17 => text.replace('Z', ":00Z").replace(' ', "T"),
+        _ => text.to_owned(),
+    };
+    match time::PrimitiveDateTime::parse(&full, FORM) {
+        Ok(_) => Ok(full),
+        Err(_) => Err(argument!(
+            "invalid date {text:?}: expected a date such as 2027-06-30, or a UTC time such as 2027-06-30T12:00:00Z"
+        )),
+    }
+}
+
+/// Returns an error unless the end of a contract is valid and in the future.
+fn check_end(text: &str) -> Result {
+    let end = parse_moment(text)?;
+    let now = time::OffsetDateTime::from_unix_timestamp(client::now()).unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
+    let is_past = time::PrimitiveDateTime::parse(&end, FORM).is_ok_and(|end| end.assume_utc() <= now);
+    if !is_past {
+        return Ok(());
+    }
+    let today = now.date();
+    Err(argument!(
+        "--until {text} is in the past: the contract would expire at {}, and today is {today}",
+        workflows::moment(&end)
+    ))
+}
+
+/// Returns the day before a date, in the same form.
+fn day_before(date: &str) -> Option<String> {
+    let date = time::Date::parse(date, time::macros::format_description!("[year]-[month]-[day]")).ok()?;
+    Some(date.previous_day()?.to_string())
+}
+
+/// Parses `secret KEY: 20`, `tokens: 1 an hour` or `tokens: 5 per 600 seconds`. A secret is one of the caller, `me`, unless the
+/// text has the owner too: `ada/KEY`, or the whole id. Names of owners can have blanks, and those of secrets cannot.
+fn parse_limit(text: &str, me: Option<&str>, people: &People) -> Result<Limit> {
+    let wrong = || {
+        argument!(
+            "invalid limit {text:?}: expected a value such as \"secret data-key: 20\" or \"tokens: 1 an hour\". You \
+             can limit secrets, tokens, certificates and signatures"
+        )
+    };
+    let (item, amount) = text.rsplit_once(':').ok_or_else(wrong)?;
+    let item = item.trim();
+    let (word, name) = item.split_once(char::is_whitespace).unwrap_or((item, ""));
+    let one = word.to_ascii_lowercase();
+    let one = one.strip_suffix('s').unwrap_or(&one);
+    let kind = KINDS.into_iter().find(|kind| one == *kind).ok_or_else(wrong)?;
+    let name = Some(name.trim()).filter(|name| !name.is_empty());
+    let secret = name.map(|name| name.rsplit_once('/').map_or(name, |(_, secret)| secret));
+    let is_name = |secret: &str| !secret.is_empty() && !secret.contains(char::is_whitespace);
+    if secret.is_some_and(|secret| kind != "secret" || !is_name(secret)) {
+        return Err(wrong());
+    }
+    let mut words: Vec<&str> = amount.split_whitespace().collect();
+    words.retain(|word| !matches!(*word, "release" | "releases"));
+    let (most, window) = words.split_first().ok_or_else(wrong)?;
+    let mut limit = Limit::new(kind, most.parse().map_err(|_| wrong())?);
+    limit.per_seconds = window_seconds(window).ok_or_else(wrong)?;
+    limit.item = name.map(|name| secret_id(name, me, people)).transpose()?;
+    Ok(limit)
+}
+
+/// Parses the words for a window; without words there is none.
+#[expect(clippy::option_option, reason = "no window is a valid result")]
+fn window_seconds(words: &[&str]) -> Option<Option<u64>> {
+    let (number, unit): (u64, _) = match words {
+        [] => return Some(None),
+        ["a" | "an" | "per" | "every", unit] => (1, unit),
+        ["per" | "every", number, unit] => (number.parse().ok()?, unit),
+        _ => return None,
+    };
+    let unit = unit.strip_suffix('s').unwrap_or(unit);
+    let (_, seconds, _) = UNITS.into_iter().find(|(name, ..)| *name == unit)?;
+    number.checked_mul(seconds).map(Some)
+}
+
+fn secret_id(name: &str, me: Option<&str>, people: &People) -> Result<String> {
+    if let Some((owner, name)) = name.rsplit_once('/') {
+        return Ok(format!("{}_{name}", people.find(owner.trim())?.id));
+    }
+    if people
+        .iter()
+        .any(|member| name.strip_prefix(&member.id).is_some_and(|rest| rest.starts_with('_')))
+    {
+        return Ok(name.to_owned());
+    }
+    let me = me.ok_or_else(|| argument!("the owner of the secret {name:?} is unknown. Specify it as OWNER/{name}"))?;
+    Ok(format!("{me}_{name}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use workflows::moment;
+
+    use super::*;
+    use crate::{error::Exit, support::members::tests::people};
+
+    #[test]
+    fn terms_are_shown_in_words() {
+        let terms = json!({
+            "parties": ["aaaa1111", "bbbb"],
+            "validUntil": "2027-06-30T00:00:00Z",
+            "limits": [{"kind": "secret", "item": "aaaa1111_key", "most": 20}, {"kind": "token", "most": 1, "perSeconds": 3600}],
+            "moon": {"full": true},
+            "sealed": true,
+            "results": {
+                "reviewers": ["aaaa1111", "bbbb"], "needs": 2, "recipients": [{"id": "bbbb", "idType": "member"}],
+            },
+        });
+        let mut table = Table::pairs();
+        describe(&mut table, &terms, None, &people());
+        let text = table.to_string();
+        for line in [
+            "parties:  ada and birch (bbbb) (only the parties vote, and any party can stop the contract)",
+            "expires:  2027-06-30 00:00 UTC; key releases stop at that time",
+            "limit:    20 releases of secret key of ada",
+            "limit:    1 token an hour",
+            "moon:     {\"full\":true}",
+            "text:     sealed, so only the parties and their clean rooms can read it",
+            "results:  each result is released only after ada and birch (bbbb) have approved it; results go to \
+             birch (bbbb)",
+        ] {
+            assert!(text.contains(line), "{text}");
+        }
+    }
+
+    #[test]
+    fn empty_terms_are_none() {
+        assert_eq!(of_contract(&json!({"terms": {}})), None);
+        assert!(of_contract(&json!({"terms": {"validUntil": "x"}})).is_some());
+    }
+
+    #[test]
+    fn limits_are_read_as_they_are_said() {
+        let people = people();
+        let parse = |text: &str| parse_limit(text, Some("bbbb"), &people).unwrap();
+        let of = |text: &str| {
+            let Limit {
+                kind,
+                item,
+                most,
+                per_seconds,
+                ..
+            } = parse(text);
+            (kind, item.unwrap_or_default(), most, per_seconds)
+        };
+        assert_eq!(
+            of("secret key: 20 releases"),
+            ("secret".into(), "bbbb_key".into(), 20, None)
+        );
+        assert_eq!(of("secret ada/key: 20").1, "aaaa1111_key");
+        assert_eq!(of("secret aaaa1111_key: 20").1, "aaaa1111_key");
+        assert_eq!(
+            of("secret birch (aaaa2222)/key: 20").1,
+            "aaaa2222_key",
+            "names can have blanks"
+        );
+        assert_eq!(of("Tokens: 1 an hour"), ("token".into(), String::new(), 1, Some(3600)));
+        assert_eq!(of("tokens: 5 per 10 minutes").3, Some(600));
+        for text in [
+            "20",
+            "secrets",
+            "moons: 5",
+            "token a: 5",
+            "secret my key: 5",
+            "secret ada/my key: 5",
+            "secret ada/: 5",
+            "tokens: five",
+            "tokens: 5 hour",
+            "tokens: 5 per",
+            "tokens:",
+        ] {
+            let error = parse_limit(text, Some("bbbb"), &people).unwrap_err();
+            assert!(error.to_string().contains("invalid limit"), "{text}");
+            assert_eq!(error.exit(), Exit::Arguments, "{text}");
+        }
+        for (text, shown) in [
+            ("signatures: 2 per 10 seconds", "2 signatures per 10 seconds"),
+            ("certificates: 3 a week", "3 certificates a week"),
+            ("secret ada/key: 1", "1 release of secret key of ada"),
+        ] {
+            assert_eq!(
+                workflows::terms::limit(&parse(text), None, people.names()).to_string(),
+                shown
+            );
+        }
+    }
+
+    #[test]
+    fn budgets_are_read_as_they_are_shown() {
+        let people = people();
+        for text in [
+            "privacy of vitals-2025: 8.000",
+            "time: used: 0.500; warning at 80%; protects ada; only approved analyses",
+        ] {
+            let budget = parse_budget(text, &people).unwrap();
+            assert_eq!(
+                workflows::terms::budget(&budget, None, people.names()).to_string(),
+                text
+            );
+        }
+        for text in [
+            "8",
+            "privacy",
+            "privacy: much",
+            "privacy: 0.0000000001",
+            "privacy: 8; for ada",
+        ] {
+            let error = parse_budget(text, &people).unwrap_err().to_string();
+            assert!(error.contains("invalid budget"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_date_is_its_beginning() {
+        assert_eq!(parse_moment("2027-06-30").unwrap(), "2027-06-30T00:00:00Z");
+        assert_eq!(parse_moment("2027-06-30 12:30Z").unwrap(), "2027-06-30T12:30:00Z");
+        assert_eq!(parse_moment("2027-06-30T12:30:15Z").unwrap(), "2027-06-30T12:30:15Z");
+        for text in ["30.6.2027", "2027-02-30", "tomorrow", "2027-06-30T12:30:15+02:00"] {
+            assert!(parse_moment(text).is_err(), "{text}");
+        }
+        assert_eq!(moment("2027-06-30T12:30:00Z"), "2027-06-30 12:30 UTC");
+    }
+
+    #[test]
+    fn an_end_is_in_the_future() {
+        let error = check_end("2020-01-01").unwrap_err().to_string();
+        assert!(error.contains("would expire at 2020-01-01 00:00 UTC"), "{error}");
+        check_end("2999-12-31").unwrap();
+        assert_eq!(day_before("2027-03-01").as_deref(), Some("2027-02-28"));
+    }
+}

@@ -1,0 +1,254 @@
+use std::path::PathBuf;
+
+use client::Terms;
+use serde_json::{Value, json};
+
+use crate::{
+    context::Session,
+    error::{CliError, Result, argument},
+    support::{files, members::People, terms},
+};
+
+/// Terms of a draft.
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Terms (enforced by the service)")]
+pub(crate) struct TermsArgs {
+    /// Make this member a party; can be repeated. Only the parties vote on the contract and on anything associated with
+    /// it
+    #[arg(long = "party", value_name = "MEMBER")]
+    parties: Vec<String>,
+    #[command(flatten)]
+    ends: Ends,
+    /// Replace this accepted contract, which ends when the new one is accepted. The new contract inherits the old
+    /// contract's secrets, consent and keys
+    #[arg(long, value_name = "CONTRACT")]
+    replaces: Option<String>,
+    /// Seal the text, so that only the parties and their clean rooms can read it
+    #[arg(long, requires = "parties")]
+    sealed: bool,
+    #[command(flatten)]
+    results: ResultArgs,
+    /// Read all terms from this JSON file instead of the options above; `{}` removes all terms
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["parties", "until", "limits", "budgets", "replaces", "sealed", "reviewers"])]
+    terms: Option<PathBuf>,
+}
+
+/// Approval of results.
+#[derive(Debug, clap::Args)]
+struct ResultArgs {
+    /// Make this party a reviewer, so that results require approval before they leave the clean room; can be repeated
+    #[arg(long = "reviewer", value_name = "MEMBER", requires_all = ["parties", "recipients"])]
+    reviewers: Vec<String>,
+    /// Allow this member or `user:ID` to open approved results; can be repeated
+    #[arg(long = "recipient", value_name = "WHO", requires = "reviewers")]
+    recipients: Vec<String>,
+    /// Allow this member, who is both a reviewer and a recipient, to see results before the other reviewers approve
+    /// them; can be repeated
+    #[arg(long = "first-reviewer", value_name = "MEMBER", requires = "reviewers")]
+    first: Vec<String>,
+    /// Number of reviewers who must approve a result [default: all]
+    #[arg(long, value_name = "NUMBER", requires = "reviewers")]
+    approvals: Option<usize>,
+}
+
+impl ResultArgs {
+    /// Returns the term; `None` without reviewers.
+    fn read(&self, people: &People) -> Result<Option<Value>> {
+        if self.reviewers.is_empty() {
+            return Ok(None);
+        }
+        let reviewers = people.ids(&self.reviewers)?;
+        let recipient = |who: &String| match who.strip_prefix("user:") {
+            Some(user) => Ok(json!({ "id": user, "idType": "user" })),
+            None => people.id(who).map(|id| json!({ "id": id, "idType": "member" })),
+        };
+        let recipients = self.recipients.iter().map(recipient).collect::<Result<Vec<_>>>()?;
+        let first = people.ids(&self.first)?;
+        let needs = self.approvals.unwrap_or(reviewers.len());
+        let mut terms = json!({ "reviewers": reviewers, "needs": needs, "recipients": recipients });
+        if let Some(terms) = terms.as_object_mut().filter(|_| !first.is_empty()) {
+            terms.insert("firstReviewers".into(), first.into());
+        }
+        if workflows::terms::is_reviewable(&terms) {
+            return Ok(Some(terms));
+        }
+        let candidate = self.reviewers.first().map(String::as_str).unwrap_or_default();
+        Err(argument!(
+            "no result could ever be approved, because every reviewer is also a recipient and can see a result only \
+             after all the others have approved it. Either choose a first reviewer (--first-reviewer {candidate}), \
+             or add a reviewer that is not a --recipient"
+        ))
+    }
+}
+
+/// An end, limits and budgets, which parties can extend.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Ends {
+    /// Expiry date, such as 2027-06-30. Key releases stop at 00:00 UTC on that date
+    #[arg(long, value_name = "DATE")]
+    until: Option<String>,
+    /// Limit the number of key releases, such as "secret data-key: 20" or "tokens: 1 an hour"; can be repeated
+    #[arg(long = "limit", value_name = "LIMIT")]
+    limits: Vec<String>,
+    /// Budget that workloads can spend, such as "privacy of vitals-2025: 8.000; warning at 80%"; can be repeated
+    #[arg(long = "budget", value_name = "BUDGET")]
+    budgets: Vec<String>,
+}
+
+impl Ends {
+    /// Adds the end, the limits and the budgets to terms. Secrets without an owner are those of the member `me`.
+    pub(crate) fn add_to(&self, terms: &mut Terms, people: &People, me: Option<&str>) -> Result {
+        terms.valid_until = self.until.as_deref().map(terms::parse_moment).transpose()?;
+        let limits = self.limits.iter().map(|limit| terms::parse_limit(limit, me, people));
+        terms.limits = limits.collect::<Result<_, _>>()?;
+        let budgets = self.budgets.iter().map(|budget| terms::parse_budget(budget, people));
+        terms.budgets = budgets.collect::<Result<_, _>>()?;
+        Ok(())
+    }
+
+    /// Returns an error for an end in the past.
+    pub(crate) fn check_ahead(&self) -> Result {
+        self.until.as_deref().map_or(Ok(()), terms::check_end)
+    }
+
+    /// Returns an error for a limit per period without an expiry date, which the service would refuse.
+    fn check_windows(&self, people: &People, me: Option<&str>) -> Result {
+        for limit in &self.limits {
+            if self.until.is_none() && terms::parse_limit(limit, me, people)?.per_seconds.is_some() {
+                return Err(argument!(
+                    "the limit {limit:?} renews periodically, so the contract needs an expiry date. Add --until DATE"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Explains when a contract ends whose end is a date without a time: many expect that day to be the last one.
+    pub(crate) fn remark(&self) -> Option<String> {
+        let until = self
+            .until
+            .as_deref()
+            .filter(|until| until.len() == "2027-06-30".len())?;
+        let last = terms::day_before(until)?;
+        Some(format!(
+            "note: the contract expires at 00:00 UTC on {until}, so its last day is {last}"
+        ))
+    }
+
+    fn is_empty(&self) -> bool {
+        self.until.is_none() && self.limits.is_empty() && self.budgets.is_empty()
+    }
+}
+
+impl TermsArgs {
+    /// See [`Ends::remark`].
+    pub(crate) fn remark(&self) -> Option<String> {
+        self.ends.remark()
+    }
+
+    /// Returns the terms; `None` if no option was given. An end in the past is an error.
+    pub(crate) async fn read(&self, session: &Session) -> Result<Option<Value>> {
+        if self.is_empty() {
+            return Ok(None);
+        }
+        self.ends.check_ahead()?;
+        let people = People::new(session.members().await?);
+        self.ends.check_windows(&people, session.me())?;
+        self.terms(&people, session.me())
+    }
+
+    fn is_empty(&self) -> bool {
+        self.terms.is_none() && self.parties.is_empty() && self.ends.is_empty() && self.replaces.is_none()
+    }
+
+    /// As [`Self::read`], among these people, and whenever the contract ends. Secrets without an owner are those of the member `me`.
+    pub(crate) fn terms(&self, people: &People, me: Option<&str>) -> Result<Option<Value>> {
+        if self.is_empty() {
+            return Ok(None);
+        }
+        if let Some(file) = &self.terms {
+            return with_ids(files::object(file)?.into(), people).map(Some);
+        }
+        let mut terms = Terms::default();
+        self.ends.add_to(&mut terms, people, me)?;
+        terms.replaces.clone_from(&self.replaces);
+        terms.parties = Some(people.ids(&self.parties)?).filter(|parties| !parties.is_empty());
+        if self.sealed {
+            terms.other.insert("sealed".into(), true.into());
+        }
+        terms.other.extend(
+            self.results
+                .read(people)?
+                .map(|results| ("results".to_owned(), results)),
+        );
+        let terms = serde_json::to_value(terms).map_err(|why| CliError::usage(why.to_string()))?;
+        Ok(Some(terms))
+    }
+}
+
+/// Replaces the names of parties, owners, reviewers and recipients in terms by their ids. What is neither stays for the service to
+/// judge.
+fn with_ids(mut terms: Value, people: &People) -> Result<Value> {
+    let budgets = terms.get("budgets").and_then(Value::as_array).map_or(0, Vec::len);
+    let owners = (0..budgets).map(|at| format!("/budgets/{at}/owners"));
+    let places = [
+        "/parties",
+        "/results/reviewers",
+        "/results/firstReviewers",
+        "/results/recipients",
+    ]
+    .map(str::to_owned);
+    for place in places.into_iter().chain(owners) {
+        let members = terms.pointer_mut(&place).and_then(Value::as_array_mut);
+        for member in members.into_iter().flatten() {
+            let is_user = member.get("idType").is_some_and(|kind| kind != "member");
+            let id = if member.is_object() {
+                member.get_mut("id")
+            } else {
+                Some(member)
+            };
+            if let Some(Value::String(id)) = id.filter(|_| !is_user)
+                && !crypto::is_sha256(id)
+            {
+                id.clone_from(&people.find(id)?.id);
+            }
+        }
+    }
+    Ok(terms)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::support::members::tests::people;
+
+    #[test]
+    fn members_are_named_in_a_file_of_terms() {
+        let terms = json!({
+            "parties": ["ada", "ab".repeat(32)],
+            "budgets": [{"name": "time", "most": 5}, {"name": "privacy", "most": 5, "owners": ["ada"]}],
+            "results": {"reviewers": ["ada"], "firstReviewers": ["ada"], "recipients": [
+                {"id": "ada", "idType": "member"}, {"id": "ada", "idType": "user"},
+            ]},
+        });
+        let found = with_ids(terms, &people()).unwrap();
+        assert_eq!(found["parties"], json!(["aaaa1111", "ab".repeat(32)]));
+        assert_eq!(found["budgets"][1]["owners"], json!(["aaaa1111"]));
+        for reviewers in ["reviewers", "firstReviewers"] {
+            assert_eq!(found["results"][reviewers], json!(["aaaa1111"]));
+        }
+        assert_eq!(
+            (
+                &found["results"]["recipients"][0]["id"],
+                &found["results"]["recipients"][1]["id"]
+            ),
+            (&json!("aaaa1111"), &json!("ada"))
+        );
+        assert!(
+            with_ids(json!({"parties": ["adda"]}), &people())
+                .unwrap_err()
+                .to_string()
+                .ends_with("Did you mean ada?")
+        );
+    }
+}

@@ -1,0 +1,197 @@
+//! Why nothing is released under an accepted contract: it has ended, a party is missing, or the parties have not confirmed a recovery
+//! or restart of the service.
+
+use handler::{ApiError, Result};
+use kv::{Tx, TxId};
+pub use protocol::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS};
+use serde_json::Value;
+
+use super::{InForce, Lineage, Moment, Terms, deciders, last_signed, of_clock};
+use crate::{
+    authorisation::is_counted,
+    records::{self, ACCEPTED_CONTRACTS, JsonFields, MEMBERS_INFO},
+    software, unconfirmed_members,
+};
+
+impl Lineage {
+    /// Returns why nothing is released under the contract: its terms, or a restart that one of its parties has not confirmed. `clock`
+    /// is that of the node, in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// 500 if a record is invalid.
+    pub(crate) fn obstacle(&self, tx: &mut Tx, clock: u64) -> Result<Option<ApiError>> {
+        if let Some(why) = self.in_force.obstacle(tx, &self.contract, of_clock(clock))? {
+            return Ok(Some(why));
+        }
+        if let Some(why) = self.recovery_obstacle(tx)? {
+            return Ok(Some(why));
+        }
+        // A contract that names no parties is that of every member with a vote.
+        let is_party = |member: &str| self.in_force.terms.has_party(member) != Some(false);
+        unconfirmed_members::obstacle(tx, &format!("Contract '{}'", self.contract), is_party)
+    }
+}
+
+impl InForce {
+    /// Returns why nothing is released at this time of the node's clock; `None` if the contract is live.
+    fn obstacle(&self, tx: &mut Tx, contract: &str, now: Moment) -> Result<Option<ApiError>> {
+        if let Some(successor) = &self.replaced_by {
+            let message = format!("Contract '{contract}' has been replaced by contract '{successor}'.");
+            return Ok(Some(ApiError::forbidden("ContractEnded", message)));
+        }
+        if let Some(end) = self.terms.valid_until.filter(|end| now >= *end) {
+            let message = format!(
+                "Contract '{contract}' expired at {end} (terms.validUntil), so nothing more is released. Extending \
+                 it requires the approval of all parties."
+            );
+            return Ok(Some(ApiError::forbidden("ContractEnded", message)));
+        }
+        if let Some(end) = self.terms.valid_until
+            && let Some((member, date)) = last_signed(tx, &self.terms)?.filter(|(_, date)| *date >= end)
+        {
+            let message = format!(
+                "Contract '{contract}' is treated as expired because the last request signed by member m[{member}] \
+                 is dated {date}, and the contract expires at {end} (terms.validUntil). If the member's clock was \
+                 wrong, the member can resume the contract by running `cgs service verify` and `cgs service \
+                 acknowledge`."
+            );
+            return Ok(Some(ApiError::forbidden("ContractEnded", message)));
+        }
+        for party in self.terms.parties.iter().flatten() {
+            if !is_present(tx, party)? {
+                let message = format!(
+                    "Nothing is released under contract '{contract}' because its party m[{party}] (terms.parties) is \
+                     not currently a voting member."
+                );
+                return Ok(Some(ApiError::forbidden("PartyMissing", message)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn is_present(tx: &mut Tx, member: &str) -> Result<bool> {
+    let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?.unwrap_or_default();
+    Ok(info.get("status").is_some_and(|status| status == "Active") && is_counted(tx, member)?)
+}
+
+// After a recovery of the service, some contracts wait for the parties.
+//
+// A recovery ends the ledger where the recovered files end. Releases after that were made, and are not counted any more; software
+// that a party has withdrawn after that runs again, where the policy admits whatever its maker signs. The service cannot tell whether
+// there was anything, so the contract waits until each party has signed a state of the recovered service: a client does that only if
+// the service still has all transactions that it has seen.
+
+/// Returns the contracts that wait for a member's signature since a recovery.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub(crate) fn awaiting(tx: &mut Tx, member: &str) -> Result<Vec<String>> {
+    let mut awaiting = Vec::new();
+    if last_recovery(tx)?.is_none() {
+        return Ok(awaiting);
+    }
+    for (contract, _) in tx.entries(ACCEPTED_CONTRACTS) {
+        let contract = records::lossy(&contract);
+        // A contract that cannot be read releases nothing, and must not hide the others.
+        if is_awaiting(tx, &contract, member).unwrap_or_default() {
+            awaiting.push(contract);
+        }
+    }
+    Ok(awaiting)
+}
+
+/// Returns whether a contract in force waits for a member's signature since a recovery.
+fn is_awaiting(tx: &mut Tx, contract: &str, member: &str) -> Result<bool> {
+    let lineage = Lineage::read(tx, contract)?;
+    if lineage.in_force.replaced_by.is_some() {
+        return Ok(false);
+    }
+    Ok(lineage.missing(tx)?.iter().any(|missing| missing == member))
+}
+
+impl Lineage {
+    /// Returns why the contract allows no release since a recovery; `None` if it does.
+    ///
+    /// # Errors
+    /// 500 if a record is invalid.
+    fn recovery_obstacle(&self, tx: &mut Tx) -> Result<Option<ApiError>> {
+        let missing = self.missing(tx)?;
+        if missing.is_empty() {
+            return Ok(None);
+        }
+        let missing: Vec<String> = missing.iter().map(|member| format!("m[{member}]")).collect();
+        let last = last_recovery(tx)?.unwrap_or_default();
+        let (kind, lost) = if self.in_force.terms.is_counted() {
+            ("has limits or budgets", "any later usage is no longer counted")
+        } else {
+            (
+                "allows software signed by its publisher",
+                "any later software withdrawals were lost",
+            )
+        };
+        let message = format!(
+            "Contract '{}' {kind}, but the service was recovered up to transaction {}, so {lost}. Nothing is \
+             released until every party has acknowledged the recovered service by running `cgs service verify` and \
+             `cgs service acknowledge`. Missing: {}.",
+            self.contract,
+            last.text("lastTransactionId").unwrap_or_default(),
+            missing.join(", ")
+        );
+        Ok(Some(ApiError::new(503, "RecoveryNotConfirmed", message)))
+    }
+
+    /// Returns whether the contract depends on something from before a recovery that can have been lost: what was counted, or what a
+    /// party has withdrawn of the software that a maker signs. Spent budgets and withdrawals go on from the contracts that it replaces;
+    /// limits count anew.
+    fn depends_on_earlier(&self, tx: &mut Tx, recovery: TxId) -> Result<bool> {
+        let terms = &self.in_force.terms;
+        for (generation, (id, _)) in self.all().enumerate() {
+            let accepted = tx.written(ACCEPTED_CONTRACTS, id.as_bytes());
+            if accepted.is_some_and(|accepted| accepted.seqno > recovery.seqno) {
+                continue;
+            }
+            let is_counted = !terms.budgets.is_empty() || (generation == 0 && terms.is_counted());
+            if is_counted || software::was_by_maker(tx, id, recovery.seqno)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the members whose signatures the contract needs since a recovery.
+    fn missing(&self, tx: &mut Tx) -> Result<Vec<String>> {
+        let Some(last) = last_recovery(tx)? else {
+            return Ok(Vec::new());
+        };
+        let created = last.text("createTransactionId").unwrap_or_default();
+        let since = created
+            .parse::<TxId>()
+            .map_err(|why| records::invalid_record(RECOVERIES, why))?;
+        if !self.depends_on_earlier(tx, since)? {
+            return Ok(Vec::new());
+        }
+        let mut missing = Vec::new();
+        for member in deciders(tx, &self.in_force.terms)? {
+            let confirmed = records::get(tx, CONFIRMATIONS, member.as_bytes())?.unwrap_or_default();
+            if confirmed.text("createTransactionId") != Some(created) {
+                missing.push(member);
+            }
+        }
+        Ok(missing)
+    }
+}
+
+fn last_recovery(tx: &mut Tx) -> Result<Option<Value>> {
+    let recoveries = tx.entries(RECOVERIES);
+    let number = |key: &[u8]| records::lossy(key).parse::<u64>().unwrap_or_default();
+    let last = recoveries.iter().max_by_key(|(key, _)| number(key));
+    last.map(|(_, record)| records::parse(RECOVERIES, record)).transpose()
+}
+
+impl Terms {
+    /// Returns whether something that clean rooms get or charge is counted.
+    fn is_counted(&self) -> bool {
+        !(self.limits.is_empty() && self.budgets.is_empty())
+    }
+}
