@@ -147,7 +147,11 @@ const ALLOWED: [(&str, &str, &str); 26] = [
         "why",
         "errors of key files end with commands for a terminal",
     ),
-    ("apps/web-ui/src/error_page.rs", "message", "the constitution throws texts"),
+    (
+        "apps/web-ui/src/error_page.rs",
+        "message",
+        "the constitution throws texts",
+    ),
     (
         "apps/web-ui/src/service/warnings.rs",
         "private keys",
@@ -185,7 +189,12 @@ pub(super) fn complaints(files: &BTreeMap<String, String>, found: &mut Vec<Strin
 
 fn is_product(name: &str) -> bool {
     let is_test = |part: &str| part == "tests" || part == "tests.rs" || part.starts_with("testing");
-    name.starts_with("crates/") && name.contains("/src/") && name.ends_with(".rs") && !name.split('/').any(is_test)
+    crate::places::LAYERS
+        .iter()
+        .any(|layer| name.split('/').next() == Some(layer))
+        && name.contains("/src/")
+        && name.ends_with(".rs")
+        && !name.split('/').any(is_test)
 }
 
 /// A place that looks for a part of a sentence.
