@@ -3,3 +3,4 @@
 pub mod amount;
 pub mod json;
 pub mod text;
+pub mod visible;
