@@ -163,7 +163,8 @@ impl NamedFile {
         while let Some(token) = tokens.get(at) {
             let word = |index: usize| tokens.get(index).map_or("", String::as_str);
             match token.as_str() {
-                "use" => {
+                // `use<…>` is a capture list, not an import.
+                "use" if word(at + 1) != "<" => {
                     let before = at.checked_sub(1).map_or("", word);
                     let is_public = before == "pub" || before == ")";
                     at = file.read_import(&tokens, at + 1, &[], is_public);
@@ -394,5 +395,11 @@ mod tests {
             assert!(circles(&[a, ("b.rs", b)]).is_empty(), "{b}");
         }
         assert_eq!(circles(&[a, ("b.rs", "pub struct B(crate::a::A);")]).len(), 1);
+    }
+
+    #[test]
+    fn capture_list_is_not_read_as_import() {
+        let file = super::NamedFile::read("fn numbers() -> impl Iterator + use<> { let end = 1; 0..end }");
+        assert!(file.imports.is_empty());
     }
 }
