@@ -189,7 +189,10 @@ fn unknown_word<'a>(line: &'a str, commands: &Commands<'_>) -> Option<&'a str> {
 /// The page of settings has each environment variable that an option reads: `env = "CGS_PROFILE"`.
 fn variables(files: &BTreeMap<String, String>, found: &mut Vec<String>) {
     let page = files.get(SETTINGS_PAGE).map_or("", String::as_str);
-    let sources = files.iter().filter(|(name, _)| name.starts_with("crates/cgs/src/"));
+    let commands = ["crates/cgs/src/", "crates/cgs-sidecar/src/", "service/cgs-node/src/"];
+    let sources = files
+        .iter()
+        .filter(|(name, _)| commands.iter().any(|directory| name.starts_with(directory)));
     let variables: BTreeSet<&str> = sources
         .flat_map(|(_, text)| text.split("env = ").skip(1).filter_map(variable_name))
         .collect();

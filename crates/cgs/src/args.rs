@@ -5,8 +5,8 @@ use crate::{
     commands::{
         agent, attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
         deployment, dev, document, event, inbox, invitation, jwt_issuer, key_release, ledger, log, login, member, node,
-        oidc, option, policy, profile, proposal, question, receipt, reference, result, secret, service, sidecar,
-        signing, software, statement, status, ui, user, user_document,
+        oidc, option, policy, profile, proposal, question, receipt, reference, result, secret, service, signing,
+        software, statement, status, ui, user, user_document,
     },
     context::Global,
     error,
@@ -138,7 +138,7 @@ pub(crate) enum Command {
     /// Run a member agent or team portal
     #[command(subcommand)]
     Agent(Noun<agent::AgentCommand>),
-    Sidecar(Box<sidecar::SidecarArgs>),
+    Sidecar(Box<cgs_sidecar::SidecarArgs>),
     Completions(completions::CompletionsArgs),
     Man(reference::ManArgs),
     /// Print the manual's reference pages

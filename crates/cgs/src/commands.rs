@@ -36,7 +36,6 @@ pub(crate) mod reference;
 pub(crate) mod result;
 pub(crate) mod secret;
 pub(crate) mod service;
-pub(crate) mod sidecar;
 pub(crate) mod signing;
 pub(crate) mod software;
 pub(crate) mod statement;

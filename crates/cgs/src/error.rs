@@ -1,9 +1,12 @@
 //! Errors of commands, whose texts name the next step, and the exit codes.
 
-use std::{fmt::Write as _, io, path::PathBuf, process::ExitCode};
+use std::{io, path::PathBuf, process::ExitCode};
 
+use cli_support::error::{CommandError, exit_of_client};
 use client::{ClientError, Profiles, backup::BackupError};
 use ledger::{LedgerError, receipt::ReceiptError, verify::VerifyError};
+pub(crate) use process::exit::{Exit, MEANINGS, help};
+use process::report::with_advice;
 use sidecar::SidecarError;
 use strsim::damerau_levenshtein;
 use text_diff::one_line;
@@ -142,6 +145,29 @@ pub(crate) enum CliError {
     /// Interrupted by a signal.
     #[error("interrupted")]
     Interrupted,
+}
+
+impl From<CommandError> for CliError {
+    fn from(error: CommandError) -> Self {
+        match error {
+            CommandError::Client(source) => Self::Client(source),
+            CommandError::CleanRoom(source) => Self::CleanRoom(source),
+            CommandError::Usage(message) => Self::Usage(message),
+            CommandError::Argument(message) => Self::Argument(message),
+            CommandError::File { path, source } => Self::File { path, source },
+            CommandError::Io(source) => Self::Io(source),
+            CommandError::Interrupted => Self::Interrupted,
+        }
+    }
+}
+
+impl From<cgs_node::CommandError> for CliError {
+    fn from(error: cgs_node::CommandError) -> Self {
+        match error {
+            cgs_node::CommandError::Node(message) => Self::Node(message),
+            cgs_node::CommandError::Io(source) => Self::Io(source),
+        }
+    }
 }
 
 impl From<VerifyError> for CliError {
@@ -308,37 +334,6 @@ fn with_id(error: &ClientError, command: &str, id: &str) -> String {
         .replace(&format!("`cgs {command}`"), &format!("`cgs {command} {id}`"))
 }
 
-/// Adds the remedy for a full disk, whichever component reports it.
-fn with_advice(text: String) -> String {
-    if text.contains("No space left on device") || text.contains("Disk quota exceeded") {
-        return text
-            + "\nnext: free some disk space and run the command again. Changes that were already confirmed are not \
-                 lost";
-    }
-    text
-}
-
-fn exit_of_client(error: &ClientError) -> Exit {
-    match error {
-        ClientError::Url { .. }
-        | ClientError::Name { .. }
-        | ClientError::Id { .. }
-        | ClientError::VoteReason { .. } => Exit::Arguments,
-        ClientError::Unreachable { .. } | ClientError::OutcomeUnknown { .. } => Exit::Unreachable,
-        ClientError::Refused { status: 409 | 412, .. } => Exit::Conflict,
-        ClientError::Refused { status: 503, code, .. } if matches!(code.as_str(), "NodeBehind" | "ServiceResuming") => {
-            Exit::NotYet
-        }
-        ClientError::Refused { .. } | ClientError::PersonalDataNotSupported => Exit::Refused,
-        ClientError::NotYet { .. } | ClientError::Recovering { .. } => Exit::NotYet,
-        ClientError::ServiceChanged { .. } => Exit::ServiceChanged,
-        ClientError::Forked { .. } => Exit::Forked,
-        ClientError::NotProven { .. } | ClientError::ServiceLives { .. } => Exit::NotAsExpected,
-        ClientError::Receipt { .. } | ClientError::OtherReceipt { .. } => Exit::ProofFailed,
-        _ => Exit::Failed,
-    }
-}
-
 /// Returns the exit code of an error of a copy.
 fn exit_of_copy(error: &BackupError) -> Exit {
     match error {
@@ -377,109 +372,9 @@ pub(crate) fn question<'a>(word: &str, names: impl IntoIterator<Item = &'a str>)
         .unwrap_or_default()
 }
 
-// Exit codes.
-
-/// Exit codes. The numbers are part of the interface: scripts depend on them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Exit {
-    Failed = 1,
-    Arguments = 2,
-    Unreachable = 3,
-    Refused = 4,
-    Conflict = 5,
-    NotYet = 6,
-    ServiceChanged = 10,
-    Forked = 11,
-    NotVerifiable = 12,
-    NotAsExpected = 13,
-    ProofFailed = 14,
-    Contradicted = 15,
-    Interrupted = 130,
-}
-
-/// All exit codes with their meanings. 2 also comes from the argument parser.
-pub(crate) const MEANINGS: [(u8, &str); 14] = [
-    (0, "success; all checks passed"),
-    (Exit::Failed as u8, "general error; see the message"),
-    (Exit::Arguments as u8, "invalid or ambiguous arguments"),
-    (Exit::Unreachable as u8, "the service is unreachable or did not respond"),
-    (
-        Exit::Refused as u8,
-        "the service refused the request; the message includes the error code",
-    ),
-    (
-        Exit::Conflict as u8,
-        "conflict: the item changed after you read it; read it again",
-    ),
-    (Exit::NotYet as u8, "the service is not ready yet; try again later"),
-    (
-        Exit::ServiceChanged as u8,
-        "the service does not match the pinned service certificate",
-    ),
-    (
-        Exit::Forked as u8,
-        "rolled back or forked: the history conflicts with a receipt or an older ledger copy",
-    ),
-    (
-        Exit::NotVerifiable as u8,
-        "the service is not verifiable: no attestation evidence shows which software it runs",
-    ),
-    (
-        Exit::NotAsExpected as u8,
-        "not as expected: a mismatch with the invitation, --expect-build, a policy or the state that you \
-         verified, or the service being recovered is still running",
-    ),
-    (
-        Exit::ProofFailed as u8,
-        "a receipt, a ledger or attestation evidence failed verification",
-    ),
-    (
-        Exit::Contradicted as u8,
-        "the audit found inconsistencies in the ledger; see the report",
-    ),
-    (Exit::Interrupted as u8, "interrupted"),
-];
-
-impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> Self {
-        Self::from(exit as u8)
-    }
-}
-
-/// The end of the long help: `before`, then the exit codes.
-pub(crate) fn help(before: &str) -> String {
-    let mut text = format!("{before}\nExit codes:\n");
-    for (code, meaning) in MEANINGS {
-        // Writing to a String cannot fail.
-        let _ = writeln!(text, "  {code:>3}  {}", wrapped(meaning));
-    }
-    text
-}
-
-/// Breaks the meaning of an exit code that is too long for one line of the help, and indents the rest.
-fn wrapped(meaning: &str) -> String {
-    const WIDTH: usize = 92;
-    let space = meaning.get(..=WIDTH).and_then(|first| first.rfind(' '));
-    match space.map(|at| meaning.split_at(at)) {
-        Some((first, rest)) => format!("{first}\n      {rest}"),
-        None => meaning.to_owned(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn codes_are_distinct_and_in_order() {
-        assert!(MEANINGS.windows(2).all(|pair| pair[0].0 < pair[1].0));
-        assert!(help("").contains(" 11  rolled back or forked"));
-    }
-
-    #[test]
-    fn the_help_wraps_long_meanings() {
-        assert!(help("").lines().all(|line| line.chars().count() <= 100), "{}", help(""));
-    }
 
     #[test]
     fn one_slip_is_recognized() {

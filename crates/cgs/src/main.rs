@@ -16,56 +16,27 @@ mod command_line;
 mod commands;
 mod context;
 mod error;
-mod logging;
 mod output;
-mod signals;
 mod support;
 
-use std::{
-    any::Any,
-    panic::{AssertUnwindSafe, resume_unwind},
-    process::ExitCode,
-};
+use std::process::ExitCode;
 
 use args::{Cli, Command};
+use cgs_node::{THIS_PROGRAM, script_hosts};
 use clap::CommandFactory;
 use context::Context;
-use error::Exit;
 use output::Printer;
-use rustix::process::{DumpableBehavior, Resource, Rlimit, set_dumpable_behavior, setrlimit};
+use process::{logging, signals};
 
 use crate::error::Result;
 
-/// A node mixes long-lived small allocations with short-lived ones. With glibc's allocator an uncontended write takes a third
-/// longer (`docs/internals/performance.md`).
-#[global_allocator]
-#[cfg(not(feature = "jemalloc"))]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-#[global_allocator]
-#[cfg(feature = "jemalloc")]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// This very program, even if its file was replaced or deleted since the start.
-const THIS_PROGRAM: &str = "/proc/self/exe";
-
-/// The only argument of a process that runs scripts.
-const SCRIPT_HOST: &str = "script-host";
-
-/// Returns the options for scripts that run in processes of this program.
-fn script_hosts() -> sandbox::PoolOptions {
-    sandbox::PoolOptions::new(THIS_PROGRAM, [SCRIPT_HOST.into()])
+fn main() -> ExitCode {
+    process::main(dispatch)
 }
 
-fn main() -> ExitCode {
-    if let Err(why) = keep_memory_private() {
-        logging::line(&format!(
-            "cgs: failed to disable core dumps, which could expose keys: {why}"
-        ));
-        return Exit::Failed.into();
-    }
-    // A node starts this for each ballot with a script of its own. To define the commands takes longer than most scripts.
-    if std::env::args_os().skip(1).eq([SCRIPT_HOST]) {
-        return sandbox::script_host_main();
+fn dispatch() -> ExitCode {
+    if let Some(exit) = cgs_node::run_if_script_host() {
+        return exit;
     }
     let mut arguments = std::env::args_os().skip(1);
     if arguments
@@ -76,8 +47,7 @@ fn main() -> ExitCode {
     }
     let cli = command_line::parse();
     let follow_up = cli.global.follow_up();
-    let ran = std::panic::catch_unwind(AssertUnwindSafe(|| run(cli)));
-    let exit = match ran.unwrap_or_else(end_of_panic) {
+    match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
         // Programs such as `head` and `grep -m1` have all that they need.
         Err(error) if error.is_end_of_reader() => ExitCode::SUCCESS,
@@ -89,43 +59,21 @@ fn main() -> ExitCode {
                 } else {
                     follow_up.complete(&text)
                 };
-                let text = command_line::without_secrets(&text);
-                logging::line(&format!("cgs: {}", output::visible(&text)));
+                process::report::print_error(&text);
             }
             if let Some(text) = error.with_script_trace().filter(|_| logging::is_detailed()) {
                 logging::line(&output::visible(text));
             }
             error.exit_code()
         }
-    };
-    logging::flush();
-    exit
-}
-
-/// Ends the process after a panic of its main thread, once the log has it.
-fn end_of_panic(panic: Box<dyn Any + Send>) -> Result {
-    logging::flush();
-    resume_unwind(panic)
-}
-
-/// Disables core dumps and attaching by other processes of the same user: every command has keys of the service or of a
-/// member in memory. Root can still read the memory of a machine without hardware protection.
-fn keep_memory_private() -> rustix::io::Result<()> {
-    setrlimit(
-        Resource::Core,
-        Rlimit {
-            current: Some(0),
-            maximum: Some(0),
-        },
-    )?;
-    set_dumpable_behavior(DumpableBehavior::NotDumpable)
+    }
 }
 
 fn run(cli: Cli) -> Result {
-    client::advise_with(support::error_hints::after);
+    client::advise_with(cli_support::error_hints::after);
     if let Command::Sidecar(args) = &cli.command {
         // Clean rooms have no profiles.
-        return online()?.block_on(commands::sidecar::run(args, Printer::new(cli.global.output)));
+        return Ok(online()?.block_on(cgs_sidecar::run(args, Printer::new(cli.global.output)))?);
     }
     if let Command::Complete(args) = &cli.command {
         // Never asks for a passphrase.
@@ -207,19 +155,5 @@ async fn run_online(command: Command, context: &Context) -> Result {
         | Command::Man(_)
         | Command::Reference(_)
         | Command::Profile(_) => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use rustix::process::{dumpable_behavior, getrlimit};
-
-    use super::*;
-
-    #[test]
-    fn core_dumps_are_disabled() {
-        keep_memory_private().unwrap();
-        assert_eq!(dumpable_behavior().unwrap(), DumpableBehavior::NotDumpable);
-        assert_eq!(getrlimit(Resource::Core).maximum, Some(0));
     }
 }

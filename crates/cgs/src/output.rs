@@ -8,93 +8,19 @@ use std::{
 };
 
 use ::ledger::{chunk::ChunkName, files};
-use clap::ValueEnum;
+pub(crate) use process::output::{Format, Printer};
 use serde::Serialize;
 pub(crate) use text_diff::{one_line, set_in, visible, visible_in_json};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-use crate::{
-    error::{CliError, Result},
-    logging,
-};
+use crate::error::{CliError, Result};
 
-/// Output formats.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Format {
-    /// Human-readable text.
-    Table,
-    /// A single JSON document.
-    Json,
-}
-
-/// Prints results to standard output, and remarks to standard error.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Printer {
-    format: Format,
-}
-
-impl Printer {
-    pub(crate) fn new(format: Format) -> Self {
-        Self { format }
-    }
-
-    /// Whether the output is JSON.
-    pub(crate) fn is_json(self) -> bool {
-        self.format == Format::Json
-    }
-
-    /// Prints a result: `value` as JSON, or `text`.
-    pub(crate) fn show<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) -> io::Result<()> {
-        match self.format {
-            Format::Json => self.json(value),
-            Format::Table => self.line(visible(text().trim_end())),
-        }
-    }
-
-    /// Prints a text that is usually redirected to a file. Without one, the reason goes to standard error as an error, so that
-    /// the file does not look complete.
-    pub(crate) fn show_file<T: Serialize>(self, value: &T, text: Result<&str, String>) -> Result {
-        match text {
-            Err(why) if !self.is_json() => Err(CliError::Usage(why)),
-            text => Ok(self.show(value, || text.unwrap_or_default().to_owned())?),
-        }
-    }
-
-    /// Prints one entry of a stream: as JSON in one line, or as text. An error ends the stream once the reader has left.
-    pub(crate) fn entry<T: Serialize>(self, value: &T, text: impl FnOnce() -> String) -> io::Result<()> {
-        match self.format {
-            Format::Json => self.row(visible_in_json(&serde_json::to_string(value)?)),
-            Format::Table => self.row(visible(&text())),
-        }
-    }
-
-    /// Prints a value as JSON in both formats.
-    pub(crate) fn json<T: Serialize>(self, value: &T) -> io::Result<()> {
-        self.line(visible_in_json(&serde_json::to_string_pretty(value)?))
-    }
-
-    /// Prints a line unchanged in both formats. The command goes on if the reader has left: it may have more to do, and its exit
-    /// code may be a verdict.
-    pub(crate) fn line(self, text: impl fmt::Display) -> io::Result<()> {
-        match self.row(text) {
-            Err(why) if why.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            printed => printed,
-        }
-    }
-
-    /// As [`Self::line`], for one of many lines: an error ends the command once the reader has left.
-    pub(crate) fn row(self, text: impl fmt::Display) -> io::Result<()> {
-        writeln!(io::stdout().lock(), "{text}")
-    }
-
-    /// Prints text without a line break.
-    pub(crate) fn part(self, text: impl fmt::Display) -> io::Result<()> {
-        write!(io::stdout().lock(), "{text}")
-    }
-
-    /// Prints a remark to standard error, so that results on standard output stay machine-readable.
-    pub(crate) fn remark(self, text: impl fmt::Display) {
-        logging::line(&visible(&text.to_string()));
+/// Prints a text that is usually redirected to a file. Without one, the reason goes to standard error as an error, so that
+/// the file does not look complete.
+pub(crate) fn show_file<T: Serialize>(output: Printer, value: &T, text: Result<&str, String>) -> Result {
+    match text {
+        Err(why) if !output.is_json() => Err(CliError::Usage(why)),
+        text => Ok(output.show(value, || text.unwrap_or_default().to_owned())?),
     }
 }
 

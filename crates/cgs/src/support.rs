@@ -2,8 +2,6 @@
 
 pub(crate) mod dates;
 pub(crate) mod draft;
-pub(crate) mod environment;
-pub(crate) mod error_hints;
 pub(crate) mod files;
 pub(crate) mod history;
 pub(crate) mod key_files;
@@ -23,3 +21,5 @@ pub(crate) mod service_key;
 pub(crate) mod suggested_commands;
 pub(crate) mod terms;
 pub(crate) mod voting;
+
+pub(crate) use process::environment;

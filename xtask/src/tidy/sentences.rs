@@ -48,12 +48,12 @@ const ALLOWED: [(&str, &str, &str); 26] = [
         "the ledger records why a script failed as a sentence",
     ),
     (
-        "crates/cgs/src/error.rs",
+        "crates/process/src/report.rs",
         "Disk quota exceeded",
         "the operating system's text, in errors of any crate",
     ),
     (
-        "crates/cgs/src/error.rs",
+        "crates/process/src/report.rs",
         "No space left on device",
         "the operating system's text, in errors of any crate",
     ),

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::{
     context::{Context, Session},
     error::{CliError, Result, bail},
-    output::short,
+    output::{short, show_file},
     support::{service_key::propose_and_make, voting::Proposing},
 };
 
@@ -86,7 +86,8 @@ pub(crate) async fn run(verb: &CaCommand, context: &Context) -> Result {
                 if let Some(remark) = outdated(contract, &authority) {
                     context.remark(&remark);
                 }
-                context.output.show_file(
+                show_file(
+                    context.output,
                     &authority,
                     certificate(contract, &authority).map_err(|why| context.complete(&why)),
                 )

@@ -71,7 +71,7 @@ pub(crate) struct VerifyArgs {
     #[arg(long, value_name = "PEM")]
     service_cert: Option<PathBuf>,
     /// The ID of the certificate that replaced --service-cert in a recovery (64 hex digits). Obtain it from a member
-    #[arg(long, value_name = "ID", requires = "service_cert", value_parser = crate::commands::login::hex::<64>)]
+    #[arg(long, value_name = "ID", requires = "service_cert", value_parser = cli_support::arguments::hex::<64>)]
     successor: Option<String>,
     /// An additional directory to search for snapshots (can be repeated)
     #[arg(long, value_name = "DIR")]

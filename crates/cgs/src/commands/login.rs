@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use cli_support::arguments::hex;
 use client::{ClientError, Connection, Identity, Invitation, Names, NodePolicy, Profile, Service};
 use serde_json::json;
 use signer::KeyReference;
@@ -333,16 +334,6 @@ async fn first_sight(profile: &Profile, context: &Context) -> Result<Option<Node
             }
             Ok(policy)
         }
-    }
-}
-
-/// Parses a value of `DIGITS` hexadecimal digits.
-pub(crate) fn hex<const DIGITS: usize>(text: &str) -> Result<String, String> {
-    let valid = text.len() == DIGITS && text.chars().all(|c| c.is_ascii_hexdigit());
-    if valid {
-        Ok(text.to_ascii_lowercase())
-    } else {
-        Err(format!("expected {DIGITS} hex digits"))
     }
 }
 

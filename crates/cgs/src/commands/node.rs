@@ -5,25 +5,7 @@ pub(crate) mod init;
 pub(crate) mod list;
 mod replace;
 
-use std::{
-    io::ErrorKind,
-    path::{Path, PathBuf},
-};
-
-use node::{
-    NodeError, StartEffect,
-    config::{Config, ConfigError},
-};
-use rustix::process::{Signal, set_parent_process_death_signal};
-use serde_json::json;
-
-use crate::{
-    THIS_PROGRAM,
-    commands::ledger::backup,
-    context::Context,
-    error::{CliError, Result},
-    logging,
-};
+use crate::{commands::ledger::backup, context::Context, error::Result};
 
 /// Run, configure and manage nodes
 ///
@@ -43,15 +25,8 @@ use crate::{
     subcommand_negates_reqs = true
 )]
 pub(crate) struct NodeArgs {
-    /// The configuration file. Relative paths in it are resolved against the working directory
-    #[arg(long, short, value_name = "FILE", required = true)]
-    config: Option<PathBuf>,
-    /// Create a new service despite leftovers from a previous one. Fails if the directories still contain a service
-    #[arg(long)]
-    new_service: bool,
-    /// Stop the node when its parent process exits
-    #[arg(long, hide = true)]
-    stop_with_parent: bool,
+    #[command(flatten)]
+    run: cgs_node::RunArgs,
     #[command(subcommand)]
     verb: Option<NodeCommand>,
 }
@@ -60,7 +35,7 @@ pub(crate) struct NodeArgs {
 #[derive(Debug, clap::Subcommand)]
 enum NodeCommand {
     Init(init::NodeInitArgs),
-    Check(CheckArgs),
+    Check(cgs_node::CheckArgs),
     List(list::NodeListArgs),
     Trust(admin::TrustArgs),
     Remove(admin::RemoveArgs),
@@ -69,25 +44,6 @@ enum NodeCommand {
     // The previous name of `cgs ledger backup`.
     #[command(hide = true)]
     Backup(backup::BackupArgs),
-}
-
-/// Check a node configuration without starting the node
-///
-/// This command reads every file that the configuration refers to and checks the directories. It also
-/// performs a dry run of creating a new service, without writing anything. It does not open any ports
-/// or request attestation evidence. Relative paths are resolved against the working directory. The
-/// command exits with code 1 if the node would refuse to start.
-///
-///   cgs node check node.json
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-struct CheckArgs {
-    /// The configuration file to check
-    #[arg(value_name = "FILE")]
-    config: PathBuf,
-    /// Check whether a new service can be created despite leftovers from a previous one
-    #[arg(long)]
-    new_service: bool,
 }
 
 impl NodeArgs {
@@ -112,80 +68,8 @@ pub(crate) async fn run_online(args: &NodeArgs, context: &Context) -> Result {
 
 pub(crate) fn run(args: &NodeArgs, context: &Context) -> Result {
     match &args.verb {
-        Some(NodeCommand::Init(args)) => return init::run(args, context),
-        Some(NodeCommand::Check(args)) => return check(args, context),
-        _ => {}
+        Some(NodeCommand::Init(args)) => init::run(args, context),
+        Some(NodeCommand::Check(args)) => Ok(cgs_node::check(args, context.output)?),
+        _ => Ok(cgs_node::run(&args.run)?),
     }
-    if args.stop_with_parent {
-        set_parent_process_death_signal(Some(Signal::TERM)).map_err(std::io::Error::from)?;
-    }
-    logging::detach();
-    let file = args
-        .config
-        .as_deref()
-        .ok_or_else(|| CliError::usage("no configuration file was given. Pass --config FILE"))?;
-    let config = Config {
-        new_service: args.new_service,
-        ..load(file)?
-    };
-    logging::start(config.log_format, logging::from_environment());
-    match node::run(config, THIS_PROGRAM.into()) {
-        // Success, so that no service manager starts it again.
-        Err(NodeError::Removed { why }) => {
-            tracing::info!("{why}");
-            Ok(())
-        }
-        ended => ended.map_err(|error| CliError::Node(error.to_string())),
-    }
-}
-
-/// Reads a configuration.
-fn load(file: &Path) -> Result<Config> {
-    Config::load(file).map_err(|error| match error {
-        ConfigError::Read { why, .. } if why.kind() == ErrorKind::NotFound => CliError::Node(format!(
-            "{} does not exist. To create a configuration, run `cgs node init my-service`",
-            file.display()
-        )),
-        ConfigError::Read { .. } => CliError::Node(error.to_string()),
-        other => CliError::Node(format!("{}: {other}", file.display())),
-    })
-}
-
-fn check(args: &CheckArgs, context: &Context) -> Result {
-    let file = args.config.display();
-    let config = node::config::Config {
-        new_service: args.new_service,
-        ..load(&args.config)?
-    };
-    let warnings: Vec<String> = config
-        .warnings
-        .iter()
-        .cloned()
-        .chain(config.unverifiable_addresses())
-        .collect();
-    let effect = node::check(config, THIS_PROGRAM.into())
-        .map_err(|why| CliError::Node(format!("{file}: the node would refuse to start: {why}")))?;
-    let (name, effect) = match effect {
-        StartEffect::Create => ("create", "create a new service"),
-        StartEffect::Resume => (
-            "resume",
-            "resume the service in these directories (their contents were not checked)",
-        ),
-        StartEffect::Recover => (
-            "recover",
-            "recover the service from its ledger (the ledger was not checked)",
-        ),
-        StartEffect::Join => ("join", "join the service (the service was not contacted)"),
-        StartEffect::Return => (
-            "return",
-            "rejoin the other nodes of its service (they were not contacted)",
-        ),
-        _ => ("other", "start"),
-    };
-    let value = json!({ "config": args.config, "start": name, "warnings": warnings });
-    context.show(&value, || format!("{file} is valid: the node would {effect}"))?;
-    for warning in &warnings {
-        context.note(format!("warning: {warning}"));
-    }
-    Ok(())
 }

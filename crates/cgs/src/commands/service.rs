@@ -13,7 +13,7 @@ use crate::{
     commands::member::activate,
     context::{Context, Session},
     error::Result,
-    output::{Table, date},
+    output::{Table, date, show_file},
     support::{
         members::People,
         restart,
@@ -122,7 +122,7 @@ async fn pod_authority(session: &Session, context: &Context) -> Result {
     let authority: Value = found.json("the certificate authority for pods")?;
     let certificate = authority.get("certificate").and_then(Value::as_str);
     let missing = || "the service did not return a certificate".to_owned();
-    context.output.show_file(&authority, certificate.ok_or_else(missing))
+    show_file(context.output, &authority, certificate.ok_or_else(missing))
 }
 
 async fn info(session: &Session, context: &Context) -> Result {

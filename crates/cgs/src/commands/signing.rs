@@ -5,6 +5,7 @@ use client::Signing;
 use crate::{
     context::Context,
     error::Result,
+    output::show_file,
     support::{service_key, voting::Proposing},
 };
 
@@ -51,9 +52,11 @@ pub(crate) async fn run(verb: &SigningCommand, context: &Context) -> Result {
             }
             SigningCommand::Show => {
                 let signing = session.signing().await?;
-                context
-                    .output
-                    .show_file(&signing, public_key(&signing).map_err(|why| context.complete(&why)))
+                show_file(
+                    context.output,
+                    &signing,
+                    public_key(&signing).map_err(|why| context.complete(&why)),
+                )
             }
         })
         .await

@@ -310,21 +310,8 @@ fn sign_with(place: &Path, header: &StatementHeader<'_>, payload: &[u8]) -> Resu
     failure.map_or_else(|| Ok(signed?), |why| Err(ClientError::from(why).into()))
 }
 
-/// Reads a signed statement. Other tools sign as well, in a form that no transparency ledger of this kind takes.
-pub(crate) fn read(file: &Path) -> Result<Vec<u8>> {
-    let statement = files::bytes(file)?;
-    if statement.trim_ascii_start().starts_with(b"{") {
-        bail!(
-            "{} contains JSON (possibly a Sigstore bundle). Expected a signed statement in COSE format (RFC 9052), as \
-             written by `cgs software sign`",
-            file.display()
-        );
-    }
-    Ok(statement)
-}
-
 pub(crate) async fn register(args: &RegisterArgs, session: &Session, context: &Context) -> Result {
-    let statement = read(&args.statement)?;
+    let statement = cli_support::statement::read(&args.statement)?;
     let transaction = session.register_statement(statement.clone()).await?;
     let registered = match session.registered_statement(transaction).await {
         // Under members-only governance, a publisher that has not signed in can fetch only the receipt.

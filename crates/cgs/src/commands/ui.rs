@@ -10,7 +10,6 @@ use std::{
 };
 
 use ::agent::{Agent, AgentError, Settings, page_address};
-use ::node::config::LogFormat;
 use client::{ClientError, Profiles};
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -87,7 +86,7 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
     // Warnings only, unless `CGS_LOG` asks for more: the terminal has the address. A key that needs its passphrase is no warning, since
     // the page asks for it.
     let warnings = logging::from_environment_or("warn,agent::agent=error");
-    logging::start(LogFormat::Text, warnings);
+    logging::start(logging::LogFormat::Text, warnings);
     let agent = match Agent::open(settings).await {
         // Another `cgs ui` was faster, or an agent is just starting.
         Err(why @ AgentError::InUse { .. }) => {

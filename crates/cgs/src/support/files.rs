@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use cli_support::files::input_name;
 use crypto::Zeroizing;
 use deployment::yaml;
 use serde::de::IgnoredAny;
@@ -16,9 +17,6 @@ use strict_input::text::Access;
 pub(crate) use text_diff::editable;
 
 use crate::error::{CliError, Result, bail, usage};
-
-/// Largest input file in bytes: the service accepts request bodies of 1 MB.
-const MAX: u64 = 1 << 20;
 
 /// Bytes at the beginning of a file among which a private key is recognized.
 const KEY_WITHIN: u64 = 16 << 10;
@@ -95,15 +93,6 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<Value> {
     })
 }
 
-/// The name of an input file for error messages.
-fn input_name(path: &Path) -> String {
-    if path == Path::new("-") {
-        "standard input".to_owned()
-    } else {
-        path.display().to_string()
-    }
-}
-
 /// The name of a JSON type with its article, for error texts.
 pub(crate) fn kind_of(value: &Value) -> &'static str {
     match value {
@@ -116,32 +105,17 @@ pub(crate) fn kind_of(value: &Value) -> &'static str {
     }
 }
 
-/// Reads a text file in any usual encoding, or standard input for `-`.
 pub(crate) fn text(path: &Path) -> Result<String> {
-    open(path, |file| strict_input::text::read(file, MAX)).map_err(CliError::file(path))
+    Ok(cli_support::files::text(path)?)
 }
 
-/// Reads the bytes of a file, or of standard input for `-`.
 pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    open(path, |file| file.take(MAX + 1).read_to_end(&mut bytes)).map_err(CliError::file(path))?;
-    if bytes.len() as u64 > MAX {
-        bail!("{} is larger than {MAX} bytes", input_name(path));
-    }
-    Ok(bytes)
+    Ok(cli_support::files::bytes(path)?)
 }
 
 /// Converts text to UTF-8, as [`text`] does, and leaves other bytes as they are.
 pub(crate) fn plain(bytes: Vec<u8>) -> Vec<u8> {
     strict_input::text::decode(bytes.clone()).map_or(bytes, String::into_bytes)
-}
-
-fn open<T>(path: &Path, read: impl FnOnce(&mut dyn Read) -> std::io::Result<T>) -> std::io::Result<T> {
-    if path == Path::new("-") {
-        read(&mut std::io::stdin().lock())
-    } else {
-        read(&mut File::open(path)?)
-    }
 }
 
 /// Writes a document to a file for editing: a text as it is, anything else as JSON.

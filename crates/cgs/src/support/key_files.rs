@@ -9,6 +9,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use cli_support::key_files::take;
 use client::{ClientError, Member, Profile};
 use crypto::{
     Certificate, KeyFile, KeyFileError, SigningKey, Zeroizing, encrypt_private_key,
@@ -20,10 +21,7 @@ use signer::{ExternalKey, KeyReference, SignerError};
 use crate::{
     error::{CliError, Result, bail, usage},
     output::{Printer, visible},
-    support::{
-        files,
-        new_file::{directory, sync_directory},
-    },
+    support::new_file::{directory, sync_directory},
 };
 
 /// Cache of typed passphrases, so that each is asked for once.
@@ -72,14 +70,6 @@ pub(crate) fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
     }
 }
 
-/// Extracts an item from a file. `expected` names the expected content. Also returns whether the file has a private key.
-fn take<T>(file: &Path, expected: &str, take: impl FnOnce(&KeyFile) -> Result<T, KeyFileError>) -> Result<(T, bool)> {
-    let bytes = Zeroizing::new(files::bytes(file)?);
-    let read = KeyFile::read(file, &bytes, &|| client::passphrase_for(file));
-    let taken = read.and_then(|keys| Ok((take(&keys)?, keys.has_private_key())));
-    taken.map_err(|why| usage!("{} is not {expected}: {why}", file.display()))
-}
-
 /// Extracts an item that will be sent, and notes a private key in the file.
 fn take_public<T>(
     file: &Path,
@@ -97,15 +87,8 @@ fn take_public<T>(
     Ok(taken)
 }
 
-/// Reads the certificate of a service: the first one in a file.
 pub(crate) fn of_service(file: &Path) -> Result<Certificate> {
-    let first = |keys: &KeyFile| {
-        keys.certificates()
-            .first()
-            .map_or_else(|| keys.certificate(), Ok)
-            .cloned()
-    };
-    take(file, "a certificate", first).map(|(certificate, _)| certificate)
+    Ok(cli_support::key_files::of_service(file)?)
 }
 
 /// Reads the certificate of a member, whose key must be able to sign requests.
@@ -140,6 +123,7 @@ pub(crate) fn of_signer(file: &Path) -> Result<SigningKey> {
         keys.signing_key(&|| client::passphrase_for(file))
     })
     .map(|(key, _)| key)
+    .map_err(CliError::from)
 }
 
 /// Reads the private key that decrypts a recovery share, PEM.
@@ -148,6 +132,7 @@ pub(crate) fn of_share(file: &Path) -> Result<Zeroizing<String>> {
         keys.decryption_key(&|| client::passphrase_for(file))
     })
     .map(|(key, _)| key)
+    .map_err(CliError::from)
 }
 
 /// Writes a new file, which is on the disk when this returns: a service may rely on its key from then on. A failure leaves nothing.

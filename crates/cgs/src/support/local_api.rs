@@ -1,15 +1,13 @@
 //! Requests to the local API of a clean room's sidecar.
 
+pub(crate) use cgs_sidecar::PORT;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, body::Bytes, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-/// Port of `cgs sidecar`.
-pub(crate) const PORT: u16 = 8300;
-
-/// Its address in the same clean room.
+/// Address of the sidecar in the same clean room.
 pub(crate) const ADDRESS: &str = "localhost:8300";
 
 /// Longest response, in bytes.

@@ -13,8 +13,9 @@ use std::{
     time::Duration,
 };
 
+pub(crate) use cli_support::files::is_in_memory;
 use rustix::{
-    fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with, statfs, syncfs},
+    fs::{CWD, FallocateFlags, RenameFlags, fallocate, renameat_with, syncfs},
     io::Errno,
 };
 use tempfile::NamedTempFile;
@@ -68,11 +69,6 @@ impl ReservedFile {
     pub(crate) fn write<T>(self, write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>) -> Result<T> {
         Work::default().fill(self.whole, &self.file, write)
     }
-}
-
-/// Whether a file system is in memory: tmpfs or ramfs, by their numbers in statfs(2).
-pub(crate) fn is_in_memory(directory: &Path) -> bool {
-    statfs(directory).is_ok_and(|found| matches!(found.f_type, 0x0102_1994 | 0x8584_58f6))
 }
 
 /// Returns the directory of a file.

@@ -3,7 +3,7 @@
 use client::{ClientError, RefusalCause};
 
 /// Returns the end of an error's text, for [`client::advise_with`].
-pub(crate) fn after(error: &ClientError) -> Option<String> {
+pub fn after(error: &ClientError) -> Option<String> {
     let step = match error {
         ClientError::ServiceChanged { .. } => ", then pass it to `cgs login`.",
         ClientError::NotProven { .. } => {

@@ -16,7 +16,6 @@ use std::{
     time::Duration,
 };
 
-use node::config::LogFormat;
 use serde_json::json;
 use time::{OffsetDateTime, macros::format_description};
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
@@ -44,8 +43,17 @@ const VARIABLE: &str = "CGS_LOG";
 /// openraft logs each message that a lost node does not answer; this program logs that the node is lost.
 const DEFAULT: &str = "info,openraft=off";
 
+/// The format of log entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogFormat {
+    /// Human-readable lines.
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
 /// Starts the thread that writes to standard error. [`line()`] does not wait for a reader from then on.
-pub(crate) fn detach() {
+pub fn detach() {
     if IS_STARTED.swap(true, Relaxed) {
         return;
     }
@@ -56,7 +64,7 @@ pub(crate) fn detach() {
 }
 
 /// Logs to standard error from now on: lines that the filter selects, and each panic.
-pub(crate) fn start(format: LogFormat, filter: EnvFilter) {
+pub fn start(format: LogFormat, filter: EnvFilter) {
     detach();
     // A process starts its log once.
     let _ = FORMAT.set(format);
@@ -71,7 +79,7 @@ pub(crate) fn start(format: LogFormat, filter: EnvFilter) {
 }
 
 /// As [`start`], for a command that serves until it is stopped, also after log rotation.
-pub(crate) fn start_for_server(is_json: bool) -> io::Result<()> {
+pub fn start_for_server(is_json: bool) -> io::Result<()> {
     ignore_hangup()?;
     let format = if is_json { LogFormat::Json } else { LogFormat::Text };
     start(format, from_environment());
@@ -79,7 +87,7 @@ pub(crate) fn start_for_server(is_json: bool) -> io::Result<()> {
 }
 
 /// Writes a line to standard error that is no log entry. Failures are ignored.
-pub(crate) fn line(text: &str) {
+pub fn line(text: &str) {
     let text = format!("{text}\n");
     if IS_STARTED.load(Relaxed) {
         QUEUE.add_always(text.as_bytes());
@@ -89,7 +97,7 @@ pub(crate) fn line(text: &str) {
 }
 
 /// Waits until all lines are written, or the reader has had its time. The process may end then.
-pub(crate) fn flush() {
+pub fn flush() {
     if IS_STARTED.load(Relaxed) {
         QUEUE.flush(FLUSH_TIMEOUT);
     }
@@ -306,12 +314,12 @@ fn moved() -> impl Iterator<Item = (&'static str, &'static str)> {
 }
 
 /// The filter that `CGS_LOG` describes, for example `debug` or `node=debug,warn`; the default one if it is unset or invalid.
-pub(crate) fn from_environment() -> EnvFilter {
+pub fn from_environment() -> EnvFilter {
     from_environment_or(DEFAULT)
 }
 
 /// As [`from_environment`], with another default.
-pub(crate) fn from_environment_or(default: &str) -> EnvFilter {
+pub fn from_environment_or(default: &str) -> EnvFilter {
     let chosen = std::env::var(VARIABLE)
         .ok()
         .and_then(|directives| EnvFilter::try_new(translate(&directives)).ok());
@@ -319,7 +327,7 @@ pub(crate) fn from_environment_or(default: &str) -> EnvFilter {
 }
 
 /// Whether `CGS_LOG` asks for details, as `debug` does.
-pub(crate) fn is_detailed() -> bool {
+pub fn is_detailed() -> bool {
     from_environment()
         .max_level_hint()
         .is_some_and(|level| level >= LevelFilter::DEBUG)

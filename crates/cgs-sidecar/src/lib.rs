@@ -11,10 +11,17 @@ use std::{
     time::Duration,
 };
 
-use ::sidecar::{CleanRoom, DataPlace, TokenFile, keep_fresh};
+use cli_support::{
+    argument,
+    error::{CommandError, Result},
+    usage,
+};
 use client::ClientError;
+use process::{logging, output::Printer, signals::stop_requested};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use serde_json::{Value, json};
+use sidecar::{CleanRoom, DataPlace, TokenFile, keep_fresh};
+use strict_input::visible::one_line;
 use tokio::{
     net::{TcpListener, TcpSocket},
     sync::oneshot,
@@ -22,13 +29,8 @@ use tokio::{
 
 use settings::HandedPin;
 
-use crate::{
-    error::{CliError, Result, argument, usage},
-    logging,
-    output::{Printer, one_line},
-    signals::stop_requested,
-    support::local_api,
-};
+/// Port of `cgs sidecar`.
+pub const PORT: u16 = 8300;
 
 /// Time limit for the last pin, since the service may have become silent. Longer than its nodes may lag.
 const PIN_TIMEOUT: Duration = Duration::from_secs(4);
@@ -67,9 +69,9 @@ const PRINT_TIMEOUT: Duration = Duration::from_secs(2);
 /// been rolled back.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment, mut_args(settings::unless_empty))]
-pub(crate) struct SidecarArgs {
+pub struct SidecarArgs {
     /// Port for the local API to listen on
-    #[arg(long, env = "GOVERNANCE_PORT", default_value_t = local_api::PORT)]
+    #[arg(long, env = "GOVERNANCE_PORT", default_value_t = PORT)]
     port: u16,
     /// Address for the local API to listen on. Any address other than the default exposes the API to other machines
     #[arg(long, default_value = "127.0.0.1", value_name = "IP")]
@@ -91,7 +93,8 @@ pub(crate) struct SidecarArgs {
     stop_with_parent: bool,
 }
 
-pub(crate) async fn run(args: &SidecarArgs, output: Printer) -> Result {
+/// Serves the local API until a signal arrives, then prints the pinned receipt.
+pub async fn run(args: &SidecarArgs, output: Printer) -> Result {
     if args.stop_with_parent {
         set_parent_process_death_signal(Some(Signal::TERM)).map_err(std::io::Error::from)?;
     }
@@ -119,7 +122,7 @@ pub(crate) async fn run(args: &SidecarArgs, output: Printer) -> Result {
             require_policy(contract, &room).await?;
         }
         machine::write_first_tokens(&mut files, &room).await;
-        Ok::<(), CliError>(())
+        Ok::<(), CommandError>(())
     };
     tokio::select! {
         ready = ready => {
@@ -157,7 +160,7 @@ async fn serve(listener: TcpListener, room: &CleanRoom, files: Vec<TokenFile>, p
         stop_requested().await
     };
     tokio::select! {
-        served = ::sidecar::serve_data_from(listener, room.clone(), places, stop) => served?,
+        served = sidecar::serve_data_from(listener, room.clone(), places, stop) => served?,
         asked = asked_again => asked?,
         never = keep_fresh(files, room) => match never {},
     }
@@ -200,8 +203,8 @@ impl Port {
     }
 }
 
-fn cannot_listen(address: SocketAddr, why: &std::io::Error) -> CliError {
-    CliError::Usage(format!(
+fn cannot_listen(address: SocketAddr, why: &std::io::Error) -> CommandError {
+    CommandError::Usage(format!(
         "cannot listen on {address}: {why}. Check whether another sidecar is running, or choose a different --port"
     ))
 }
@@ -216,9 +219,9 @@ async fn leave(room: &CleanRoom, output: Printer) -> Result {
         }
     };
     let pinned = tokio::select! {
-        pinned = room.pin() => pinned.map_err(CliError::from),
+        pinned = room.pin() => pinned.map_err(CommandError::from),
         () = tokio::time::sleep(PIN_TIMEOUT) => Err(silent().into()),
-        _ = stop_requested() => Err(CliError::Interrupted),
+        _ = stop_requested() => Err(CommandError::Interrupted),
     };
     let (pin, failure) = match pinned {
         Ok(pin) => (pin, None),
@@ -248,8 +251,8 @@ async fn print(output: Printer, value: Value) -> Result {
     match tokio::time::timeout(PRINT_TIMEOUT, printed).await {
         Ok(Ok(Ok(()))) => Ok(()),
         Ok(Ok(Err(why))) if why.kind() != ErrorKind::BrokenPipe => Err(why.into()),
-        _ => Err(CliError::usage(
-            "could not print the pinned receipt, because standard output is closed or not being read",
+        _ => Err(usage!(
+            "could not print the pinned receipt, because standard output is closed or not being read"
         )),
     }
 }

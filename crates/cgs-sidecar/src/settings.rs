@@ -1,18 +1,20 @@
 use std::path::{Path, PathBuf};
 
-use ::sidecar::{Credentials, Digests, Discovery, Link, LocalIdp, Trust};
 use attestation::statement::{MAX_STATEMENTS, Statement};
 use clap::{Arg, builder::BoolishValueParser};
+use cli_support::{
+    argument,
+    arguments::hex,
+    error::{CommandError, Result},
+    files, key_files, statement, usage,
+};
 use client::{NodePolicy, SignedWitnesses, pin::Pin};
 use crypto::{Certificate, KeyFile};
+use process::environment::variable;
 use serde::{Deserialize, Serialize};
+use sidecar::{Credentials, Digests, Discovery, Link, LocalIdp, Trust};
 
 use super::machine::Machine;
-use crate::{
-    commands::{login::hex, statement},
-    error::{CliError, Result, argument, usage},
-    support::{environment::variable, files, key_files},
-};
 
 /// Settings of the sidecar. The variables are those of ccr-governance.
 #[derive(Debug, clap::Args)]
@@ -239,7 +241,7 @@ impl Settings {
             ("SnpAttestation", None, _) => Ok(self.machine.credentials()?),
             ("LocalIdp", _, Some(url)) => Ok(Credentials::with_tokens(LocalIdp::at(url)?)?),
             ("LocalIdp", _, None) => Err(missing("the token issuer", "--local-idp (LOCAL_IDP_ENDPOINT)")),
-            ("AzureLogin", ..) => Err(CliError::Argument(
+            ("AzureLogin", ..) => Err(CommandError::Argument(
                 "AzureLogin is not supported. Use LocalIdp with a local URL that returns {\"accessToken\": …}, such \
                  as a proxy for Azure"
                     .into(),
@@ -286,7 +288,7 @@ impl DiscoverySettings {
     }
 }
 
-fn missing(setting: &str, how: &str) -> CliError {
+fn missing(setting: &str, how: &str) -> CommandError {
     argument!("{setting} must be set. Use {how}")
 }
 

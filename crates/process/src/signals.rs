@@ -1,3 +1,5 @@
+//! Signals that stop a process.
+
 use std::io;
 
 use tokio::{
@@ -8,15 +10,13 @@ use tokio::{
     sync::watch,
 };
 
-use crate::error::Result;
-
 /// Keeps SIGHUP from ending this process: log rotation sends it to all services. The handler stays until the process ends.
-pub(crate) fn ignore_hangup() -> io::Result<()> {
+pub fn ignore_hangup() -> io::Result<()> {
     signal(SignalKind::hangup()).map(drop)
 }
 
 /// Waits for SIGINT or SIGTERM.
-pub(crate) async fn stop_requested() -> io::Result<()> {
+pub async fn stop_requested() -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         interrupted = ctrl_c() => interrupted,
@@ -26,20 +26,21 @@ pub(crate) async fn stop_requested() -> io::Result<()> {
 
 /// Tells a server to stop.
 #[derive(Debug, Clone)]
-pub(crate) struct Stop(watch::Receiver<bool>);
+pub struct Stop(watch::Receiver<bool>);
 
 impl Stop {
     /// Waits until the server has to stop.
-    pub(crate) async fn requested(mut self) {
+    pub async fn requested(mut self) {
         // An error means that the sender is gone, and the process ends.
         let _ = self.0.wait_for(|stopped| *stopped).await;
     }
 }
 
 /// Runs a server until a signal arrives, and then until it has sent all responses or a second signal arrives.
-pub(crate) async fn serve_until_stopped<F>(serve: impl FnOnce(Stop) -> F) -> Result
+pub async fn serve_until_stopped<F, E>(serve: impl FnOnce(Stop) -> F) -> Result<(), E>
 where
-    F: Future<Output = Result>,
+    F: Future<Output = Result<(), E>>,
+    E: From<io::Error>,
 {
     let (stopping, stopped) = watch::channel(false);
     let signals = async {

@@ -5,10 +5,9 @@ use std::{
     time::Duration,
 };
 
-use ::sidecar::{CleanRoom, Credentials, Result, TokenFile, TokenRequest};
+use cli_support::{error::CommandError, files::is_in_memory};
 use evidence::{Certificates, Certified, CvmAgent, FirstOf, KataAgent, KernelReports, Online, Server, SkrAgent};
-
-use crate::{error::CliError, support::new_file::is_in_memory};
+use sidecar::{CleanRoom, Credentials, Result, TokenFile, TokenRequest};
 
 /// Device of SEV-SNP guests without a paravisor.
 const GUEST: &str = "/dev/sev-guest";
@@ -202,7 +201,7 @@ fn group(text: &str) -> std::result::Result<u32, String> {
 
 impl TokenFiles {
     /// Prepares the files without writing a token.
-    pub(super) fn of(&self, room: &CleanRoom) -> std::result::Result<Vec<TokenFile>, CliError> {
+    pub(super) fn of(&self, room: &CleanRoom) -> std::result::Result<Vec<TokenFile>, CommandError> {
         let one = |(path, audience): &(PathBuf, String)| {
             let usual = room.token_for(audience)?;
             let mut file = TokenFile::new(

@@ -1,0 +1,162 @@
+//! The commands that run a node: `node --config`, `node check` and `script-host`. Both `cgs-node` and `cgs` call them.
+
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
+
+use node::{
+    NodeError, StartEffect,
+    config::{Config, ConfigError, LogFormat},
+};
+use process::{logging, output::Printer};
+use rustix::process::{Signal, set_parent_process_death_signal};
+use serde_json::json;
+
+type Result<T = ()> = std::result::Result<T, CommandError>;
+
+/// The reason why a node command failed.
+#[derive(Debug, thiserror::Error)]
+pub enum CommandError {
+    /// The configuration is invalid, or the node failed to start or stopped with an error.
+    #[error("{0}")]
+    Node(String),
+    /// A system call failed.
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+}
+
+/// This very program, even if its file was replaced or deleted since the start.
+pub const THIS_PROGRAM: &str = "/proc/self/exe";
+
+/// The only argument of a process that runs scripts.
+const SCRIPT_HOST: &str = "script-host";
+
+/// Returns the options for scripts that run in processes of this program.
+pub fn script_hosts() -> sandbox::PoolOptions {
+    sandbox::PoolOptions::new(THIS_PROGRAM, [SCRIPT_HOST.into()])
+}
+
+/// Serves scripts if this process was started as a script host. Returns `None` for every other command line.
+pub fn run_if_script_host() -> Option<ExitCode> {
+    // A node starts this for each ballot with a script of its own. To define the commands takes longer than most scripts.
+    std::env::args_os()
+        .skip(1)
+        .eq([SCRIPT_HOST])
+        .then(sandbox::script_host_main)
+}
+
+/// Options for running a node.
+#[derive(Debug, clap::Args)]
+pub struct RunArgs {
+    /// The configuration file. Relative paths in it are resolved against the working directory
+    #[arg(long, short, value_name = "FILE", required = true)]
+    config: Option<PathBuf>,
+    /// Create a new service despite leftovers from a previous one. Fails if the directories still contain a service
+    #[arg(long)]
+    new_service: bool,
+    /// Stop the node when its parent process exits
+    #[arg(long, hide = true)]
+    stop_with_parent: bool,
+}
+
+/// Check a node configuration without starting the node
+///
+/// This command reads every file that the configuration refers to and checks the directories. It also
+/// performs a dry run of creating a new service, without writing anything. It does not open any ports
+/// or request attestation evidence. Relative paths are resolved against the working directory. The
+/// command exits with code 1 if the node would refuse to start.
+///
+///   cgs node check node.json
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub struct CheckArgs {
+    /// The configuration file to check
+    #[arg(value_name = "FILE")]
+    config: PathBuf,
+    /// Check whether a new service can be created despite leftovers from a previous one
+    #[arg(long)]
+    new_service: bool,
+}
+
+/// Runs a node until it is stopped or removed from the service.
+pub fn run(args: &RunArgs) -> Result {
+    if args.stop_with_parent {
+        set_parent_process_death_signal(Some(Signal::TERM)).map_err(std::io::Error::from)?;
+    }
+    logging::detach();
+    let file = args
+        .config
+        .as_deref()
+        .ok_or_else(|| CommandError::Node("no configuration file was given. Pass --config FILE".into()))?;
+    let config = Config {
+        new_service: args.new_service,
+        ..load(file)?
+    };
+    let format = match config.log_format {
+        LogFormat::Text => logging::LogFormat::Text,
+        LogFormat::Json => logging::LogFormat::Json,
+    };
+    logging::start(format, logging::from_environment());
+    match node::run(config, THIS_PROGRAM.into()) {
+        // Success, so that no service manager starts it again.
+        Err(NodeError::Removed { why }) => {
+            tracing::info!("{why}");
+            Ok(())
+        }
+        ended => ended.map_err(|error| CommandError::Node(error.to_string())),
+    }
+}
+
+/// Reads a configuration.
+fn load(file: &Path) -> Result<Config> {
+    Config::load(file).map_err(|error| match error {
+        ConfigError::Read { why, .. } if why.kind() == ErrorKind::NotFound => CommandError::Node(format!(
+            "{} does not exist. To create a configuration, run `cgs node init my-service`",
+            file.display()
+        )),
+        ConfigError::Read { .. } => CommandError::Node(error.to_string()),
+        other => CommandError::Node(format!("{}: {other}", file.display())),
+    })
+}
+
+/// Prints what the node would do if it were started with the configuration.
+pub fn check(args: &CheckArgs, output: Printer) -> Result {
+    let file = args.config.display();
+    let config = node::config::Config {
+        new_service: args.new_service,
+        ..load(&args.config)?
+    };
+    let warnings: Vec<String> = config
+        .warnings
+        .iter()
+        .cloned()
+        .chain(config.unverifiable_addresses())
+        .collect();
+    let effect = node::check(config, THIS_PROGRAM.into())
+        .map_err(|why| CommandError::Node(format!("{file}: the node would refuse to start: {why}")))?;
+    let (name, effect) = match effect {
+        StartEffect::Create => ("create", "create a new service"),
+        StartEffect::Resume => (
+            "resume",
+            "resume the service in these directories (their contents were not checked)",
+        ),
+        StartEffect::Recover => (
+            "recover",
+            "recover the service from its ledger (the ledger was not checked)",
+        ),
+        StartEffect::Join => ("join", "join the service (the service was not contacted)"),
+        StartEffect::Return => (
+            "return",
+            "rejoin the other nodes of its service (they were not contacted)",
+        ),
+        _ => ("other", "start"),
+    };
+    let value = json!({ "config": args.config, "start": name, "warnings": warnings });
+    output.show(&value, || format!("{file} is valid: the node would {effect}"))?;
+    for warning in &warnings {
+        output.remark(format!("warning: {warning}"));
+    }
+    Ok(())
+}
