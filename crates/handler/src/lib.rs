@@ -12,7 +12,7 @@ use std::{fmt, marker::PhantomData};
 use bytes::Bytes;
 use kv::TxId;
 use limiter::Exceeded;
-use protocol::{Principal, PrincipalKind};
+use protocol::{Principal, PrincipalKind, terms::InvalidTerms};
 use serde::Serialize;
 use serde_json::{Map, Value};
 pub use strict_input::json::{ChangedNumber, NotKept, changed_number, from_kept_json, from_unique_json};
@@ -421,6 +421,12 @@ impl ApiError {
     }
 }
 
+impl From<InvalidTerms> for ApiError {
+    fn from(InvalidTerms(message): InvalidTerms) -> Self {
+        Self::bad_request("InvalidTerms", message)
+    }
+}
+
 /// The refusal of work over a limit: nothing was changed, and the caller may retry.
 impl From<Exceeded> for ApiError {
     fn from(exceeded: Exceeded) -> Self {
@@ -433,6 +439,13 @@ impl From<Exceeded> for ApiError {
 #[cfg(test)]
 mod tests {
     use crate::*;
+
+    #[test]
+    fn invalid_terms_are_a_bad_request() {
+        let error = ApiError::from(InvalidTerms("terms must be an object.".into()));
+        assert_eq!((error.status, error.code), (400, "InvalidTerms"));
+        assert_eq!(error.message, "terms must be an object.");
+    }
 
     #[test]
     fn query_is_decoded_as_a_whole_before_it_is_split() {

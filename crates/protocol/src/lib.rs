@@ -13,6 +13,7 @@ mod principals;
 mod rehearsal;
 mod results;
 pub mod tables;
+pub mod terms;
 
 pub use acknowledgement::AckStatement;
 pub use actions::{Action, Phrases, ShippedAction, argument, shipped_action, shipped_actions};

@@ -11,7 +11,6 @@
 mod budget;
 mod dates;
 mod drafts;
-mod model;
 mod owners;
 mod release_blockers;
 pub(crate) mod spending;
@@ -23,7 +22,10 @@ use std::{collections::BTreeMap, iter};
 
 use handler::{ApiError, Result};
 use kv::Tx;
-pub use protocol::tables::{CONTRACT_TERMS, SIGNED_TIME};
+pub use protocol::{
+    tables::{CONTRACT_TERMS, SIGNED_TIME},
+    terms::{Budget, ENFORCED, Limit, LimitedKind, Moment, Terms},
+};
 use serde_json::Value;
 
 use crate::{
@@ -35,7 +37,6 @@ pub(crate) use budget::{CountedRelease, LowLimit, charge, judged_at, left as lim
 pub(crate) use dates::{last_date_of, last_signed, of_clock, time, time_under};
 pub(crate) use drafts::{check_author, not_party, of_draft};
 pub use drafts::{check_features, check_proposal};
-pub use model::{Budget, ENFORCED, Limit, LimitedKind, Moment, Terms};
 pub(crate) use owners::Owners;
 pub(crate) use release_blockers::awaiting as awaiting_confirmation;
 pub use release_blockers::{CONFIRMATIONS, RECOVERIES};
@@ -70,7 +71,7 @@ impl InForce {
     pub fn read(tx: &mut Tx, contract: &str) -> Result<Self> {
         let record = records::get(tx, CONTRACT_TERMS, contract.as_bytes())?.unwrap_or_default();
         let terms = terms_in(&record).as_ref().map(Terms::parse).transpose();
-        let terms = terms.map_err(|why| records::invalid_record(CONTRACT_TERMS, why.message))?;
+        let terms = terms.map_err(|why| records::invalid_record(CONTRACT_TERMS, why.0))?;
         let former = record.get("formerParties").and_then(Value::as_object);
         let successor = |(id, now): (&String, &Value)| Some((id.clone(), now.as_str()?.to_owned()));
         Ok(Self {

@@ -83,7 +83,7 @@ pub(crate) fn charge(
     let now = Instant { date, uptime };
     let contract = lineage.contract.as_str();
     let terms = &lineage.in_force.terms;
-    let is_limited = terms.limits.iter().any(|limit| limit.counts(item));
+    let is_limited = terms.limits.iter().any(|limit| counts(limit, item));
     let charge = CountedRelease {
         judged_at: Some(date),
         is_limited,
@@ -98,7 +98,7 @@ pub(crate) fn charge(
             ..charge
         });
     }
-    for (at, limit) in terms.limits.iter().enumerate().filter(|(_, limit)| limit.counts(item)) {
+    for (at, limit) in terms.limits.iter().enumerate().filter(|(_, limit)| counts(limit, item)) {
         let key = limit_key(contract, limit);
         let spent = Spent::read(tx, &key)?.at(limit, &now);
         if spent.left(limit, terms.valid_until) == 0 {
@@ -165,7 +165,7 @@ fn low_of(tx: &mut Tx, contract: &str, in_force: &InForce, member: &str, now: Mo
     };
     let left = left(tx, contract, in_force, &now)?;
     let limits = in_force.terms.limits.iter().zip(left);
-    let low = limits.filter(|(limit, left)| limit.is_low(*left));
+    let low = limits.filter(|(limit, left)| is_low(limit, *left));
     let describe = |(limit, left): (&Limit, u64)| LowLimit {
         contract: contract.to_owned(),
         limit: limit.clone(),
@@ -199,18 +199,16 @@ fn reached(contract: &str, at: usize, limit: &Limit) -> ApiError {
     ApiError::forbidden("LimitReached", message)
 }
 
-impl Limit {
-    /// Returns whether the limit counts the release of an item.
-    fn counts(&self, (kind, id): (&str, &str)) -> bool {
-        self.kind.name() == kind && self.item.as_ref().is_none_or(|item| item == id)
-    }
+/// Returns whether the limit counts the release of an item.
+fn counts(limit: &Limit, (kind, id): (&str, &str)) -> bool {
+    limit.kind.name() == kind && limit.item.as_ref().is_none_or(|item| item == id)
+}
 
-    /// Returns whether so much is used that the parties are warned.
-    fn is_low(&self, left: u64) -> bool {
-        let used = self.most.saturating_sub(left);
-        let is_regular = self.per_seconds.is_some() && self.most < LEAST_IN_WINDOW;
-        !is_regular && used > 0 && used.saturating_mul(100) >= self.most.saturating_mul(WARNING_SHARE)
-    }
+/// Returns whether so much is used that the parties are warned.
+fn is_low(limit: &Limit, left: u64) -> bool {
+    let used = limit.most.saturating_sub(left);
+    let is_regular = limit.per_seconds.is_some() && limit.most < LEAST_IN_WINDOW;
+    !is_regular && used > 0 && used.saturating_mul(100) >= limit.most.saturating_mul(WARNING_SHARE)
 }
 
 impl Spent {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use handler::{ApiError, Caller, Result, to_js_text};
 use kv::{Tx, UNIT_KEY};
-use protocol::actions_in;
+use protocol::{actions_in, terms::InvalidTerms};
 use serde_json::Value;
 
-use super::model::{ENFORCED, Terms, invalid};
+use super::{ENFORCED, Terms};
 use crate::{
     authorisation::is_counted,
     records::{self, CONSTITUTION, CONTRACTS, JsonFields, RawObject},
@@ -70,7 +70,8 @@ pub(crate) fn not_party(caller: &str, contract: &str, action: &str) -> ApiError 
 
 fn terms_of(draft: &[u8]) -> Result<Terms> {
     let terms = RawObject::read(CONTRACTS, draft)?.get("terms");
-    of_draft(terms.as_ref()).map_or_else(|| Ok(Terms::default()), Terms::parse)
+    let terms = of_draft(terms.as_ref()).map(Terms::parse).transpose()?;
+    Ok(terms.unwrap_or_default())
 }
 
 /// Refuses terms that this program does not enforce, and all terms if the constitution has no `features()`. Whether that
@@ -155,6 +156,11 @@ pub fn check_features(names: &BTreeSet<String>, features: Option<&Value>) -> Res
         Some(name) if known.is_some() => Err(not_supported(name, NOT_IN_RULES)),
         Some(_) => Err(not_supported("*", NO_FEATURES)),
     }
+}
+
+/// 400 `InvalidTerms`
+fn invalid(message: String) -> ApiError {
+    InvalidTerms(message).into()
 }
 
 /// 400 `TermsNotSupported`

@@ -122,7 +122,7 @@ impl Lineage {
         }
         let missing: Vec<String> = missing.iter().map(|member| format!("m[{member}]")).collect();
         let last = last_recovery(tx)?.unwrap_or_default();
-        let (kind, lost) = if self.in_force.terms.is_counted() {
+        let (kind, lost) = if has_counters(&self.in_force.terms) {
             ("has limits or budgets", "any later usage is no longer counted")
         } else {
             (
@@ -151,7 +151,7 @@ impl Lineage {
             if accepted.is_some_and(|accepted| accepted.seqno > recovery.seqno) {
                 continue;
             }
-            let is_counted = !terms.budgets.is_empty() || (generation == 0 && terms.is_counted());
+            let is_counted = !terms.budgets.is_empty() || (generation == 0 && has_counters(terms));
             if is_counted || software::was_by_maker(tx, id, recovery.seqno)? {
                 return Ok(true);
             }
@@ -189,9 +189,7 @@ fn last_recovery(tx: &mut Tx) -> Result<Option<Value>> {
     last.map(|(_, record)| records::parse(RECOVERIES, record)).transpose()
 }
 
-impl Terms {
-    /// Returns whether something that clean rooms get or charge is counted.
-    fn is_counted(&self) -> bool {
-        !(self.limits.is_empty() && self.budgets.is_empty())
-    }
+/// Returns whether something that clean rooms get or charge is counted.
+fn has_counters(terms: &Terms) -> bool {
+    !(terms.limits.is_empty() && terms.budgets.is_empty())
 }

@@ -1,12 +1,11 @@
-use protocol::PrincipalKind;
 use serde_json::json;
 
 use super::*;
+use crate::PrincipalKind;
 
 fn refusal(terms: Value) -> String {
     let why = Terms::parse(&terms).unwrap_err();
-    assert_eq!((why.status, why.code), (400, "InvalidTerms"));
-    why.message
+    why.0
 }
 
 #[test]
@@ -131,9 +130,8 @@ fn d44_terms_under_which_nobody_looks_first_are_read_and_not_accepted() {
         Terms::parse(&json!({"parties": ["a", "b"], "results": results}))
     };
     let why = of(json!({})).unwrap().check_reviewable().unwrap_err();
-    assert_eq!((why.status, why.code), (400, "InvalidTerms"));
     assert!(
-        why.message.contains("firstReviewers") && why.message.contains("who is not a recipient"),
+        why.0.contains("firstReviewers") && why.0.contains("who is not a recipient"),
         "{why}"
     );
     for more in [
@@ -147,7 +145,7 @@ fn d44_terms_under_which_nobody_looks_first_are_read_and_not_accepted() {
         assert!(
             of(json!({"firstReviewers": first}))
                 .unwrap_err()
-                .message
+                .0
                 .contains("firstReviewers"),
             "{first}"
         );
