@@ -1,6 +1,7 @@
 //! The project's own rules, which no other tool checks.
 
 mod sentences;
+mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

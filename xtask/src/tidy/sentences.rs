@@ -3,11 +3,9 @@
 //! A search counts if it names words that are separated by a blank, or if the searched value is called `message`, `reason` and the
 //! like. Places that have no code or field to ask are in [`ALLOWED`].
 
-mod tokens;
-
 use std::collections::BTreeMap;
 
-use tokens::{Token, tokens};
+use super::tokens::{Token, tokens};
 
 /// Methods that look for a part of a text.
 const SEARCHES: [&str; 12] = [
