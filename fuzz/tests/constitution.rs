@@ -12,8 +12,13 @@ fn main() -> ExitCode {
     if std::env::args().nth(1).as_deref() == Some(SCRIPT_HOST) {
         return sandbox::script_host_main();
     }
+    // As in libtest, `--bench` runs no tests. `cargo xtask test` uses the option to list prerequisites.
+    if std::env::args().any(|argument| argument == "--bench") {
+        return ExitCode::SUCCESS;
+    }
     drive_some("proposal", judge, EXECUTIONS);
     println!("test proposals_are_judged ... ok");
+    println!("test result: ok. 1 passed; 0 failed");
     ExitCode::SUCCESS
 }
 

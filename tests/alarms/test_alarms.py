@@ -1,7 +1,6 @@
 """The alarms in `deploy/prometheus`, in Prometheus: each fires for its outage, and none in good order.
 
-`CGS_PROMTOOL` names promtool, which has the program `prometheus` beside it. Without it, the tests that need them are
-skipped.
+`CGS_PROMTOOL` names promtool, which has the program `prometheus` beside it.
 """
 
 from __future__ import annotations
@@ -13,7 +12,6 @@ import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import pytest
 import yaml  # type: ignore[import-untyped]
 
 from watched import Prometheus, Service, wait_until
@@ -24,8 +22,7 @@ if TYPE_CHECKING:
 REPOSITORY = Path(__file__).resolve().parents[2]
 RULES = REPOSITORY / "deploy/prometheus/cgs.rules.yml"
 PAGE = REPOSITORY / "docs/reference/metrics.md"
-PROMTOOL = os.environ.get("CGS_PROMTOOL", "")
-needs_prometheus = pytest.mark.skipif(not PROMTOOL, reason="CGS_PROMTOOL does not name promtool")
+PROMTOOL = os.environ.get("CGS_PROMTOOL", "/usr/bin/promtool")
 
 # Seconds between two scrapes: the longest that the rules allow
 INTERVAL = 30
@@ -178,7 +175,6 @@ def test_each_alarm_leads_to_a_section_that_exists() -> None:
             assert not anchor or anchor in anchors, f"{rule['alert']}: {page}#{anchor}"
 
 
-@needs_prometheus
 def test_each_outage_fires_its_alarm_and_no_other(tmp_path: Path) -> None:
     tested = list(cases())
     assert {name for _, _, expected in tested for name in expected} == {rule["alert"] for rule in alarms()}
@@ -205,7 +201,6 @@ def test_each_outage_fires_its_alarm_and_no_other(tmp_path: Path) -> None:
     promtool("test", "rules", file)
 
 
-@needs_prometheus
 def test_prometheus_watches_real_nodes(tmp_path: Path) -> None:
     program = Path(PROMTOOL).with_name("prometheus")
     # As the file says, but at once.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -11,11 +10,9 @@ from dataclasses import dataclass
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from company import PROVIDER, Company, company
+from company import Company, company
 from harness import Consortium, cgs, demonstration, processor_seconds, slowness
 from looks import faults
-
-pytestmark = pytest.mark.skipif(PROVIDER not in os.environ, reason="oidc-provider is not installed")
 
 PHONE, LAPTOP = 390, 1280
 MAX_BYTES = 150_000

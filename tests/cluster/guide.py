@@ -76,8 +76,7 @@ def environment() -> dict[str, str]:
 def main() -> None:
     """Types all blocks. Then the service has three other nodes, and works without one of them."""
     if why := obstacle():
-        print(f"skipped: {why}")
-        return
+        sys.exit(f"cannot simulate machines: {why}")
     enter_namespaces()
     service = Service(Network(MACHINES), scratch("cluster-guide"), ("ada",))
     service.create()

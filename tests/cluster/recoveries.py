@@ -126,8 +126,7 @@ def main() -> None:
     parser.add_argument("--nodes", type=int, default=3, help="nodes of the service [default: 3]")
     arguments = parser.parse_args()
     if why := obstacle():
-        print(f"skipped: {why}")
-        return
+        sys.exit(f"cannot simulate machines: {why}")
     enter_namespaces()
     service = Service(Network(arguments.nodes + 1), scratch("cluster-recoveries"))
     service.budget = MOST

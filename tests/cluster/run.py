@@ -270,8 +270,7 @@ def main() -> None:
     parser.add_argument("--keep", action="store_true", help="keep the files of a trial without a fault")
     arguments = parser.parse_args()
     if why := obstacle():
-        print(f"skipped: {why}")
-        return
+        sys.exit(f"cannot simulate machines: {why}")
     if arguments.total is not None:
         repeat(arguments)
         return

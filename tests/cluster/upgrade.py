@@ -148,8 +148,7 @@ def main() -> None:
     parser.add_argument("--store", type=Path, metavar="FILE", help="store the disks of its nodes there")
     arguments = parser.parse_args()
     if why := obstacle():
-        print(f"skipped: {why}")
-        return
+        sys.exit(f"cannot simulate machines: {why}")
     enter_namespaces()
     wrong: list[str] = []
     if arguments.earlier:
@@ -160,7 +159,9 @@ def main() -> None:
             return
         wrong = [*upgrade(service), *verdict(service)]
     else:
-        for file in sorted(RELEASED.glob("*.tar.xz")):
+        archives = sorted(RELEASED.glob("*.tar.xz"))
+        assert archives, f"{RELEASED} contains no archives"
+        for file in archives:
             service = Service(Network(MACHINES + 1), scratch("cluster-upgrade"))
             wrong += [f"{file.name}: {line}" for line in (*start_stored(service, file), *verdict(service))]
             print(f"{file.name}: three nodes of an earlier release go on")

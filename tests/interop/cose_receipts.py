@@ -1,8 +1,5 @@
 #!/usr/bin/env python3
-"""Verifies COSE receipts (*.cose in a folder) with two packages, CCF's and scitt-cose, against a service certificate.
-
-Without scitt-cose it says so, and CCF's package is all that is asked.
-"""
+"""Verifies COSE receipts (*.cose in a folder) with two packages, CCF's and scitt-cose, against a service certificate."""
 
 import argparse
 import sys
@@ -10,13 +7,9 @@ from pathlib import Path
 
 import cbor2
 import ccf.cose
+import scitt_cose
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509 import load_pem_x509_certificate
-
-try:
-    import scitt_cose
-except ImportError:
-    scitt_cose = None
 
 
 def claims_of(receipt):
@@ -33,10 +26,9 @@ def accepted_by(receipt, key, claims):
         takers.append("ccf")
     except Exception:  # the package raises what the libraries below it raise
         pass
-    if scitt_cose:
-        pem = key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
-        if scitt_cose.verify_receipt(receipt, leaf_entry_hex=claims.hex(), log_public_key_pem=pem).ok:
-            takers.append("scitt-cose")
+    pem = key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
+    if scitt_cose.verify_receipt(receipt, leaf_entry_hex=claims.hex(), log_public_key_pem=pem).ok:
+        takers.append("scitt-cose")
     return takers
 
 
@@ -46,7 +38,7 @@ def main():
     parser.add_argument("--service-cert", metavar="PEM", required=True)
     args = parser.parse_args()
     key = load_pem_x509_certificate(Path(args.service_cert).read_bytes()).public_key()
-    packages = ["ccf", "scitt-cose"] if scitt_cose else ["ccf"]
+    packages = ["ccf", "scitt-cose"]
     files = sorted(Path(args.receipts).glob("*.cose"))
     if not files:
         sys.exit(f"no COSE receipts in {args.receipts}")
@@ -60,8 +52,6 @@ def main():
         if accepted_by(bytes(changed), key, claims) or accepted_by(receipt, key, bytes([1]) + claims[1:]):
             sys.exit(f"{path.name} is taken after a change, too")
     print(f"{len(files)} COSE receipts verify with {' and '.join(packages)}")
-    if not scitt_cose:
-        print("scitt-cose is not installed and was skipped: pip install scitt-cose")
 
 
 if __name__ == "__main__":

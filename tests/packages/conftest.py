@@ -1,4 +1,4 @@
-"""Installs the packages once, or skips the tests if a registry is out of reach, and runs tests in each language."""
+"""Installs the packages once, and runs tests in each language."""
 
 from __future__ import annotations
 
@@ -16,10 +16,7 @@ if TYPE_CHECKING:
 @pytest.fixture(scope="session")
 def installed() -> tools.Installed:
     """Returns where the packages are."""
-    try:
-        return tools.installed()
-    except tools.UnreachableError as why:
-        pytest.skip(f"the packages' tools cannot be fetched: {str(why)[-300:]}")
+    return tools.installed()
 
 
 @pytest.fixture(params=["python", "node"])

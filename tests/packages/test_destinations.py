@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import sys
 from pathlib import Path
 
 import pytest
@@ -43,10 +42,7 @@ syncBuiltinESMExports();
 
 @pytest.fixture(params=["python", *tools.JAVASCRIPT])
 def language(request: pytest.FixtureRequest) -> str:
-    """Runs a test in Python, and in each runtime for JavaScript that is there."""
-    runtime = Path(tools.JAVASCRIPT.get(request.param, [sys.executable])[0])
-    if runtime.is_absolute() and not runtime.exists():
-        pytest.skip(f"{runtime} is not installed")
+    """Runs a test in Python, and in each runtime for JavaScript."""
     return str(request.param)
 
 

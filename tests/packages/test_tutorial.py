@@ -7,8 +7,6 @@ import re
 import subprocess
 from typing import TYPE_CHECKING
 
-import pytest
-
 import tools
 
 if TYPE_CHECKING:
@@ -28,8 +26,6 @@ def blocks(page: str, reader: str) -> list[tuple[str, str]]:
 
 
 def test_the_clean_room_of_the_tutorial_in_python(installed: tools.Installed, tmp_path: Path) -> None:
-    if subprocess.run([*NAMESPACES, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("namespaces are forbidden")
     commands = "\n".join(text for _, text in blocks("tutorials/three-organisations.md", "reader"))
     before, command, _ = commands.partition(PROGRAM)
     assert command

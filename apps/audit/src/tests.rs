@@ -2,7 +2,6 @@
 
 use std::{
     sync::{Condvar, Mutex},
-    thread,
     time::Duration,
 };
 
@@ -226,10 +225,8 @@ impl Engine for Together {
 }
 
 #[test]
+#[ignore = "needs two processors"]
 fn decisions_are_recomputed_on_all_processors() {
-    if thread::available_parallelism().map_or(1, usize::from) == 1 {
-        return;
-    }
     let engine = Together::default();
     let report = decided(&Rules::default()).audit(&engine);
     assert!(report.agrees, "{:?}", report.contradictions);

@@ -167,15 +167,11 @@ mod tests {
         Ok(data)
     }
 
-    /// Reads a recording beside the repository; without it, the test is skipped with a message.
-    fn recording(name: &str) -> Option<Value> {
+    /// Reads a recording beside the repository.
+    fn recording(name: &str) -> Value {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/testdata/key-broker");
         let file = format!("{folder}/{name}.json");
-        let Ok(text) = std::fs::read(&file) else {
-            eprintln!("skipped: there is no {file}");
-            return None;
-        };
-        Some(serde_json::from_slice(&text).unwrap())
+        serde_json::from_slice(&std::fs::read(&file).expect(&file)).unwrap()
     }
 
     /// Returns a public key as clients send it.
@@ -194,6 +190,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs ../shared/testdata/key-broker"]
     fn recorded_clients_open_the_answer_like_that_of_the_reference() {
         for (name, header) in [
             (
@@ -202,7 +199,7 @@ mod tests {
             ),
             ("key-rsa", r#"{"alg":"RSA-OAEP-256","enc":"A256GCM"}"#),
         ] {
-            let Some(recording) = recording(name) else { return };
+            let recording = recording(name);
             let private = recording["session_keys"][0].as_str().unwrap();
             let (jwk, theirs) = exchange(&recording);
             assert!(open(&theirs, private).is_ok(), "{name}");

@@ -8,7 +8,6 @@
 
 use std::{
     env, fs,
-    io::Write as _,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -34,14 +33,7 @@ const PIN: &str = "864213";
 /// Runs `test` in a process of its own, since SoftHSM2 reads its configuration, which names the directory of the tokens, once.
 fn alone(name: &str, test: impl FnOnce(&Token)) {
     let module = env::var_os(MODULE).map_or_else(|| PathBuf::from("/usr/lib/softhsm/libsofthsm2.so"), PathBuf::from);
-    if !module.exists() {
-        // Not captured, unlike the output of macros.
-        let _ = writeln!(
-            std::io::stderr(),
-            "skipped: {name} needs SoftHSM2, which `cargo xtask test` installs"
-        );
-        return;
-    }
+    assert!(module.exists(), "SoftHSM2 is not at {}", module.display());
     if env::var_os(CONFIGURATION).is_some_and(|file| file.to_string_lossy().ends_with(&format!("{name}.conf"))) {
         return test(&Token::new(&module));
     }
@@ -57,7 +49,7 @@ fn alone(name: &str, test: impl FnOnce(&Token)) {
     .unwrap();
     let mut again = Command::new(env::current_exe().unwrap());
     let output = again
-        .args(["--exact", name, "--nocapture"])
+        .args(["--exact", name, "--include-ignored", "--nocapture"])
         .env(CONFIGURATION, configuration)
         .output()
         .unwrap();
@@ -140,6 +132,7 @@ fn pin() -> std::result::Result<Zeroizing<String>, String> {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn a_key_signs_and_decrypts_in_its_token() {
     alone("a_key_signs_and_decrypts_in_its_token", |token| {
         let public = token.generate("ada");
@@ -176,6 +169,7 @@ fn a_key_signs_and_decrypts_in_its_token() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn keys_on_p256_of_other_tools_sign() {
     alone("keys_on_p256_of_other_tools_sign", |token| {
         create_key(&token.session(), &[]);
@@ -195,6 +189,7 @@ fn keys_on_p256_of_other_tools_sign() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn keys_with_one_id_are_told_apart_by_label_and_public_key() {
     alone("keys_with_one_id_are_told_apart_by_label_and_public_key", |token| {
         let session = token.session();
@@ -246,6 +241,7 @@ fn create_key(session: &Session, further: &[Attribute]) {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn certificates_that_are_not_stored_in_the_token_are_ignored() {
     alone("certificates_that_are_not_stored_in_the_token_are_ignored", |token| {
         let session = token.session();
@@ -287,6 +283,7 @@ fn certificates_that_are_not_stored_in_the_token_are_ignored() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn a_key_that_wants_the_pin_each_time_gets_it_for_each_signature() {
     alone(
         "a_key_that_wants_the_pin_each_time_gets_it_for_each_signature",
@@ -309,6 +306,7 @@ fn a_key_that_wants_the_pin_each_time_gets_it_for_each_signature() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn a_key_that_wants_the_pin_each_time_is_refused_with_the_reason() {
     alone(
         "a_key_that_wants_the_pin_each_time_is_refused_with_the_reason",
@@ -327,6 +325,7 @@ fn a_key_that_wants_the_pin_each_time_is_refused_with_the_reason() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn an_id_may_be_typed_as_other_tools_print_it() {
     alone("an_id_may_be_typed_as_other_tools_print_it", |token| {
         let new = signer::generate(&token.reference("object=ada;id=ca6e01"), &pin).unwrap();
@@ -348,6 +347,7 @@ fn an_id_may_be_typed_as_other_tools_print_it() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn signatures_go_on_after_a_session_has_ended() {
     alone("signatures_go_on_after_a_session_has_ended", |token| {
         token.generate("ada");
@@ -368,6 +368,7 @@ fn signatures_go_on_after_a_session_has_ended() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn a_removed_token_is_named() {
     alone("a_removed_token_is_named", |token| {
         token.generate("ada");
@@ -386,6 +387,7 @@ fn a_removed_token_is_named() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn a_wrong_pin_is_tried_once() {
     alone("a_wrong_pin_is_tried_once", |token| {
         token.generate("ada");
@@ -410,6 +412,7 @@ fn a_wrong_pin_is_tried_once() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn the_pin_may_be_in_a_file() {
     alone("the_pin_may_be_in_a_file", |token| {
         token.generate("ada");
@@ -432,6 +435,7 @@ fn the_pin_may_be_in_a_file() {
 }
 
 #[test]
+#[ignore = "needs SoftHSM2"]
 fn a_missing_token_or_key_is_named_with_those_that_are_there() {
     alone("a_missing_token_or_key_is_named_with_those_that_are_there", |token| {
         let error = token.open("object=ada").unwrap_err().to_string();

@@ -24,6 +24,10 @@ fn main() -> ExitCode {
     if std::env::args().nth(1).as_deref() == Some(world::SCRIPT_HOST) {
         return sandbox::script_host_main();
     }
+    // As in libtest, `--bench` runs no tests. `cargo xtask test` uses the option to list prerequisites.
+    if std::env::args().any(|argument| argument == "--bench") {
+        return ExitCode::SUCCESS;
+    }
     let tests: [(&str, fn()); 30] = [
         (
             "three_members_open_the_service_and_accept_a_contract",
@@ -135,10 +139,12 @@ fn main() -> ExitCode {
         .skip(1)
         .find(|argument| !argument.starts_with('-'))
         .unwrap_or_default();
-    for (name, test) in tests.iter().filter(|(name, _)| name.contains(&filter)) {
+    let selected: Vec<_> = tests.iter().filter(|(name, _)| name.contains(&filter)).collect();
+    for (name, test) in &selected {
         test();
         println!("test {name} ... ok");
     }
+    println!("test result: ok. {} passed; 0 failed", selected.len());
     ExitCode::SUCCESS
 }
 

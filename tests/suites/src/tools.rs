@@ -108,25 +108,20 @@ pub fn read_ledger_with_ccf(ledger: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Runs a script of `tests/interop` with the packages for signed statements; `None` if they are not installed, which it says.
+/// Runs a script of `tests/interop` with the packages for signed statements.
 ///
 /// # Errors
 /// As [`run`].
-pub fn run_with_statements(script: &str, arguments: &[&str]) -> Result<Option<Finished>> {
+pub fn run_with_statements(script: &str, arguments: &[&str]) -> Result<Finished> {
     let python = python();
     let environment = python.parent().and_then(Path::parent);
     let environment = environment.unwrap_or(Path::new(""));
-    if !environment.join("pyscitt/packages.txt").exists() {
-        eprintln!("skipped: pyscitt is not installed, since no registry was reached. `cargo xtask test` installs it");
-        return Ok(None);
-    }
     let packages = std::env::join_paths(["pyscitt", "ccf7"].map(|folder| environment.join(folder)))?;
     let script = repository().join("tests/interop").join(script);
     run(Command::new(&python)
         .env("PYTHONPATH", packages)
         .arg(script)
         .args(arguments))
-    .map(Some)
 }
 
 /// Returns Python with each package: the newer one has a folder of its own beside the environment's.

@@ -402,6 +402,7 @@ async fn the_only_node_cannot_be_removed() -> Result<()> {
 
 /// Loads the alarms for Prometheus, which then watches nodes.
 #[test]
+#[ignore = "needs Prometheus"]
 fn each_outage_fires_its_alarm_and_no_other() -> Result<()> {
     let mut command = Command::new(python());
     command

@@ -4,16 +4,10 @@ use std::process::Command;
 
 use suites::{Result, python, repository, run};
 
-/// Names the program; `cargo xtask test` sets it.
-const BROWSER: &str = "CGS_CHROMIUM";
-
 /// Runs all scripts in one process: they share the browser and a finished demonstration, which take longer to start than most of them.
 #[test]
+#[ignore = "needs Chromium, oidc-provider"]
 fn members_work_on_their_pages() -> Result<()> {
-    if std::env::var_os(BROWSER).is_none() {
-        println!("skipped: {BROWSER} names no Chromium");
-        return Ok(());
-    }
     let mut command = Command::new(python());
     command.args([
         "-m",

@@ -2,7 +2,7 @@
 //! addresses come late.
 
 use std::fs::OpenOptions;
-use std::io::{ErrorKind, Read};
+use std::io::Read;
 use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
@@ -102,12 +102,9 @@ fn errors_have_their_exit_code_without_a_reader() -> Result<()> {
 
 /// Somebody has started the node once by hand, as root.
 #[tokio::test]
+#[ignore = "needs root, a world-readable target directory"]
 async fn a_start_names_the_owner_of_files_that_it_cannot_read() -> Result<()> {
     const USER: u32 = 65534;
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: only root can run a node as another user");
-        return Ok(());
-    }
     let World { mut node, .. } = World::new("machine-owner", Settings::on_free_port()?)?;
     node.start().await?;
     node.stop().await?;
@@ -119,13 +116,7 @@ async fn a_start_names_the_owner_of_files_that_it_cannot_read() -> Result<()> {
         .args(["node", "--config", "node.json"])
         .current_dir(node.directory())
         .uid(USER);
-    let ended = match command.output() {
-        Err(why) if why.kind() == ErrorKind::PermissionDenied => {
-            println!("skipped: other users cannot reach the directory of this checkout");
-            return Ok(());
-        }
-        ended => ended?,
-    };
+    let ended = command.output()?;
     let error = String::from_utf8_lossy(&ended.stderr);
     assert_eq!(ended.status.code(), Some(1), "{error}");
     assert!(

@@ -27,6 +27,7 @@ fn the_guide_for_programs_works_as_it_is_written() -> Result<()> {
 
 /// Runs the clean room of `docs/tutorials/three-organisations.md` with the package for Python.
 #[test]
+#[ignore = "needs user namespaces"]
 fn the_clean_room_of_the_tutorial_runs_in_python() -> Result<()> {
     test("test_tutorial.py")
 }
@@ -64,6 +65,7 @@ fn programs_read_data_in_any_order_although_transfers_are_interrupted() -> Resul
 }
 
 #[test]
+#[ignore = "needs JavaScript runtimes"]
 fn secrets_and_tokens_go_to_no_proxy_and_to_no_other_server() -> Result<()> {
     test("test_destinations.py")
 }

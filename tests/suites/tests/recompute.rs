@@ -166,32 +166,35 @@ fn agree(ledger: &Path, certificate: &Path) -> Result<()> {
         .map(drop)
 }
 
-/// The ledgers beside the repository are skipped where it stands alone.
 #[test]
 fn both_audits_agree_on_ledgers_of_earlier_releases() -> Result<()> {
-    let directory = scratch("recompute-released")?;
+    audit_archives("tests/data/released", "recompute-released")
+}
+
+#[test]
+#[ignore = "needs ../shared/testdata/compat"]
+fn both_audits_agree_on_sample_ledgers() -> Result<()> {
+    audit_archives("../shared/testdata/compat", "recompute-samples")
+}
+
+fn audit_archives(folder: &str, scratch_name: &str) -> Result<()> {
+    let directory = scratch(scratch_name)?;
     let mut audited = HashSet::new();
-    for place in ["tests/data/released", "../shared/testdata/compat"] {
-        let Ok(archives) = std::fs::read_dir(repository().join(place)) else {
-            println!("skipped: there is no {place}");
-            continue;
-        };
-        for archive in archives {
-            let archive = archive?.path();
-            let stored = directory.join(archive.file_name().unwrap_or_default());
-            std::fs::create_dir(&stored)?;
-            run(Command::new("tar").arg("xJf").arg(&archive).arg("-C").arg(&stored))?.succeeded("tar")?;
-            for node in std::fs::read_dir(&stored)? {
-                let node = node?.path();
-                let ledger = node.join("ledger");
-                if !ledger.exists() {
-                    continue;
-                }
-                // The nodes of a service have the same ledger.
-                let last = chunks::read(&ledger)?.pop().ok_or("an empty ledger")?;
-                if audited.insert(last.bytes) {
-                    agree(&ledger, &node.join("service_cert.pem"))?;
-                }
+    for archive in std::fs::read_dir(repository().join(folder))? {
+        let archive = archive?.path();
+        let stored = directory.join(archive.file_name().unwrap_or_default());
+        std::fs::create_dir(&stored)?;
+        run(Command::new("tar").arg("xJf").arg(&archive).arg("-C").arg(&stored))?.succeeded("tar")?;
+        for node in std::fs::read_dir(&stored)? {
+            let node = node?.path();
+            let ledger = node.join("ledger");
+            if !ledger.exists() {
+                continue;
+            }
+            // The nodes of a service have the same ledger.
+            let last = chunks::read(&ledger)?.pop().ok_or("an empty ledger")?;
+            if audited.insert(last.bytes) {
+                agree(&ledger, &node.join("service_cert.pem"))?;
             }
         }
     }

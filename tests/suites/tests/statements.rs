@@ -27,15 +27,13 @@ async fn write_keys(node: &Node, directory: &Path) -> Result<()> {
 
 /// Has a publisher sign and register a statement with pyscitt, once the members have admitted it.
 async fn publish(node: &Node, consortium: &Consortium, files: &str) -> Result<()> {
-    let Some(made) = run_with_statements("statements.py", &["issuer", files])? else {
-        return Ok(());
-    };
+    let made = run_with_statements("statements.py", &["issuer", files])?;
     let issuer = made.succeeded("statements.py issuer")?;
     let certificate = node.service_certificate().display().to_string();
     let url = node.url();
     let register = ["register", files, url.as_str(), certificate.as_str()];
     let register = || run_with_statements("statements.py", &register);
-    let refused = register()?.ok_or("pyscitt is gone")?;
+    let refused = register()?;
     assert!(
         refused.code != 0 && refused.stderr.contains("CallerNotAuthorized"),
         "{refused:?}"
@@ -45,17 +43,14 @@ async fn publish(node: &Node, consortium: &Consortium, files: &str) -> Result<()
         &json!({"issuer": issuer, "subjects": ["helio/model"]}),
     );
     consortium.pass(&node.api(None)?, &[admission]).await?;
-    register()?
-        .ok_or("pyscitt is gone")?
-        .succeeded("statements.py register")?;
+    register()?.succeeded("statements.py register")?;
     Ok(())
 }
 
 fn verify_with_others(files: &str, number: usize) -> Result<()> {
-    if let Some(said) = run_with_statements("statements.py", &["verify", files])? {
-        let said = said.succeeded("statements.py verify")?;
-        assert!(said.starts_with(&format!("{number} statements verify")), "{said}");
-    }
+    let said = run_with_statements("statements.py", &["verify", files])?;
+    let said = said.succeeded("statements.py verify")?;
+    assert!(said.starts_with(&format!("{number} statements verify")), "{said}");
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 //! is locked out. The thirty days that protect a member end by no date, also if the primary is lost in between.
 //!
 //! The clock of all processes is that of libfaketime, which is loaded into them. They read it from a file, so it moves while they
-//! run. `cargo xtask test` provides it, and names it in `CGS_FAKETIME`; without it the test is skipped.
+//! run. `cargo xtask test` provides it, and names it in `CGS_FAKETIME`.
 
 use std::fs::OpenOptions;
 use std::path::{Path, PathBuf};
@@ -229,18 +229,16 @@ fn founded(library: PathBuf, name: &str) -> Result<Years> {
     Ok(years)
 }
 
-/// Returns libfaketime, unless the test is skipped.
-fn faketime() -> Option<PathBuf> {
-    let library = std::env::var_os("CGS_FAKETIME").map(PathBuf::from);
-    if library.is_none() {
-        println!("skipped: CGS_FAKETIME does not name libfaketime, which moves the clock");
-    }
-    library
+fn faketime() -> Result<PathBuf> {
+    Ok(std::env::var_os("CGS_FAKETIME")
+        .ok_or("CGS_FAKETIME is not set")?
+        .into())
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn d43_two_years_pass_and_nobody_is_locked_out() -> Result<()> {
-    let Some(library) = faketime() else { return Ok(()) };
+    let library = faketime()?;
     let mut years = founded(library, "years")?;
     let ids = years.ids()?;
     years.agree("first")?;
@@ -338,8 +336,9 @@ fn audit(years: &Years, ledger: &Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs libfaketime"]
 fn d47_a_removal_outlives_the_primary_and_no_date_hastens_it() -> Result<()> {
-    let Some(library) = faketime() else { return Ok(()) };
+    let library = faketime()?;
     let mut years = founded(library, "fail-over")?;
     let (second, second_url) = years.join_node("second")?;
     let (third, _) = years.join_node("third")?;

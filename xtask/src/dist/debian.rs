@@ -147,13 +147,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs CGS_BIN, dpkg-deb"]
     fn package_has_the_binary_its_manual_completions_and_unit() {
-        let Some(binary) = std::env::var_os("CGS_BIN").map(PathBuf::from) else {
-            return println!("skipped: CGS_BIN names no binary");
-        };
-        if Command::new("dpkg-deb").arg("--version").output().is_err() {
-            return println!("skipped: there is no dpkg-deb");
-        }
+        let binary = PathBuf::from(std::env::var_os("CGS_BIN").expect("CGS_BIN is not set"));
         let folder = Folder::new("package");
         let tree = folder.0.join("tree");
         let package = folder.0.join("cgs.deb");
@@ -258,6 +254,7 @@ mod tests {
 
     /// systemd's figure sums up what a service can do, from 0 to 100.
     #[test]
+    #[ignore = "needs systemd-analyze"]
     fn units_are_valid_and_that_of_a_node_is_confined() {
         let Folder(tree) = &Folder::new("unit");
         let units = [
@@ -285,9 +282,7 @@ mod tests {
             command.arg(place(unit)).output()
         };
         for unit in units {
-            let Ok(verified) = analyze(&["--recursive-errors=no", "verify"], unit) else {
-                return println!("skipped: there is no systemd-analyze");
-            };
+            let verified = analyze(&["--recursive-errors=no", "verify"], unit).unwrap();
             assert!(verified.status.success() && verified.stderr.is_empty(), "{verified:?}");
         }
         let confined = analyze(&["--offline=true", "--threshold=13", "security"], "debian/cgs@.service").unwrap();

@@ -462,6 +462,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs CGS_PYTHON"]
     fn the_document_has_the_format_of_cyclonedx() {
         let binary = std::env::current_exe().unwrap();
         let release = Release::of_last_commit().unwrap();
@@ -486,13 +487,10 @@ mod tests {
         ] {
             assert!(text.contains(name), "{name}");
         }
-        let validated =
-            std::env::var_os("CGS_PYTHON").map(|python| said(Command::new(python).args(["-c", VALIDATE]).arg(&file)));
+        let python = std::env::var_os("CGS_PYTHON").expect("CGS_PYTHON is not set");
+        let validated = said(Command::new(python).args(["-c", VALIDATE]).arg(&file));
         std::fs::remove_file(&file).unwrap();
-        match validated {
-            Some(said) => assert_eq!(said.unwrap(), "None"),
-            None => println!("skipped: CGS_PYTHON names no Python with the schema"),
-        }
+        assert_eq!(validated.unwrap(), "None");
     }
 
     /// Validates a component of each form and licence, since all of them take half a minute.

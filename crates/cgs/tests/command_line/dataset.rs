@@ -46,13 +46,8 @@ fn assert_same(one: &Path, other: &Path) {
     assert!(output.status.success(), "{output:?}");
 }
 
-/// The program age; `None` if CI could not install it.
-fn age() -> Option<PathBuf> {
-    let program = std::env::var_os("CGS_AGE").map(PathBuf::from);
-    if program.is_none() {
-        println!("skipped: CGS_AGE names no age");
-    }
-    program
+fn age() -> PathBuf {
+    std::env::var_os("CGS_AGE").unwrap_or_else(|| "age".into()).into()
 }
 
 #[test]
@@ -85,10 +80,16 @@ fn a_folder_is_encrypted_and_comes_back() {
         file("back/run.sh").metadata().unwrap().permissions().mode() & 0o777,
         0o700
     );
+}
 
-    // Standard tools read the same.
-    let Some(age) = age() else { return };
-    let mut age = Command::new(age);
+#[test]
+#[ignore = "needs age"]
+fn encrypted_folder_can_be_read_with_age_and_tar() {
+    let (_scratch, person) = owner();
+    let file = |name: &str| person.directory.join(name);
+    write_folder(&file("patients"));
+    person.say("data encrypt patients").ended_with(0);
+    let mut age = Command::new(age());
     let age = age
         .args(["-d", "-i", "data.key", "patients.tar.age"])
         .current_dir(&person.directory);
@@ -135,12 +136,20 @@ fn a_file_goes_through_pipes_and_other_tools() {
     pipe(&["data", "encrypt", "-"], "b.csv", "b.csv.age");
     person.say("data decrypt b.csv.age --to c.csv").ended_with(0);
     assert!(fs::read(file("a.csv")).unwrap() == fs::read(file("c.csv")).unwrap());
+}
 
-    let Some(age) = age() else { return };
-    let mut command = Command::new(age);
+#[test]
+#[ignore = "needs age"]
+fn file_encrypted_by_age_can_be_decrypted() {
+    let (_scratch, person) = owner();
+    let file = |name: &str| person.directory.join(name);
+    fs::write(file("a.csv"), "row\n".repeat(50_000)).unwrap();
+    let key = person.ask("data keygen other.key");
+    let recipient = key["recipient"].as_str().unwrap();
+    let mut command = Command::new(age());
     command
         .current_dir(&person.directory)
-        .args(["-r", &recipient, "-o", "d.csv.age", "a.csv"]);
+        .args(["-r", recipient, "-o", "d.csv.age", "a.csv"]);
     assert!(command.status().unwrap().success());
     person.say("data decrypt d.csv.age --key other.key").ended_with(0);
     assert!(fs::read(file("a.csv")).unwrap() == fs::read(file("d.csv")).unwrap());

@@ -104,11 +104,8 @@ fn the_service_refuses_a_number_that_it_would_change() {
             body,
         ])
         .arg(format!("{}/app/contracts/odd", node.url))
-        .output();
-    let Ok(output) = output else {
-        eprintln!("skipped: there is no curl");
-        return;
-    };
+        .output()
+        .unwrap();
     let answer = String::from_utf8(output.stdout).unwrap();
     assert!(
         answer.contains("data.account: the number 9007199254740993 would be rounded to 9007199254740992"),

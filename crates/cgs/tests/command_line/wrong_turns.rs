@@ -324,6 +324,7 @@ fn a_disk_that_is_full() {
 
 /// Runs the node on a small file system that is full. Mounting one requires user namespaces.
 #[test]
+#[ignore = "needs user namespaces"]
 fn a_node_on_a_disk_that_is_full() {
     let unshare = |script: &str, directory: &std::path::Path| {
         let arguments = ["--user", "--map-root-user", "--mount", "sh", "-euc", script];
@@ -331,10 +332,8 @@ fn a_node_on_a_disk_that_is_full() {
     };
     let scratch = tempfile::tempdir().unwrap();
     let mount = "mkdir small; mount -t tmpfs -o size=1m tmpfs small";
-    if !unshare(mount, scratch.path()).is_ok_and(|output| output.status.success()) {
-        eprintln!("no file system can be mounted here, so none can be full");
-        return;
-    }
+    let mounted = unshare(mount, scratch.path()).unwrap();
+    assert!(mounted.status.success(), "{mounted:?}");
     let node = Node::prepare(scratch.path());
     let script = format!(
         "mount -t tmpfs -o size=1m tmpfs small; cp -r node/. small; cd small; \

@@ -170,12 +170,10 @@ const TAG: usize = 16;
 
 /// The vectors of C2SP/CCTV: files with valid and invalid headers and contents, each with the expected result.
 #[test]
+#[ignore = "needs ../shared/testdata/age"]
 fn the_published_vectors_have_their_results() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/age");
-    let Ok(files) = fs::read_dir(&directory) else {
-        println!("skipped: {} is not there", directory.display());
-        return;
-    };
+    let files = fs::read_dir(&directory).unwrap();
     let mut count = 0;
     for path in files.map(|file| file.unwrap().path()) {
         let file = fs::read(&path).unwrap();

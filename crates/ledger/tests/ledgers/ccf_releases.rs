@@ -61,15 +61,14 @@ fn samples_verify_at_each_signature() {
     }
 }
 
-/// The complete sample whose first part is in `tests/data`; skipped if it is not available.
+/// The complete sample whose first part is in `tests/data`.
 #[test]
+#[ignore = "needs ../shared/testdata/ccf-ledgers/eol_service"]
 fn a_service_from_release_1_that_was_recovered_four_times() {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../../shared/testdata/ccf-ledgers")
         .join(EOL);
-    let Ok(pem) = std::fs::read_to_string(sample.join("service_cert.pem")) else {
-        return println!("skipped: there is no {}", sample.display());
-    };
+    let pem = std::fs::read_to_string(sample.join("service_cert.pem")).unwrap();
     let service = crypto::Certificate::from_pem(&pem).unwrap();
     let options = Options {
         service: Some(&service),

@@ -80,6 +80,7 @@ esac
 "#;
     let tokens = ["mine.example", "theirs.example"].map(issued_by);
     if !is_alone("the_token_is_of_the_tenant_that_the_vault_names", az, &tokens) {
+        // Not a skip: the test has passed in a child process.
         return;
     }
     let vault = Vault::start();
@@ -113,6 +114,7 @@ fn a_token_that_the_vault_takes_as_expired_is_replaced() {
     let expired = access_token("mine.example", "https://vault.azure.net", -1);
     let tokens = [("expired", expired), issued_by("mine.example")];
     if !is_alone("a_token_that_the_vault_takes_as_expired_is_replaced", az, &tokens) {
+        // Not a skip: the test has passed in a child process.
         return;
     }
     let vault = Vault::start();

@@ -33,15 +33,11 @@ struct Pod {
     collateral: Option<Collateral>,
 }
 
-/// Reads a recording beside the repository; without it, the test is skipped with a message.
-fn recording(name: &str) -> Option<Value> {
+/// Reads a recording beside the repository.
+fn recording(name: &str) -> Value {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/testdata/key-broker");
     let file = format!("{folder}/{name}.json");
-    let Ok(text) = std::fs::read(&file) else {
-        eprintln!("skipped: there is no {file}");
-        return None;
-    };
-    Some(serde_json::from_slice(&text).unwrap())
+    serde_json::from_slice(&std::fs::read(&file).expect(&file)).unwrap()
 }
 
 /// Returns a new session key, as a client sends it.
@@ -202,6 +198,7 @@ fn a_resource_is_released_to_the_session_key_and_recorded() {
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/key-broker"]
 fn the_recorded_clients_bind_the_digest_that_is_computed_here() {
     let mut count = 0;
     for name in [
@@ -211,7 +208,7 @@ fn the_recorded_clients_bind_the_digest_that_is_computed_here() {
         "resource-cookie",
         "resource-pod",
     ] {
-        let Some(recording) = recording(name) else { return };
+        let recording = recording(name);
         for exchange in recording["exchanges"].as_array().unwrap() {
             if exchange["request"]["path"] != "/kbs/v0/attest" {
                 continue;
@@ -280,10 +277,9 @@ fn a_refused_handshake_names_what_is_wrong() {
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/key-broker/evidence"]
 fn genuine_evidence_of_another_session_is_refused_for_its_binding() {
-    let Some(genuine) = recording("evidence/snp-genoa") else {
-        return;
-    };
+    let genuine = recording("evidence/snp-genoa");
     let mut tx = unprotected();
     let mut pod = Pod::new();
     let nonce = pod.begin(&mut tx, "snp").unwrap();

@@ -28,6 +28,10 @@ fn main() -> ExitCode {
     if std::env::args().nth(1).as_deref() == Some(service::SCRIPT_HOST) {
         return sandbox::script_host_main();
     }
+    // As in libtest, `--bench` runs no tests. `cargo xtask test` uses the option to list prerequisites.
+    if std::env::args().any(|argument| argument == "--bench") {
+        return ExitCode::SUCCESS;
+    }
     let tests: [(&str, fn()); 9] = [
         ("the_table_is_complete", table::the_table_is_complete),
         (
@@ -64,10 +68,12 @@ fn main() -> ExitCode {
         .skip(1)
         .find(|argument| !argument.starts_with('-'))
         .unwrap_or_default();
-    for (name, test) in tests.iter().filter(|(name, _)| name.contains(&filter)) {
+    let selected: Vec<_> = tests.iter().filter(|(name, _)| name.contains(&filter)).collect();
+    for (name, test) in &selected {
         let started = std::time::Instant::now();
         test();
         println!("test {name} ... ok ({:.1} s)", started.elapsed().as_secs_f32());
     }
+    println!("test result: ok. {} passed; 0 failed", selected.len());
     ExitCode::SUCCESS
 }

@@ -20,6 +20,7 @@ fn the_list_of_actions_is_current() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates/protocol/src/actions.json");
     if std::fs::read_to_string(&file).is_ok_and(|present| present == text) {
         assert_eq!(protocol::shipped_actions(), &actions);
+        // Not a skip: the file is up to date.
         return;
     }
     std::fs::write(&file, text).unwrap();

@@ -18,30 +18,19 @@ fn stored_by(release: &str) -> PathBuf {
     repository().join(format!("../shared/testdata/compat/{release}.tar.xz"))
 }
 
-/// Unpacks an archive, and returns the directory of the node. Without the archive, the test is skipped.
-fn unpack(archive: &Path, name: &str) -> Result<Option<PathBuf>> {
-    if !archive.exists() {
-        println!("skipped: there is no {}", archive.display());
-        return Ok(None);
-    }
+/// Unpacks an archive, and returns the directory of the node.
+fn unpack(archive: &Path, name: &str) -> Result<PathBuf> {
     let directory = scratch(name)?;
     run(Command::new("tar").arg("xJf").arg(archive).arg("-C").arg(&directory))?.succeeded("tar")?;
-    Ok(Some(directory.join("net")))
+    Ok(directory.join("net"))
 }
 
 /// All directories are there, as after an upgrade of the program.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ../shared/testdata/compat, unexpired sample certificates"]
 async fn services_of_earlier_releases_start_from_their_disks() -> Result<()> {
     for release in ["3f34a2b", "b4d24f8"] {
-        let Some(stored) = unpack(&stored_by(release), &format!("drill-stored-{release}"))? else {
-            continue;
-        };
-        let certificate = stored.join("service_cert.pem");
-        let check = ["x509", "-checkend", "60", "-noout", "-in"];
-        if run(Command::new("openssl").args(check).arg(&certificate))?.code != 0 {
-            println!("skipped: the certificate of {release} has ended, and no client trusts it any more");
-            continue;
-        }
+        let stored = unpack(&stored_by(release), &format!("drill-stored-{release}"))?;
         let keys = KeyFolder::existing(&stored.join("keys"));
         let consortium = Consortium::of(&keys)?;
         let mut node = Node::prepare(&stored, keys.path(), Settings::on_free_port()?)?;
@@ -62,10 +51,9 @@ async fn services_of_earlier_releases_start_from_their_disks() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ../shared/testdata/compat/3f34a2b.tar.xz"]
 async fn a_service_of_the_first_release_is_recovered_from_its_ledger_files() -> Result<()> {
-    let Some(stored) = unpack(&first_release(), "drill-released")? else {
-        return Ok(());
-    };
+    let stored = unpack(&first_release(), "drill-released")?;
     let keys = KeyFolder::existing(&stored.join("keys"));
     let mut consortium = Consortium::of(&keys)?;
     let earlier = std::fs::read_to_string(stored.join("service_cert.pem"))?;

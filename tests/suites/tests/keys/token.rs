@@ -28,12 +28,10 @@ fn create_token(module: &PathBuf) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs SoftHSM2"]
 async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
     let module = std::env::var_os(MODULE).map_or_else(|| "/usr/lib/softhsm/libsofthsm2.so".into(), PathBuf::from);
-    if !module.exists() {
-        println!("skipped: SoftHSM2 is not installed, and `cargo xtask test` could not install it");
-        return Ok(());
-    }
+    assert!(module.exists(), "SoftHSM2 is not at {}", module.display());
     if std::env::var_os(CONFIGURATION).is_none_or(|file| !file.to_string_lossy().ends_with("keys-token/softhsm2.conf"))
     {
         let directory = scratch("keys-token")?;
@@ -48,6 +46,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
         let again = again.args([
             "--exact",
             "keys::token::softhsm2_signs_proposals_and_votes",
+            "--include-ignored",
             "--nocapture",
         ]);
         let finished = run(again.env(CONFIGURATION, configuration))?;
@@ -57,6 +56,7 @@ async fn softhsm2_signs_proposals_and_votes() -> Result<()> {
             finished.stdout,
             finished.stderr
         );
+        // Not a skip: the test has passed in a child process.
         return Ok(());
     }
     create_token(&module)?;

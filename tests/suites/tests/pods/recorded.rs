@@ -141,14 +141,11 @@ impl Player<'_> {
     }
 }
 
-/// Returns all recordings beside the repository by name; none if they are not there.
+/// Returns all recordings beside the repository by name.
 fn recordings() -> Result<BTreeMap<String, Value>> {
     let mut found = BTreeMap::new();
     let folder = repository().join("../shared/testdata/key-broker");
-    let Ok(entries) = std::fs::read_dir(&folder) else {
-        return Ok(found);
-    };
-    for entry in entries {
+    for entry in std::fs::read_dir(&folder)? {
         let path = entry?.path();
         if path.extension().is_some_and(|extension| extension == "json") {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
@@ -180,12 +177,9 @@ async fn play(node: &Node, recordings: &BTreeMap<String, Value>, refused: bool) 
 }
 
 #[tokio::test]
+#[ignore = "needs ../shared/testdata/key-broker"]
 async fn recorded_exchanges_are_answered_as_recorded_or_better() -> Result<()> {
     let recordings = recordings()?;
-    if recordings.is_empty() {
-        println!("skipped: there are no recordings of pods in ../shared/testdata/key-broker");
-        return Ok(());
-    }
     let (directory, node, consortium) = open_service("pods-recorded").await?;
     // Another kind of clean room meets the policy at first.
     CleanRoom::genuine()?.is_admitted(&consortium, &node, "default").await?;
@@ -211,7 +205,7 @@ async fn recorded_exchanges_are_answered_as_recorded_or_better() -> Result<()> {
     open(&directory, &opened)
 }
 
-/// Opens answers as the client does, and with the npm package `jose`, unless that cannot be installed.
+/// Opens answers as the client does, and with the npm package `jose`.
 pub fn open(directory: &Path, answers: &[Value]) -> Result<()> {
     let file = directory.join("answers.json");
     std::fs::write(&file, json!(answers).to_string())?;
@@ -219,16 +213,14 @@ pub fn open(directory: &Path, answers: &[Value]) -> Result<()> {
         .arg(repository().join("tests/interop/open_jwe.py"))
         .arg(&file))?
     .succeeded("open_jwe.py")?;
-    let Some(jose) = jose()? else {
-        return Ok(());
-    };
+    let jose = jose()?;
     let script = repository().join("tests/interop/open_jwe.mjs");
     run(Command::new("node").arg(script).arg(jose).arg(&file))?.succeeded("open_jwe.mjs")?;
     Ok(())
 }
 
 /// Installs the package below `target/`, once.
-fn jose() -> Result<Option<std::path::PathBuf>> {
+fn jose() -> Result<std::path::PathBuf> {
     let folder = python()
         .ancestors()
         .find(|folder| folder.ends_with("target"))
@@ -246,16 +238,7 @@ fn jose() -> Result<Option<std::path::PathBuf>> {
             "--no-fund",
             JOSE,
         ];
-        let installed = run(Command::new("npm").args(install));
-        let why = match installed {
-            Ok(installed) if installed.code == 0 => String::new(),
-            Ok(failed) => failed.stderr,
-            Err(why) => why.to_string(),
-        };
-        if !package.exists() {
-            println!("skipped: the npm package {JOSE} cannot be installed: {}", why.trim());
-            return Ok(None);
-        }
+        run(Command::new("npm").args(install))?.succeeded("npm install")?;
     }
-    Ok(Some(package))
+    Ok(package)
 }

@@ -12,8 +12,6 @@ use crate::sidecar::place::Sidecar;
 const ISSUER: &str = "https://tokens.example/cgs";
 /// Google's name of the workload identity provider that trusts the issuer.
 const POOL: &str = "https://iam.googleapis.com/projects/1/locations/global/workloadIdentityPools/p/providers/cgs";
-/// Exit status of `clouds.py` if a package is missing.
-const MISSING: i32 = 3;
 
 /// A clean room with the prerequisites of the three libraries.
 struct Room {
@@ -37,8 +35,7 @@ impl Room {
     }
 
     /// Returns the key that signed the token for each cloud, where all clouds use this copy of the issuer's keys.
-    /// Returns `None` if a library is missing.
-    fn sign_in(&self, keys: &Path) -> Result<Option<Value>> {
+    fn sign_in(&self, keys: &Path) -> Result<Value> {
         let source = format!("http://localhost:{}/oauth/token?aud={POOL}", self.sidecar.port());
         let mut command = Command::new(python());
         command
@@ -48,11 +45,7 @@ impl Room {
         command.args(["--issuer", ISSUER, "--subject", CONTRACT, "--google", &source]);
         command.arg("--azure").arg(&self.azure).arg("--aws").arg(&self.aws);
         let said = run(&mut command)?;
-        if said.code == MISSING {
-            println!("skipped: {}", said.stderr.trim());
-            return Ok(None);
-        }
-        Ok(Some(serde_json::from_str(&said.succeeded("clouds.py")?)?))
+        Ok(serde_json::from_str(&said.succeeded("clouds.py")?)?)
     }
 }
 
@@ -84,13 +77,10 @@ async fn d23_clean_rooms_sign_in_to_three_clouds_through_a_rotation() -> Result<
         .vote("set_oidc_key_waiting_time", &json!({"seconds": 86_400}))
         .await?;
     assert_eq!(stage.make_key().await?, json!({"reqId": "1", "kid": "key-1"}));
-    let all = |key: &str| Some(json!({"azure": key, "aws": key, "google": key}));
+    let all = |key: &str| json!({"azure": key, "aws": key, "google": key});
     let before = stage.publish("before")?;
     let room = Room::start(&stage, "first")?;
-    let Some(signed_in) = room.sign_in(&before)? else {
-        return Ok(());
-    };
-    assert_eq!(Some(signed_in), all("key-1"));
+    assert_eq!(room.sign_in(&before)?, all("key-1"));
 
     stage.vote("oidc_issuer_enable_rotate_signing_key", &json!({})).await?;
     let waits = stage.make_key().await?;
@@ -105,13 +95,13 @@ async fn d23_clean_rooms_sign_in_to_three_clouds_through_a_rotation() -> Result<
 
     // A shorter waiting time replaces the passage of time.
     stage.vote("set_oidc_key_waiting_time", &json!({"seconds": 0})).await?;
-    let both = Some(json!({"azure": "key-1", "aws": "key-1", "google": "key-2"}));
+    let both = json!({"azure": "key-1", "aws": "key-1", "google": "key-2"});
     assert_eq!(
         room.sign_in(&after)?,
         both,
         "a token outlives its key, and a new one has the new key"
     );
-    let late = room.sign_in(&before)?.unwrap_or_default()["google"].take();
+    let late = room.sign_in(&before)?["google"].take();
     assert!(
         late.as_str().is_some_and(|why| why.starts_with("refused")),
         "without the waiting time: {late}"

@@ -193,11 +193,9 @@ fn words(entry: &Value) -> impl Iterator<Item = &str> {
 }
 
 #[tokio::test]
+#[ignore = "needs bubblewrap, user namespaces"]
 async fn a_generated_clean_room_runs_from_its_files() -> Result<()> {
-    let Some(bwrap) = std::env::var_os("CGS_BWRAP").map(PathBuf::from) else {
-        println!("skipped: CGS_BWRAP names no bubblewrap");
-        return Ok(());
-    };
+    let bwrap = PathBuf::from(std::env::var_os("CGS_BWRAP").ok_or("CGS_BWRAP is not set")?);
     let (directory, node, consortium) = open_service("sidecar-small").await?;
     let place = directory.join("room");
     let port = free_port()?;

@@ -84,10 +84,9 @@ fn wheel(directory: &Path, name: &str, files: &[(&str, &str)]) -> PathBuf {
 
 /// The order of files in packages, and what Python has compiled, change no byte.
 #[test]
+#[ignore = "needs Debian's Python"]
 fn the_image_that_answers_depends_on_its_packages_alone() {
-    let Ok(version) = answers::version() else {
-        return println!("skipped: this machine has no Python of Debian");
-    };
+    let version = answers::version().unwrap();
     let directory = Temporary::new("answers-image");
     let module = ("library/__init__.py", "answer = 42");
     let other = ("library/a.py", "");
@@ -122,15 +121,28 @@ fn the_image_that_answers_depends_on_its_packages_alone() {
     ] {
         assert_eq!(list.contains(file), is_there, "{file}");
     }
-    let Some(bwrap) = std::env::var_os(bubblewrap::VARIABLE) else {
-        return println!(
-            "skipped: {} is not set, so the image does not run",
-            bubblewrap::VARIABLE
-        );
-    };
+}
+
+#[test]
+#[ignore = "needs Debian's Python, bubblewrap, user namespaces"]
+fn query_engine_image_runs_its_entry_point() {
+    let bwrap = std::env::var_os(bubblewrap::VARIABLE).expect(bubblewrap::VARIABLE);
+    let version = answers::version().unwrap();
+    let directory = Temporary::new("answers-entry-point");
+    let main = directory.0.join("main.py");
+    fs::write(&main, "import json, library; print(json.dumps(library.answer))").unwrap();
+    let wheels = [wheel(
+        &directory.0,
+        "library",
+        &[("library/__init__.py", "answer = 42")],
+    )];
+    let sources = [("answers/__main__.py".to_owned(), main)];
+    let image = answers::of(&version, &wheels, &directory.0.join("unpacked"), &sources).unwrap();
+    let layer = directory.0.join("layer.tar");
+    image.files.write(&layer, 0).unwrap();
     let root = directory.0.join("root");
     fs::create_dir_all(&root).unwrap();
-    said(Command::new("tar").arg("-xf").arg(&one).arg("-C").arg(&root)).unwrap();
+    said(Command::new("tar").arg("-xf").arg(&layer).arg("-C").arg(&root)).unwrap();
     let program = format!("/usr/bin/python{version}");
     let volume = directory.0.as_path();
     let mut answers = container(
@@ -251,12 +263,10 @@ fn unpacked(binary: &Path, umoci: &Path, directory: &Path) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs CGS_BIN, bubblewrap, umoci, user namespaces"]
 fn an_unpacked_image_runs_a_node_on_a_read_only_root() {
     let tools = ["CGS_BIN", bubblewrap::VARIABLE, UMOCI];
-    let [Some(binary), Some(bwrap), Some(umoci)] = tools.map(|tool| std::env::var_os(tool).map(PathBuf::from)) else {
-        println!("skipped: not all of {} are set", tools.join(", "));
-        return;
-    };
+    let [binary, bwrap, umoci] = tools.map(|tool| PathBuf::from(std::env::var_os(tool).expect(tool)));
     let directory = Temporary::new("unpacked-image");
     let root = unpacked(&binary, &umoci, &directory.0);
     let volume = directory.0.join("volume");

@@ -89,10 +89,13 @@ async fn unusable_directories_are_reported_before_anything_is_written() {
         assert!(why.starts_with(setting) && why.contains("Not a directory"), "{why}");
         fs::remove_file(fixture.path(directory)).unwrap();
     }
-    if rustix::process::geteuid().is_root() {
-        eprintln!("root may write everywhere, so no directory is closed to it");
-        return;
-    }
+}
+
+#[tokio::test]
+#[ignore = "needs a non-root user"]
+async fn unwritable_ledger_directory_is_reported_with_the_fix() {
+    let fixture = Fixture::new();
+    fs::create_dir_all(fixture.path("chunks")).unwrap();
     let closed = fixture.path(LEDGER);
     fs::create_dir(&closed).unwrap();
     fs::set_permissions(&closed, std::os::unix::fs::PermissionsExt::from_mode(0o500)).unwrap();
