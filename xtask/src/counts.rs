@@ -98,6 +98,19 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     Ok(true)
 }
 
+/// Returns the number of lines in a crate's source files, including comments and blank lines but not tests.
+pub(crate) fn lines_with_comments(package: &Path) -> Result<usize> {
+    let mut lines = 0;
+    for file in sources(&package.join("src"))? {
+        lines += lines_before_tests(&std::fs::read_to_string(file)?).count();
+    }
+    Ok(lines)
+}
+
+fn lines_before_tests(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().take_while(|line| !line.ends_with("mod tests {"))
+}
+
 /// Returns the source files below a directory, without those of tests.
 fn sources(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
@@ -123,7 +136,7 @@ fn sources(directory: &Path) -> Result<Vec<PathBuf>> {
 fn measure(text: &str) -> (usize, usize) {
     let mut lines = 0;
     let mut tokens = 0;
-    for line in text.lines().take_while(|line| !line.ends_with("mod tests {")) {
+    for line in lines_before_tests(text) {
         let code = line.trim();
         if code.is_empty() || code.starts_with("//") {
             continue;

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::places::{cargo, repository};
 use crate::report::Report;
-use crate::{Result, book, packages, python, tidy};
+use crate::{Result, binaries, book, packages, python, tidy};
 
 pub(crate) const CLIPPY: [&str; 3] = ["--", "-D", "warnings"];
 const AGAIN: &str = "cargo xtask lint";
@@ -27,6 +27,7 @@ pub(crate) fn run() -> Result<bool> {
         compilers(&mut report)?;
     }
     report.complaints("tidy: the project's own rules", AGAIN, tidy::complaints)?;
+    report.complaints("dependencies of cgs-node and cgs-sidecar", AGAIN, binaries::complaints)?;
     book::check(&mut report)?;
     match python
         .join()

@@ -1,6 +1,7 @@
 //! Tasks of the project, as `cargo xtask TASK`.
 
 mod bench;
+mod binaries;
 mod book;
 mod bubblewrap;
 mod check;
@@ -32,6 +33,7 @@ const USAGE: &str = "usage: cargo xtask check [PACKAGE]...
        cargo xtask cluster [--for TIME] [--seed SEED] [--nodes N] [--each TIME] [--once FAULTS]
        cargo xtask lint
        cargo xtask counts [CHECKOUT]
+       cargo xtask binaries
        cargo xtask docs
        cargo xtask book
        cargo xtask bench [--quick] [--only STEP,...] [--rounds N] [--seconds S] [--transactions N] [--write]
@@ -49,13 +51,14 @@ cluster       Inject machine and network faults into a cluster under load. --for
 lint          Run rustfmt, clippy, rustdoc, the project's rules and the book's link check. Warnings are errors
 counts        Report each crate's files, lines of code, tokens per line and import cycles, here or in another checkout.
               Tests and a module's use of its own children are ignored
+binaries      Regenerate the dependency lists of cgs-node and cgs-sidecar, and report each binary's lines and crates
 docs          Regenerate the reference pages, the sample audit checklist and the screenshots
 book          Build the manual with mdBook in target/book, and check its links
 bench         Compare a release build with a minimal server on the same stack. --write updates
               docs/internals/performance.md
-dist          Build a reproducible binary and its packages in target/dist/packages. --check builds the last commit twice
-              and compares the results, --binary packages an existing binary, and --only answers builds only the query
-              engine's image
+dist          Build reproducible binaries and their packages in target/dist/packages. --check builds the last commit
+              twice and compares the results, --binary packages an existing cgs with the cgs-node and cgs-sidecar beside
+              it, and --only answers builds only the query engine's image
 install-test  Install the Debian package in a fresh system and run nodes under systemd. Needs root, and downloads
               100 MB once";
 
@@ -72,6 +75,7 @@ fn main() -> ExitCode {
         ["cluster", options @ ..] => cluster::run(options),
         ["lint"] => lint::run(),
         ["counts", checkout @ ..] => counts::run(checkout),
+        ["binaries"] => binaries::run(),
         ["book"] => book::run(),
         ["docs"] => docs::run(),
         ["bench", options @ ..] => bench::run(options),

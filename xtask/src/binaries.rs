@@ -1,0 +1,292 @@
+//! `cargo xtask binaries`: the released binaries, and what the two attested ones may contain.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use crate::places::{cargo, repository};
+use crate::{Result, counts};
+
+/// The feature that selects the allocator of the release builds.
+pub(crate) const RELEASE_FEATURE: &str = "jemalloc";
+
+/// The dependency lists are for the platform that supports SEV-SNP, so that they are the same on every machine.
+const TARGET: &str = "x86_64-unknown-linux-gnu";
+
+/// Features that add trust anchors or deliberate faults, with their crates.
+const TEST_FEATURES: [(&str, &str); 3] = [
+    ("attestation", "simulated-roots"),
+    ("attestation", "simulated-processor"),
+    ("replication", "failpoints"),
+];
+
+/// A released binary. Each must be built with only its own package selected, because Cargo unifies the features of all
+/// selected packages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Binary {
+    Full,
+    Node,
+    Sidecar,
+}
+
+impl Binary {
+    pub(crate) const ALL: [Self; 3] = [Self::Full, Self::Node, Self::Sidecar];
+    const ATTESTED: [Self; 2] = [Self::Node, Self::Sidecar];
+
+    /// Returns the name of the executable, which is also the name of its package and its container image.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Full => "cgs",
+            Self::Node => "cgs-node",
+            Self::Sidecar => "cgs-sidecar",
+        }
+    }
+
+    pub(crate) fn description(self) -> &'static str {
+        match self {
+            Self::Full => "Clean Room Governance Service",
+            Self::Node => "Clean Room Governance Service node",
+            Self::Sidecar => "Clean Room Governance Service sidecar",
+        }
+    }
+
+    /// Returns the directories whose crates the binary must not link.
+    fn forbidden_directories(self) -> &'static [&'static str] {
+        match self {
+            Self::Full => &[],
+            Self::Node => &["apps", "crates/client", "crates/signer"],
+            Self::Sidecar => &["apps", "service"],
+        }
+    }
+
+    fn dependency_file(self) -> Result<PathBuf> {
+        let directory = crate::places::package_directory(self.name());
+        Ok(directory
+            .ok_or("the binary's package is missing")?
+            .join("dependencies.txt"))
+    }
+
+    fn dependencies(self) -> Result<BTreeSet<Dependency>> {
+        resolve(&["--package", self.name(), "--features", RELEASE_FEATURE])
+    }
+}
+
+/// A crate that is linked into a binary.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Dependency {
+    /// The path relative to the repository, or `None` for a third-party crate.
+    directory: Option<PathBuf>,
+    name: String,
+    version: String,
+    features: Vec<String>,
+}
+
+impl Dependency {
+    /// Parses a line that `cargo tree` prints with the format `{p}|{f}`.
+    fn parse(line: &str, root: &Path) -> Option<Self> {
+        let (package, features) = line.trim_end_matches(" (*)").rsplit_once('|')?;
+        let mut words = package.splitn(3, ' ');
+        let name = words.next()?.to_owned();
+        let version = words.next()?.trim_start_matches('v').to_owned();
+        let source = words.next().map(|source| Path::new(source.trim_matches(['(', ')'])));
+        Some(Self {
+            directory: source
+                .and_then(|source| source.strip_prefix(root).ok())
+                .map(Path::to_path_buf),
+            name,
+            version,
+            features: features.split_terminator(',').map(str::to_owned).collect(),
+        })
+    }
+
+    fn is_in(&self, parent: &str) -> bool {
+        self.directory
+            .as_ref()
+            .is_some_and(|directory| directory.starts_with(parent))
+    }
+}
+
+/// Regenerates the dependency lists and prints the size of each binary. Returns whether the binaries follow the rules.
+pub(crate) fn run() -> Result<bool> {
+    println!(
+        "{:<14}{:>12}{:>12}{:>20}",
+        "binary", "own crates", "own lines", "third-party crates"
+    );
+    for binary in Binary::ALL {
+        let dependencies = binary.dependencies()?;
+        if Binary::ATTESTED.contains(&binary) {
+            std::fs::write(binary.dependency_file()?, list(binary, &dependencies))?;
+        }
+        let own: Vec<&PathBuf> = dependencies
+            .iter()
+            .filter_map(|dependency| dependency.directory.as_ref())
+            .collect();
+        let lines = own
+            .iter()
+            .map(|directory| counts::lines_with_comments(&repository().join(directory)));
+        let lines = lines.sum::<Result<usize>>()?;
+        let third_party = dependencies.len() - own.len();
+        println!("{:<14}{:>12}{lines:>12}{third_party:>20}", binary.name(), own.len());
+    }
+    let complaints = complaints()?;
+    for complaint in &complaints {
+        eprintln!("{complaint}");
+    }
+    Ok(complaints.is_empty())
+}
+
+/// Returns a line for each outdated dependency list, forbidden dependency and forbidden feature.
+pub(crate) fn complaints() -> Result<Vec<String>> {
+    let mut complaints = service_layer_violations()?;
+    for binary in Binary::ATTESTED {
+        let dependencies = binary.dependencies()?;
+        complaints.extend(violations(binary, &dependencies));
+        let committed = std::fs::read_to_string(binary.dependency_file()?).unwrap_or_default();
+        complaints.extend(list_changes(binary, &committed, &list(binary, &dependencies)));
+    }
+    Ok(complaints)
+}
+
+/// Checks every crate in `service/`, including any that `cgs-node` does not link.
+fn service_layer_violations() -> Result<Vec<String>> {
+    let mut selection = Vec::new();
+    for entry in std::fs::read_dir(repository().join("service"))? {
+        let entry = entry?;
+        if entry.path().join("Cargo.toml").exists() {
+            selection.push(format!("--package={}", entry.file_name().display()));
+        }
+    }
+    let dependencies = resolve(&selection.iter().map(String::as_str).collect::<Vec<_>>())?;
+    let outside = dependencies.iter().filter(|dependency| {
+        dependency.directory.is_some() && !dependency.is_in("service") && !dependency.is_in("crates")
+    });
+    Ok(outside
+        .map(|dependency| {
+            format!(
+                "service/ may depend only on service/ and crates/, but uses {}",
+                dependency.name
+            )
+        })
+        .collect())
+}
+
+fn violations(binary: Binary, dependencies: &BTreeSet<Dependency>) -> Vec<String> {
+    let mut violations = Vec::new();
+    for dependency in dependencies {
+        let name = dependency.name.as_str();
+        if binary
+            .forbidden_directories()
+            .iter()
+            .any(|directory| dependency.is_in(directory))
+        {
+            violations.push(format!("{} must not depend on {name}", binary.name()));
+        }
+        for feature in &dependency.features {
+            if TEST_FEATURES.contains(&(name, feature)) {
+                violations.push(format!(
+                    "{} must not enable the feature {name}/{feature}",
+                    binary.name()
+                ));
+            }
+        }
+    }
+    violations
+}
+
+fn list(binary: Binary, dependencies: &BTreeSet<Dependency>) -> String {
+    let mut list = format!(
+        "# The crates in a release build of {}. Generated by `cargo xtask binaries`.\n",
+        binary.name()
+    );
+    for dependency in dependencies {
+        list += &match &dependency.directory {
+            Some(directory) => format!("{}\n", directory.display()),
+            None => format!("{} {}\n", dependency.name, dependency.version),
+        };
+    }
+    list
+}
+
+fn list_changes(binary: Binary, committed: &str, current: &str) -> Vec<String> {
+    let [committed, current] = [committed, current].map(|list| list.lines().collect::<BTreeSet<_>>());
+    let added = current.difference(&committed).map(|line| ("now", line));
+    let removed = committed.difference(&current).map(|line| ("no longer", line));
+    let describe = |(change, line)| {
+        format!(
+            "{} {change} links {line}. If this is intended, run `cargo xtask binaries`",
+            binary.name()
+        )
+    };
+    added.chain(removed).map(describe).collect()
+}
+
+/// Returns the crates that the selected packages link, with their resolved features.
+fn resolve(selection: &[&str]) -> Result<BTreeSet<Dependency>> {
+    let output = cargo()
+        .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
+        .args(["tree", "--locked", "--color=never", "--target", TARGET])
+        .args(["--edges=normal,no-proc-macro", "--prefix=none", "--format={p}|{f}"])
+        .args(selection)
+        .output()?;
+    if !output.status.success() {
+        return Err(format!("cargo tree failed: {}", String::from_utf8_lossy(&output.stderr)).into());
+    }
+    let root = repository();
+    let tree = String::from_utf8(output.stdout)?;
+    let lines = tree.lines().filter(|line| !line.is_empty());
+    lines
+        .map(|line| {
+            Dependency::parse(line, &root).ok_or_else(|| format!("unexpected cargo tree output: {line}").into())
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn dependencies(lines: &[&str]) -> BTreeSet<Dependency> {
+        lines
+            .iter()
+            .map(|line| Dependency::parse(line, Path::new("/src")).unwrap())
+            .collect()
+    }
+
+    #[test]
+    fn each_binary_has_its_own_forbidden_crates() {
+        let linked = dependencies(&[
+            "audit v0.1.0 (/src/apps/audit)|",
+            "client v0.1.0 (/src/crates/client)| (*)",
+            "node v0.1.0 (/src/service/node)|",
+            "hex v0.4.3|alloc,std",
+        ]);
+        assert_eq!(
+            violations(Binary::Node, &linked),
+            [
+                "cgs-node must not depend on audit",
+                "cgs-node must not depend on client"
+            ]
+        );
+        assert_eq!(
+            violations(Binary::Sidecar, &linked),
+            [
+                "cgs-sidecar must not depend on audit",
+                "cgs-sidecar must not depend on node"
+            ]
+        );
+    }
+
+    #[test]
+    fn trust_anchor_feature_is_detected_in_the_resolved_features() {
+        let full = Binary::Full.dependencies().unwrap();
+        let expected = "cgs-node must not enable the feature attestation/simulated-roots".to_owned();
+        assert!(violations(Binary::Node, &full).contains(&expected));
+    }
+
+    #[test]
+    fn version_change_makes_the_list_outdated() {
+        let [old, new] = ["hex v0.4.2|", "hex v0.4.3|"].map(|line| list(Binary::Node, &dependencies(&[line])));
+        assert!(list_changes(Binary::Node, &old, &old).is_empty());
+        let changes = list_changes(Binary::Node, &old, &new);
+        assert!(changes[0].contains("now links hex 0.4.3") && changes[1].contains("no longer links hex 0.4.2"));
+    }
+}
