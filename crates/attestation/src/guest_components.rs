@@ -351,12 +351,11 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Bound, Check, Document, Trail, Verifier, tests::samples};
+    use crate::{Bound, Document, Trail, Verifier, tests::samples};
 
     /// Evidence of a Genoa machine, made for a session of another server, with the certificate of the processor alone.
-    fn recorded() -> Option<Value> {
-        let evidence = samples::outside("../key-broker/evidence/snp-genoa.json")?;
-        Some(serde_json::from_slice(&evidence).unwrap())
+    fn recorded() -> Value {
+        serde_json::from_slice(&samples::outside("../key-broker/evidence/snp-genoa.json")).unwrap()
     }
 
     fn verify(evidence: Value) -> Result<crate::Proven> {
@@ -365,23 +364,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs ../shared/testdata/attestation, ../shared/testdata/key-broker"]
     fn recorded_evidence_verifies_with_the_certificate_of_the_processor_alone() {
-        let Some(recorded) = recorded() else { return };
-        let proven = verify(recorded).unwrap();
+        let proven = verify(recorded()).unwrap();
         assert!(matches!(proven.bound, Bound::ReportData(data) if data.starts_with("7e7320889600c7ac")));
-    }
-
-    #[test]
-    fn every_field_is_signed() {
-        let Some(recorded) = recorded() else { return };
-        let mut changed = recorded.clone();
-        changed["attestation_report"]["guest_svn"] = 1.into();
-        assert_eq!(verify(changed).unwrap_err().check, Check::ReportSignature);
-        let mut without = recorded;
-        let authority = serde_json::json!({ "cert_type": "ASK", "data": [] });
-        for chain in [Value::Null, vec![authority].into()] {
-            without["cert_chain"] = chain;
-            assert_eq!(verify(without.clone()).unwrap_err().check, Check::ChainCount);
-        }
     }
 }

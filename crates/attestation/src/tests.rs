@@ -11,6 +11,7 @@ mod forge;
 mod genuine;
 mod gpu;
 mod gpu_verifier;
+mod guest_components;
 mod identity;
 mod machine;
 mod makers;

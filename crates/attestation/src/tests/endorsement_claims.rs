@@ -4,7 +4,7 @@ use coset::{Label, cbor::value::Value};
 
 use super::{
     makers::{Maker, verify},
-    samples::outside,
+    samples::{one_in, outside},
 };
 use crate::{Check, uvm};
 
@@ -37,10 +37,9 @@ fn claims(maker: &mut Maker) -> &mut Vec<(Value, Value)> {
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/attestation/uvm"]
 fn a_genuine_endorsement_with_claims_is_accepted() {
-    let Some(message) = outside("uvm/uvm_0.2.10.cose") else {
-        return;
-    };
+    let message = outside("uvm/uvm_0.2.10.cose");
     let endorsement = verify(&message).unwrap();
     assert_eq!(
         (endorsement.did.as_str(), endorsement.feed.as_str()),
@@ -55,6 +54,17 @@ fn a_genuine_endorsement_with_claims_is_accepted() {
         if let Ok(found) = verify(&changed) {
             assert_eq!(found, endorsement, "byte {at}");
         }
+    }
+}
+
+#[test]
+fn modified_endorsement_with_claims_is_rejected() {
+    let message = maker().sign();
+    verify(&message).unwrap();
+    for offset in (0..message.len()).step_by(one_in(7)) {
+        let mut modified = message.clone();
+        modified[offset] ^= 1;
+        assert!(verify(&modified).is_err(), "byte {offset}");
     }
 }
 

@@ -136,6 +136,11 @@ impl Chip {
     /// Signs and verifies a report of this chip.
     pub(super) fn verify(&self, report: &mut [u8; snp::SIZE]) -> Result<snp::Verified> {
         self.sign(report);
+        self.verify_signed(report)
+    }
+
+    /// Verifies a report with the signature that it already has.
+    pub(super) fn verify_signed(&self, report: &[u8]) -> Result<snp::Verified> {
         let mut trail = Trail::new();
         let report = Report::parse(report, &mut trail)?;
         snp::conclude(report, self.chain(&mut trail)?, None, &mut trail)

@@ -223,12 +223,11 @@ fn changed_reference_values_are_refused() {
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/attestation/nvidia"]
 fn genuine_measurements_are_the_published_ones() {
-    let Some(expected) = outside("nvidia/expected.json") else {
-        return;
-    };
+    let expected = outside("nvidia/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
-    let read = |name: &str| String::from_utf8(outside(&format!("nvidia/{name}")).unwrap()).unwrap();
+    let read = |name: &str| String::from_utf8(outside(&format!("nvidia/{name}"))).unwrap();
     for (name, values) in expected["rims"].as_object().unwrap() {
         let found = References::verify(&read(&format!("rim/{name}")));
         let is_signed = values["digest"] == true && values["signature"] == true;
@@ -272,14 +271,13 @@ fn gpus_beside_machines_without_such_claims_are_refused() {
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/attestation/nvidia"]
 fn genuine_gpus_and_switches_verify() {
-    let Some(expected) = outside("nvidia/expected.json") else {
-        return;
-    };
+    let expected = outside("nvidia/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     for (name, devices) in expected["evidence"].as_object().unwrap() {
         let devices = devices.as_array().unwrap();
-        let list: Value = serde_json::from_slice(&outside(&format!("nvidia/{name}")).unwrap()).unwrap();
+        let list: Value = serde_json::from_slice(&outside(&format!("nvidia/{name}"))).unwrap();
         let list = if list.is_array() { list } else { json!([list]) };
         for (entry, device) in list.as_array().unwrap().iter().zip(devices) {
             let one = EvidenceKind::parse_raw(json!([entry]).to_string().as_bytes(), None)

@@ -1,5 +1,4 @@
-//! Comparison with NVIDIA's own verifier, on the samples of its package and on changed ones. `cargo xtask test` installs it; without it the
-//! test is skipped with a message.
+//! Comparison with NVIDIA's own verifier, on the samples of its package and on changed ones. `cargo xtask test` installs it.
 
 use std::{
     io::Write as _,
@@ -65,11 +64,23 @@ fn changed(bytes: &[u8], end: usize, random: &mut Rng) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs nv-local-gpu-verifier"]
 fn nvidia_s_verifier_says_the_same() {
-    let Some(python) = std::env::var_os("CGS_GPU_VERIFIER").map(PathBuf::from) else {
-        eprintln!("skipped: CGS_GPU_VERIFIER names no Python with NVIDIA's verifier");
-        return;
-    };
+    compare_verifiers(None);
+}
+
+#[test]
+#[ignore = "needs nv-local-gpu-verifier, ../shared/testdata/attestation/nvidia"]
+fn nvidia_verifier_agrees_on_matching_reference_values() {
+    // Those for the report are not in the package.
+    let names = ["DRIVER_GH100_550.90.07", "VBIOS_1010_0200_882_96009F0001"];
+    let documents = names.map(|name| outside(&format!("nvidia/rim/NV_GPU_{name}.xml")));
+    compare_verifiers(Some(documents.map(|text| json!(String::from_utf8(text).unwrap()))));
+}
+
+/// `matching` holds the driver and VBIOS reference values that belong to the package's sample report.
+fn compare_verifiers(matching: Option<[Value; 2]>) {
+    let python = PathBuf::from(std::env::var_os("CGS_GPU_VERIFIER").expect("CGS_GPU_VERIFIER is not set"));
     let samples = ask(&python, &[]);
     let mut documents = samples["references"].as_array().unwrap().clone();
     let is_driver = |one: &Value| {
@@ -79,10 +90,7 @@ fn nvidia_s_verifier_says_the_same() {
             .contains("96.00")
     };
     let mut driver = documents.remove(documents.iter().position(is_driver).unwrap());
-    // Those for the report are not in the package.
-    let names = ["DRIVER_GH100_550.90.07", "VBIOS_1010_0200_882_96009F0001"];
-    let own = names.map(|name| outside(&format!("nvidia/rim/NV_GPU_{name}.xml")));
-    if let [Some(of_driver), Some(of_firmware)] = own.map(|text| Some(json!(String::from_utf8(text?).unwrap()))) {
+    if let Some([of_driver, of_firmware]) = matching {
         driver = of_driver;
         documents.push(of_firmware);
     }

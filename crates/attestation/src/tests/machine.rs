@@ -8,7 +8,11 @@ use super::{
     forge::{self, Chip},
     samples::{bare, bytes, machine, one_in, refused_machine, verify},
 };
-use crate::{Bound, Check, Document, Trail, cvm, snp::Family};
+use crate::{
+    Bound, Check, Document, TdxCvm, Trail, cvm,
+    simulated::TdxMachine,
+    snp::{self, Family},
+};
 
 /// Offsets of the parts of the genuine quote.
 const ATTEST: usize = 2;
@@ -354,6 +358,39 @@ impl Own {
             &self.behind,
         ]
         .concat()
+    }
+
+    /// Returns this machine's evidence as a paravisor on Intel TDX would provide it.
+    pub(super) fn on_tdx(&self, processor: &TdxMachine) -> TdxCvm {
+        let claims = self.claims.as_bytes();
+        let size = |headers: usize| u32::try_from(headers + claims.len()).unwrap();
+        let header = [
+            u32::from_le_bytes(*b"HCLA"),
+            2,
+            size(32 + snp::SIZE + 20),
+            2,
+            0,
+            0,
+            0,
+            0,
+        ];
+        let claims_header = [size(20), 1, 4, 1, size(0)];
+        let mut hcl_report = header.map(u32::to_le_bytes).concat();
+        hcl_report.extend([0; snp::SIZE]);
+        hcl_report.extend(claims_header.map(u32::to_le_bytes).concat());
+        hcl_report.extend(claims);
+        let mut report_data = [0; 64];
+        report_data[..32].copy_from_slice(&sha256(claims));
+        let tdx = processor.evidence(&report_data).unwrap();
+        TdxCvm {
+            quote: self.quote(),
+            hcl_report,
+            td_quote: tdx.quote,
+            aik_certificate: None,
+            pcrs: self.pcrs.clone(),
+            nonce: self.nonce.clone(),
+            collateral: tdx.collateral,
+        }
     }
 
     pub(super) fn verify(&self) -> Result<cvm::Verified, Check> {

@@ -85,13 +85,12 @@ fn every_flipped_bit_of_a_document_is_refused_by_the_check_that_looks_at_it() {
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/attestation/nitro"]
 fn genuine_documents_verify_unless_their_enclave_is_in_debug_mode() {
-    let Some(expected) = outside("nitro/expected.json") else {
-        return;
-    };
+    let expected = outside("nitro/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     for (name, sample) in expected.as_object().unwrap() {
-        let document = outside(&format!("nitro/{name}")).unwrap();
+        let document = outside(&format!("nitro/{name}"));
         let evidence = EvidenceKind::parse_raw(&document, None).unwrap().unwrap();
         let parsed = EvidenceKind::parse_any(evidence.to_json().to_string().as_bytes()).unwrap();
         assert_eq!(parsed.platform().name(), "nitro");

@@ -21,18 +21,13 @@ pub(super) fn bytes(name: &str) -> Vec<u8> {
     std::fs::read(data.join(name)).unwrap()
 }
 
-/// Reads a sample that is not part of the repository, from the directory in `CGS_SAMPLES` or next to the repository. If
-/// it is missing, the test is skipped with a message.
-pub(crate) fn outside(name: &str) -> Option<Vec<u8>> {
+/// Reads a sample that is not part of the repository, from the directory in `CGS_SAMPLES` or next to the repository.
+pub(crate) fn outside(name: &str) -> Vec<u8> {
     let beside = || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/attestation");
     let file = std::env::var_os("CGS_SAMPLES")
         .map_or_else(beside, PathBuf::from)
         .join(name);
-    let found = std::fs::read(&file).ok();
-    if found.is_none() {
-        eprintln!("skipped: there is no {}", file.display());
-    }
-    found
+    std::fs::read(&file).unwrap_or_else(|err| panic!("{}: {err}", file.display()))
 }
 
 /// Returns the sampling rate of a thorough test: 1, all cases, with `EVERY_BYTE=1`, which `cargo xtask seeds` sets.

@@ -205,13 +205,8 @@ fn a_flipped_byte_of_a_registered_release_is_refused() {
     }
 }
 
-fn samples() -> Option<PathBuf> {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/releases");
-    if folder.is_dir() {
-        return Some(folder);
-    }
-    eprintln!("skipped: {} is missing", folder.display());
-    None
+fn samples() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/releases")
 }
 
 /// Returns the keys of the ledger of a genuine receipt.
@@ -225,8 +220,9 @@ fn genuine_keys(folder: &std::path::Path, receipt: &Value) -> Ledgers {
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/releases"]
 fn genuine_statements_verify_as_expected() {
-    let Some(folder) = samples() else { return };
+    let folder = samples();
     let expected: Value = serde_json::from_slice(&fs::read(folder.join("expected.json")).unwrap()).unwrap();
     for (name, expected) in expected.as_object().unwrap() {
         let bytes = fs::read(folder.join(name)).unwrap();
@@ -285,8 +281,9 @@ fn genuine_statements_verify_as_expected() {
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/releases"]
 fn both_forms_of_hash_envelopes_have_the_digest() {
-    let Some(folder) = samples() else { return };
+    let folder = samples();
     let digest = |name: &str| {
         let statement = Statement::from_bytes(&fs::read(folder.join(name)).unwrap()).unwrap();
         statement.digest().map(hex::encode)
@@ -322,7 +319,12 @@ fn keys_of_ledgers_are_read_in_all_their_forms() {
     ] {
         LedgerKey::read_all(wrong).unwrap_err();
     }
-    let Some(folder) = samples() else { return };
+}
+
+#[test]
+#[ignore = "needs ../shared/testdata/releases"]
+fn published_ledger_keys_are_parsed() {
+    let folder = samples();
     for (file, count) in [
         ("esrp-cts-db.json", 2),
         ("esrp-cts-cp.jwks.json", 1),

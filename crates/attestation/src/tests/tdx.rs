@@ -4,9 +4,12 @@
 use base64::prelude::*;
 use serde_json::Value;
 
-use super::samples::{one_in, outside};
+use super::{
+    machine::Own,
+    samples::{one_in, outside},
+};
 use crate::{
-    Check, EvidenceKind, ParsedEvidence, Proven, Rejection, Result, Tdx, Trail, Verifier,
+    Check, EvidenceKind, ParsedEvidence, Proven, Rejection, Result, Tdx, TdxCvm, Trail, Verifier,
     policy::Policy,
     simulated::{self, Judgement, TdxMachine},
     tdx::Collateral,
@@ -255,10 +258,9 @@ fn an_outdated_processor_is_refused_by_its_status() {
 
 /// Genuine quotes with all collateral of their processor models, as an independent check judged them.
 #[test]
+#[ignore = "needs ../shared/testdata/attestation/tdx"]
 fn genuine_quotes_have_the_expected_state() {
-    let Some(expected) = outside("tdx/expected.json") else {
-        return;
-    };
+    let expected = outside("tdx/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     let mut verified = 0;
     for (name, sample) in expected.as_object().unwrap() {
@@ -266,10 +268,10 @@ fn genuine_quotes_have_the_expected_state() {
         if name.ends_with(".yaml") {
             continue;
         }
-        let quote = outside(&format!("tdx/{name}")).unwrap();
+        let quote = outside(&format!("tdx/{name}"));
         for result in sample["results"].as_array().unwrap() {
             let collateral = result["collateral"].as_str().unwrap();
-            let collateral = outside(&format!("tdx/{collateral}")).unwrap();
+            let collateral = outside(&format!("tdx/{collateral}"));
             let evidence = EvidenceKind::parse_raw(&quote, Some(&collateral)).unwrap().unwrap();
             let (proven, _) = verify(&*evidence);
             match (proven, result["status"].as_str()) {
@@ -327,9 +329,9 @@ fn text_after(yaml: &str, name: &str) -> String {
 }
 
 /// The evidence of a genuine virtual machine of Azure, of December 2025.
-fn azure_machine() -> Option<Value> {
-    let yaml = String::from_utf8(outside("tdx/azure-vtpm-2025-12.yaml")?).unwrap();
-    let collateral: Value = serde_json::from_slice(&outside("tdx/collateral/90c06f000000-2026-02-19.json")?).unwrap();
+fn azure_machine() -> Value {
+    let yaml = String::from_utf8(outside("tdx/azure-vtpm-2025-12.yaml")).unwrap();
+    let collateral: Value = serde_json::from_slice(&outside("tdx/collateral/90c06f000000-2026-02-19.json")).unwrap();
     let blob = |name: &str| {
         let bytes = BASE64_URL_SAFE_NO_PAD
             .decode(text_after(&yaml, name).trim_end_matches('='))
@@ -355,19 +357,20 @@ fn azure_machine() -> Option<Value> {
     ]
     .concat();
     let nonce = &message[4 + 2 + 2 + 34 + 2..][..32];
-    Some(serde_json::json!({
+    serde_json::json!({
         "evidence": {
             "tpmQuote": BASE64_STANDARD.encode(quote), "hclReport": blob("hcl_report_base64:"), "tdQuote": blob("tdx_quote_base64:"),
             "pcrs": pcrs,
         },
         "nonce": BASE64_STANDARD.encode(nonce),
         "collateral": collateral,
-    }))
+    })
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/attestation/tdx"]
 fn a_genuine_virtual_machine_of_azure_verifies() {
-    let Some(json) = azure_machine() else { return };
+    let json = azure_machine();
     let verify = |json: &Value| {
         let evidence = EvidenceKind::parse_any(json.to_string().as_bytes()).unwrap();
         assert_eq!(evidence.platform().name(), "tdx-cvm");
@@ -394,4 +397,26 @@ fn a_genuine_virtual_machine_of_azure_verifies() {
         changed["evidence"][part] = BASE64_STANDARD.encode(bytes).into();
         assert_eq!(verify(&changed).unwrap_err().check, check, "{part}");
     }
+}
+
+#[test]
+fn modified_parts_of_a_simulated_azure_vm_are_rejected() {
+    let evidence = Own::new().on_tdx(&machine(&CURRENT));
+    let (proven, passed) = verify(&evidence);
+    assert_eq!(proven.unwrap().claims["tdx-cvm-tcb-status"], "UpToDate");
+    assert_eq!(passed, evidence.checks());
+    let failed_check = |modify: fn(&mut TdxCvm)| {
+        let mut modified = evidence.clone();
+        modify(&mut modified);
+        verify(&modified).0.unwrap_err().check
+    };
+    // Byte 1300 is in the runtime claims.
+    assert_eq!(failed_check(|vm| vm.hcl_report[1300] ^= 1), Check::HclBinding);
+    assert_eq!(failed_check(|vm| vm.td_quote[100] ^= 1), Check::TdxSignature);
+    assert_eq!(failed_check(|vm| vm.quote[10] ^= 1), Check::QuoteSignature);
+    assert_eq!(failed_check(|vm| vm.nonce[0] ^= 1), Check::QuoteNonce);
+    assert_eq!(
+        failed_check(|vm| vm.pcrs.get_mut(&9).unwrap()[0] ^= 1),
+        Check::QuoteDigest
+    );
 }

@@ -134,15 +134,14 @@ fn every_changed_character_of_a_token_is_refused() {
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/attestation/verifier-tokens"]
 fn genuine_tokens_verify_with_the_keys_of_their_verifier() {
-    let Some(expected) = outside("verifier-tokens/expected.json") else {
-        return;
-    };
+    let expected = outside("verifier-tokens/expected.json");
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     for (name, sample) in expected.as_object().unwrap() {
-        let token = outside(&format!("verifier-tokens/{name}")).unwrap();
+        let token = outside(&format!("verifier-tokens/{name}"));
         let keys = sample["keys"].as_str().filter(|keys| keys.ends_with(".json"));
-        let keys = keys.map(|keys| outside(&format!("verifier-tokens/{keys}")).unwrap());
+        let keys = keys.map(|keys| outside(&format!("verifier-tokens/{keys}")));
         let evidence = EvidenceKind::parse_raw(&token, keys.as_deref()).unwrap().unwrap();
         assert_eq!(evidence.platform().name(), "verifier-token");
         let result = verify(&*evidence);

@@ -129,10 +129,9 @@ fn a_chip_secret_vcek_is_reported() {
 
 /// A report from another cloud provider, signed with a VLEK.
 #[test]
+#[ignore = "needs ../shared/testdata/attestation/reports"]
 fn genuine_reports_from_elsewhere_are_accepted() {
-    let (Some(report), Some(chip)) = (outside("reports/vlek-report.bin"), outside("reports/vlek.der")) else {
-        return;
-    };
+    let (report, chip) = (outside("reports/vlek-report.bin"), outside("reports/vlek.der"));
     let mut chain = crypto::certificates_from_pem(&bare("vlek").chain).unwrap();
     chain[0] = Certificate::from_der(&chip).unwrap();
     let chain = chain.iter().map(Certificate::to_pem).collect();
