@@ -7,6 +7,7 @@ pub mod output;
 pub mod report;
 mod secrets;
 pub mod signals;
+pub mod single_command;
 
 use std::{
     any::Any,
