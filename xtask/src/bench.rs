@@ -1,5 +1,6 @@
 //! `cargo xtask bench`: builds with the profile `release` and jemalloc, and runs the crate `bench`.
 
+use crate::binaries::{Binary, RELEASE_FEATURE};
 use crate::places::{cargo, target};
 use crate::{Result, python};
 
@@ -21,12 +22,14 @@ pub(crate) fn run(options: &[&str]) -> Result<bool> {
         .arg(&loadgen);
     let mut pages = cargo();
     pages.args(["build", "--release", "-p", "replication", "--example", "pages"]);
-    let built = cargo()
-        .args(["build", "--release", "--features", "jemalloc", "-p", "cgs"])
-        .status()?
-        .success()
-        && build.status()?.success();
-    if !built || !pages.status()?.success() {
+    for binary in Binary::ALL {
+        let mut release = cargo();
+        release.args(["build", "--release", "--features", RELEASE_FEATURE, "-p", binary.name()]);
+        if !release.status()?.success() {
+            return Ok(false);
+        }
+    }
+    if !build.status()?.success() || !pages.status()?.success() {
         return Ok(false);
     }
     let mut measure = cargo();
@@ -35,6 +38,8 @@ pub(crate) fn run(options: &[&str]) -> Result<bool> {
         .args(options);
     measure
         .env("CGS_BIN", target().join("release/cgs"))
+        .env("CGS_NODE_BIN", target().join("release/cgs-node"))
+        .env("CGS_SIDECAR_BIN", target().join("release/cgs-sidecar"))
         .env("CGS_LOADGEN", loadgen.join("release"));
     measure.env("CGS_PAGES", target().join("release/examples/pages"));
     Ok(measure.status()?.success())

@@ -10,7 +10,16 @@ pub(crate) fn run(options: &[&str]) -> Result<bool> {
     let python = python::environment()?;
     // With the features that the tests of the workspace have, so that nothing is compiled again.
     if !cargo()
-        .args(["build", "--workspace", "--bin", "cgs"])
+        .args([
+            "build",
+            "--workspace",
+            "--bin",
+            "cgs",
+            "--bin",
+            "cgs-node",
+            "--bin",
+            "cgs-sidecar",
+        ])
         .status()?
         .success()
     {
@@ -20,6 +29,8 @@ pub(crate) fn run(options: &[&str]) -> Result<bool> {
     command.arg(repository().join("tests/cluster/run.py")).args(options);
     command
         .env("CGS_BIN", target().join("debug/cgs"))
+        .env("CGS_NODE_BIN", target().join("debug/cgs-node"))
+        .env("CGS_SIDECAR_BIN", target().join("debug/cgs-sidecar"))
         .env("PYTHONDONTWRITEBYTECODE", "1");
     Ok(command.status()?.success())
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask dist`: packages of a reproducible binary, in one directory.
+//! `cargo xtask dist`: packages of the reproducible binaries, in one directory.
 
 mod archive;
 mod build;
@@ -16,7 +16,9 @@ use std::{
 };
 
 use crate::{
-    Result, packages,
+    Result,
+    binaries::Binary,
+    packages,
     places::{repository, target},
 };
 use build::toolchain;
@@ -54,12 +56,8 @@ fn once(binary: &Path) -> Result<bool> {
         }
     }
     println!("built by {}", toolchain()?);
-    let digest = packages
-        .first()
-        .map(|binary| digest(binary))
-        .transpose()?
-        .unwrap_or_default();
-    println!("a node that runs it is known by: cgs service verify --expect-build {digest}");
+    let digest = digest(&directory.join(release.file(Binary::Node.name(), "")))?;
+    println!("a node that runs cgs-node is known by: cgs service verify --expect-build {digest}");
     Ok(true)
 }
 
@@ -105,19 +103,36 @@ fn twice(directory: &Path) -> Result<bool> {
     Ok(same)
 }
 
-/// Writes all packages of a binary to a directory, in place of earlier ones. The first one is the binary itself.
-fn pack(binary: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
+/// Writes all packages to a directory, replacing its contents. `cgs-node` and `cgs-sidecar` must be beside the `full` binary.
+fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
     if directory.exists() {
         std::fs::remove_dir_all(directory)?;
     }
     std::fs::create_dir_all(directory)?;
-    let plain = directory.join(release.file("cgs", ""));
-    std::fs::copy(binary, &plain)?;
-    set_mode(&plain, 0o755)?;
-    let mut images = vec![image::service::image(&plain)?];
-    if release.is_for_clean_rooms() {
-        images.extend(image::answers::image()?);
+    let mut packages = Vec::new();
+    let mut images = Vec::new();
+    for binary in Binary::ALL {
+        let [plain, notices, materials] =
+            ["", ".notices.txt", ".cdx.json"].map(|end| directory.join(release.file(binary.name(), end)));
+        let built = match binary {
+            Binary::Full => full.to_path_buf(),
+            Binary::Node | Binary::Sidecar => full.with_file_name(binary.name()),
+        };
+        std::fs::copy(&built, &plain).map_err(|error| format!("{}: {error}", built.display()))?;
+        set_mode(&plain, 0o755)?;
+        let licences = bundled::notices(binary)?;
+        std::fs::write(&notices, &licences)?;
+        let mut image = image::service::image(binary, &plain)?;
+        image.add_notices(&licences);
+        let mut described = vec![image];
+        if binary == Binary::Full && release.is_for_clean_rooms() {
+            described.extend(image::answers::image()?);
+        }
+        sbom::write(binary, &plain, &described, &materials, release)?;
+        images.extend(described);
+        packages.extend([plain, notices, materials]);
     }
+    let [plain, node] = [Binary::Full, Binary::Node].map(|binary| directory.join(release.file(binary.name(), "")));
     let mut files = Vec::new();
     for image in &images {
         let file = directory.join(image.archive(release));
@@ -132,13 +147,10 @@ fn pack(binary: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBu
         None
     };
     let debian = directory.join(release.debian_file());
-    debian::write(&plain, measured.as_deref(), &debian, release)?;
-    let materials = directory.join(release.file("cgs", ".cdx.json"));
-    sbom::write(&plain, &images, &materials, release)?;
-    let mut packages = vec![plain, debian];
+    debian::write(&plain, &node, measured.as_deref(), &debian, release)?;
+    packages.push(debian);
     packages.extend(files);
     packages.extend(measured);
-    packages.push(materials);
     packages.extend(packages::build(directory, &release.version)?);
     let mut sums = String::new();
     for package in &packages {
@@ -224,6 +236,8 @@ impl Release {
 
     /// The name of a package, which ends with `end`.
     fn file(&self, name: &str, end: &str) -> String {
+        // Patterns such as `cgs-*.oci.tar` must match only the full binary's files.
+        let name = name.trim_start_matches("cgs-");
         format!("{name}-{}-{}{end}", self.version, self.architecture)
     }
 
@@ -285,6 +299,7 @@ mod tests {
             release.file("cgs", ".oci.tar"),
             "cgs-0.1.0+202601020304.abcdef012-arm64.oci.tar"
         );
+        assert_eq!(release.file("cgs-node", ""), "node-0.1.0+202601020304.abcdef012-arm64");
         assert_eq!(release.debian_file(), "cgs_0.1.0+202601020304.abcdef012_arm64.deb");
         assert!(architecture("riscv64").is_err());
     }

@@ -13,5 +13,5 @@ configMapGenerator:
       - config/service_cert.pem
 images:
   - name: cgs
-    newName: registry.example.com/cgs
+    newName: registry.example.com/cgs-node
     newTag: "0.1.0"

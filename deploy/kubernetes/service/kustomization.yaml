@@ -16,5 +16,5 @@ configMapGenerator:
       - config/ada_enc_pubk.pem
 images:
   - name: cgs
-    newName: registry.example.com/cgs
+    newName: registry.example.com/cgs-node
     newTag: "0.1.0"

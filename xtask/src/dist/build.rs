@@ -11,6 +11,7 @@ use std::{
 use super::{libraries::Needs, said};
 use crate::{
     Result,
+    binaries::{self, Binary, RELEASE_FEATURE},
     places::{cargo, repository},
 };
 
@@ -57,8 +58,22 @@ pub(super) fn export(place: &Path) -> Result<()> {
     }
 }
 
-/// Builds the sources in `source`, and returns the binary without symbols. The one with them stays below it, as `dist/cgs`.
+/// Builds the binaries from the sources in `source`, and returns the path of the stripped `cgs`. The other stripped
+/// binaries are beside it, and the versions with symbols are in the `dist` subdirectory.
 pub(super) fn build(source: &Path, target: &Path) -> Result<PathBuf> {
+    let complaints = binaries::complaints()?;
+    if !complaints.is_empty() {
+        return Err(complaints.join("\n").into());
+    }
+    for binary in Binary::ALL {
+        build_binary(binary, source, target)?;
+    }
+    let full = target.join(Binary::Full.name());
+    check_processors(&full)?;
+    Ok(full)
+}
+
+fn build_binary(binary: Binary, source: &Path, target: &Path) -> Result<()> {
     let names = names(source, target)?;
     let rust: Vec<String> = names
         .iter()
@@ -77,18 +92,8 @@ pub(super) fn build(source: &Path, target: &Path) -> Result<PathBuf> {
     }
     command
         .current_dir(source)
-        .args([
-            "rustc",
-            "--profile",
-            "dist",
-            "--features",
-            "jemalloc",
-            "--locked",
-            "-p",
-            "cgs",
-            "--bin",
-            "cgs",
-        ])
+        .args(["rustc", "--profile", "dist", "--features", RELEASE_FEATURE, "--locked"])
+        .args(["-p", binary.name(), "--bin", binary.name()])
         .arg("--target-dir")
         .arg(target)
         .args(["--", "-C", "link-arg=-Wl,--wrap=hypot", "-C"])
@@ -106,16 +111,14 @@ pub(super) fn build(source: &Path, target: &Path) -> Result<PathBuf> {
     if !command.status()?.success() {
         return Err("the build failed".into());
     }
-    let binary = target.join("cgs");
+    let stripped = target.join(binary.name());
     said(
         Command::new("strip")
             .args(["--strip-all", "-o"])
-            .arg(&binary)
-            .arg(target.join("dist/cgs")),
+            .arg(&stripped)
+            .arg(target.join("dist").join(binary.name())),
     )?;
-    Needs::of(&binary)?.check()?;
-    check_processors(&binary)?;
-    Ok(binary)
+    Needs::of(&stripped)?.check()
 }
 
 fn changes_the_result(variable: &str) -> bool {

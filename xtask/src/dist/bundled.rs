@@ -12,7 +12,7 @@ use super::{
     said,
     sbom::{Crate, Json, crates, encoded, licences, tree},
 };
-use crate::{Result, places::repository};
+use crate::{Result, binaries::Binary, places::repository};
 
 /// How the names of such files begin.
 const NAMES: [&str; 6] = ["license", "licence", "copying", "copyright", "notice", "unlicense"];
@@ -92,8 +92,14 @@ impl Library {
 }
 
 /// Returns the libraries, each with the crate that contains it.
-pub(super) fn all<'a>(crates: impl Iterator<Item = &'a Crate>) -> Result<Vec<(Option<&'a Crate>, Library)>> {
-    let mut found = vec![(None, standard_library()?), (None, htmx()?)];
+pub(super) fn all<'a>(
+    binary: Binary,
+    crates: impl Iterator<Item = &'a Crate>,
+) -> Result<Vec<(Option<&'a Crate>, Library)>> {
+    let mut found = vec![(None, standard_library()?)];
+    if binary == Binary::Full {
+        found.push((None, htmx()?));
+    }
     for user in crates {
         let Some(known) = KNOWN.iter().find(|known| known.user == user.name) else {
             continue;
@@ -188,9 +194,9 @@ fn standard_library() -> Result<Library> {
 // Copyright notices and licences: most authors ask for them beside each copy.
 
 /// Returns the project's licence, then each other text once, after the names of the crates that have it.
-pub(super) fn notices() -> Result<String> {
+pub(super) fn notices(binary: Binary) -> Result<String> {
     let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for one in crates(&tree()?).0.values() {
+    for one in crates(&tree(binary)?).0.values() {
         let name = format!("{} {}", one.name, one.version);
         let mut files = Vec::new();
         find(&source(one)?, &mut files)?;
@@ -240,15 +246,21 @@ fn find(directory: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::notices;
+    use super::{Binary, notices};
 
     #[test]
     fn notices_name_libraries_inside_crates() {
-        let text = notices().unwrap();
+        let text = notices(Binary::Full).unwrap();
         assert!(text.starts_with("MIT License"));
         for holder in ["Fabrice Bellard", "Jason Evans", "The OpenSSL Project", "Sean McArthur"] {
             assert!(text.contains(holder), "{holder}");
         }
         assert!(!text.contains(env!("CARGO_MANIFEST_DIR")));
+    }
+
+    #[test]
+    fn sidecar_notices_omit_the_script_engine() {
+        let text = notices(Binary::Sidecar).unwrap();
+        assert!(text.contains("The OpenSSL Project") && !text.contains("Fabrice Bellard"));
     }
 }

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 use super::{Release, bundled, libraries::Needs, said, set_mode};
-use crate::{Result, places::repository};
+use crate::{Result, binaries::Binary, places::repository};
 
 const CONTROL: &str = include_str!("../../../deploy/debian/control");
 /// Files of `deploy/debian` and their places.
@@ -26,13 +26,13 @@ const COMPLETIONS: [(&str, &str); 3] = [
 /// Place of the file with the digests of the release's images, from which `cgs` makes policies for clean rooms.
 const IMAGES: &str = "usr/share/cgs/images.json";
 
-/// Writes a package with this very binary, and the digests of the images of the release.
-pub(super) fn write(binary: &Path, images: Option<&Path>, to: &Path, release: &Release) -> Result<()> {
+/// Writes a package with the full binary, the `node` binary for the systemd unit, and the digests of the images of the release.
+pub(super) fn write(binary: &Path, node: &Path, images: Option<&Path>, to: &Path, release: &Release) -> Result<()> {
     let tree = to.with_extension("tree");
     if tree.exists() {
         fs::remove_dir_all(&tree)?;
     }
-    fill(&tree, binary)?;
+    fill(&tree, binary, node)?;
     if let Some(images) = images {
         let place = tree.join(IMAGES);
         place.parent().map(fs::create_dir_all).transpose()?;
@@ -59,17 +59,19 @@ fn archive(tree: &Path, binary: &Path, to: &Path, release: &Release, compression
 }
 
 /// Puts all files into their places.
-fn fill(tree: &Path, binary: &Path) -> Result<()> {
+fn fill(tree: &Path, binary: &Path, node: &Path) -> Result<()> {
     let place = |name: &str| {
         let path = tree.join(name);
         path.parent().map(fs::create_dir_all).transpose()?;
         Ok::<_, std::io::Error>(path)
     };
     fs::copy(binary, place("usr/bin/cgs")?)?;
+    fs::copy(node, place("usr/bin/cgs-node")?)?;
     for (file, to) in FILES {
         fs::copy(repository().join("deploy/debian").join(file), place(to)?)?;
     }
-    fs::write(place("usr/share/doc/cgs/copyright")?, bundled::notices()?)?;
+    // The full binary links every crate that `cgs-node` does.
+    fs::write(place("usr/share/doc/cgs/copyright")?, bundled::notices(Binary::Full)?)?;
     for (shell, to) in COMPLETIONS {
         fs::write(
             place(to)?,
@@ -155,7 +157,8 @@ mod tests {
         let package = folder.0.join("cgs.deb");
         let again = folder.0.join("again.deb");
         let release = Release::of_working_tree().unwrap();
-        fill(&tree, &binary).unwrap();
+        let node = Path::new("/bin/true");
+        fill(&tree, &binary, node).unwrap();
         archive(&tree, &binary, &package, &release, "none").unwrap();
         fs::remove_dir_all(tree.join("DEBIAN")).unwrap();
         archive(&tree, &binary, &again, &release, "none").unwrap();
@@ -173,7 +176,7 @@ mod tests {
             .chain(&COMPLETIONS)
             .map(|(_, to)| *to)
             .chain(manual)
-            .chain(["usr/bin/cgs"])
+            .chain(["usr/bin/cgs", "usr/bin/cgs-node"])
         {
             assert!(list.lines().any(|line| has(line, file)), "{file} is missing in {list}");
         }
@@ -183,6 +186,7 @@ mod tests {
             "{control}"
         );
         assert_eq!(digest(&tree.join("usr/bin/cgs")).unwrap(), digest(&binary).unwrap());
+        assert_eq!(digest(&tree.join("usr/bin/cgs-node")).unwrap(), digest(node).unwrap());
     }
 
     /// dpkg holds its lock meanwhile, and a node may read its whole ledger before it is ready.
@@ -243,7 +247,7 @@ mod tests {
             text("cgs.sysusers").lines().any(|line| line.starts_with(&user)),
             "{user}"
         );
-        assert!(value("ExecStart=").starts_with("/usr/bin/cgs "));
+        assert!(value("ExecStart=").starts_with("/usr/bin/cgs-node "));
         assert_eq!(value("EnvironmentFile="), format!("-/{CONFIGURATION}"));
         // The directory of the service is created by `cgs node init`, and given to the user by systemd.
         assert_eq!(
@@ -267,7 +271,8 @@ mod tests {
             tree.join("usr/lib/systemd/system").join(name)
         };
         // Any program will do.
-        let programs = ["usr/bin/cgs", "root/.cargo/bin/cgs"].map(|program| ("debian/prerm", tree.join(program)));
+        let programs = ["usr/bin/cgs", "usr/bin/cgs-node", "root/.cargo/bin/cgs"]
+            .map(|program| ("debian/prerm", tree.join(program)));
         for (file, to) in units.map(|unit| (unit, place(unit))).into_iter().chain(programs) {
             fs::create_dir_all(to.parent().unwrap()).unwrap();
             fs::copy(repository().join("deploy").join(file), to).unwrap();

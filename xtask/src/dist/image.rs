@@ -107,9 +107,14 @@ impl Image {
         Ok(())
     }
 
+    /// Adds the licences of the crates in the image's binary.
+    pub(super) fn add_notices(&mut self, notices: &str) {
+        self.files.text("usr/share/doc/cgs/notices.txt", notices);
+    }
+
     /// Returns the name of its archive. Only that of `cgs` begins like the binary.
     pub(super) fn archive(&self, release: &Release) -> String {
-        release.file(self.name.trim_start_matches("cgs-"), IMAGE)
+        release.file(self.name, IMAGE)
     }
 
     /// Writes the image as an archive.

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     Result,
+    binaries::{Binary, RELEASE_FEATURE},
     places::{cargo, repository},
 };
 
@@ -68,12 +69,12 @@ impl Crate {
     }
 }
 
-/// Writes the bill of materials of a binary, and of the images of the release.
-pub(super) fn write(binary: &Path, images: &[Image], to: &Path, release: &Release) -> Result<()> {
-    let (crates, mut graph) = crates(&tree()?);
+/// Writes the bill of materials of a binary, and of the given images.
+pub(super) fn write(kind: Binary, binary: &Path, images: &[Image], to: &Path, release: &Release) -> Result<()> {
+    let (crates, mut graph) = crates(&tree(kind)?);
     let checksums = checksums(&std::fs::read_to_string(repository().join("Cargo.lock"))?);
     let mut components: Vec<Json> = crates.values().map(|one| one.component(&checksums)).collect();
-    for (user, library) in bundled::all(crates.values())? {
+    for (user, library) in bundled::all(kind, crates.values())? {
         graph
             .entry(user.map_or_else(|| BINARY.to_owned(), Crate::url))
             .or_default()
@@ -85,7 +86,7 @@ pub(super) fn write(binary: &Path, images: &[Image], to: &Path, release: &Releas
     for image in images {
         let reference = format!("image of {}", image.name);
         let used = graph.entry(reference.clone()).or_default();
-        used.extend((image.name == BINARY).then(|| BINARY.to_owned()));
+        used.extend((image.name == kind.name()).then(|| BINARY.to_owned()));
         let packages = image
             .packages
             .iter()
@@ -107,12 +108,15 @@ pub(super) fn write(binary: &Path, images: &[Image], to: &Path, release: &Releas
     let subject = Json::object([
         ("type", "application".into()),
         ("bom-ref", BINARY.into()),
-        ("name", "cgs".into()),
+        ("name", kind.name().into()),
         ("version", release.version.as_str().into()),
-        ("description", "Clean Room Governance Service".into()),
+        ("description", kind.description().into()),
         ("hashes", sha256(&digest(binary)?)),
         ("licenses", licences(env!("CARGO_PKG_LICENSE"))),
-        ("purl", format!("pkg:generic/cgs@{}", encoded(&release.version)).into()),
+        (
+            "purl",
+            format!("pkg:generic/{}@{}", kind.name(), encoded(&release.version)).into(),
+        ),
     ]);
     let content = [
         (
@@ -140,7 +144,7 @@ pub(super) fn write(binary: &Path, images: &[Image], to: &Path, release: &Releas
 }
 
 /// Returns what is linked into the binary, as `cargo tree` prints it: the depth, then package, licence and repository.
-pub(super) fn tree() -> Result<String> {
+pub(super) fn tree(binary: Binary) -> Result<String> {
     let mut command = cargo();
     command.env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION");
     command.args([
@@ -148,9 +152,9 @@ pub(super) fn tree() -> Result<String> {
         "--locked",
         "--offline",
         "--package",
-        "cgs",
+        binary.name(),
         "--features",
-        "jemalloc",
+        RELEASE_FEATURE,
     ]);
     command.args([
         "--edges",
@@ -443,7 +447,7 @@ mod tests {
     /// Otherwise a library in C would be missing from the document.
     #[test]
     fn native_libraries_are_listed() {
-        let (crates, _) = crates(&tree().unwrap());
+        let (crates, _) = crates(&tree(Binary::Full).unwrap());
         assert!(crates.len() > 100, "{}", crates.len());
         // These have declarations only.
         let bindings = ["cryptoki-sys", "dirs-sys", "linux-raw-sys"];
@@ -452,7 +456,7 @@ mod tests {
             .map(|one| one.name.as_str())
             .filter(|name| name.ends_with("-sys"))
             .collect();
-        let listed = bundled::all(crates.values()).unwrap();
+        let listed = bundled::all(Binary::Full, crates.values()).unwrap();
         let mut known: BTreeSet<&str> = listed
             .iter()
             .filter_map(|(user, _)| Some(user.as_ref()?.name.as_str()))
@@ -467,16 +471,16 @@ mod tests {
         let binary = std::env::current_exe().unwrap();
         let release = Release::of_last_commit().unwrap();
         let file = std::env::temp_dir().join(format!("xtask-sbom-{}.json", std::process::id()));
-        let mut image = image::service::image(&binary).unwrap();
+        let mut image = image::service::image(Binary::Full, &binary).unwrap();
         image.wheels.push(Wheel {
             name: "duckdb".into(),
             version: "2.0.1".into(),
             digest: digest(&binary).unwrap(),
         });
         let images = [image];
-        write(&binary, &images, &file, &release).unwrap();
+        write(Binary::Full, &binary, &images, &file, &release).unwrap();
         let text = std::fs::read_to_string(&file).unwrap();
-        write(&binary, &images, &file, &release).unwrap();
+        write(Binary::Full, &binary, &images, &file, &release).unwrap();
         assert_eq!(text, std::fs::read_to_string(&file).unwrap());
         for name in [
             "pkg:github/aws/aws-lc@v",

@@ -11,7 +11,7 @@ spec:
   initContainers:
     - name: cgs-sidecar
       restartPolicy: Always
-      image: registry.example.com/cgs@sha256:0000000000000000000000000000000000000000000000000000000000000000
+      image: registry.example.com/cgs-sidecar@sha256:0000000000000000000000000000000000000000000000000000000000000000
       command: ["cgs", "sidecar"]
       # Plain values, since the policy of the pod names them. Whoever controls the cluster can change a ConfigMap.
       env:

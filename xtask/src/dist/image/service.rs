@@ -1,16 +1,16 @@
-//! The image of `cgs`: the binary, the libraries that it loads, and the certificates of public authorities.
+//! The image of a binary: the binary itself, the libraries that it loads, and the certificates of public authorities.
 
 use std::path::Path;
 
 use super::Image;
-use crate::{Result, dist::libraries};
+use crate::{Result, binaries::Binary, dist::libraries};
 
-/// The binary in the image.
+/// Every image installs its binary as `cgs`, so that a manifest's command is the same for all of them.
 pub(super) const PROGRAM: &str = "usr/bin/cgs";
 
 /// Returns the image of a binary.
-pub(in crate::dist) fn image(binary: &Path) -> Result<Image> {
-    let mut image = Image::new("cgs", "Clean Room Governance Service", &[&format!("/{PROGRAM}")])?;
+pub(in crate::dist) fn image(kind: Binary, binary: &Path) -> Result<Image> {
+    let mut image = Image::new(kind.name(), kind.description(), &[&format!("/{PROGRAM}")])?;
     image.files.copy(PROGRAM, binary, 0o755);
     image.install(libraries::packages_of([binary])?)?;
     // Not the list of this machine, which may have other authorities.

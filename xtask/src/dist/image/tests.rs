@@ -8,6 +8,7 @@ use std::{
 
 use super::*;
 use crate::{
+    binaries::Binary,
     bubblewrap, debian,
     dist::{libraries, said},
     tools::UMOCI,
@@ -55,7 +56,7 @@ fn images_of_the_same_binary_are_equal() {
     let directory = Temporary::new("equal-images");
     let images = ["one.tar", "other.tar"].map(|name| directory.0.join(name));
     for image in &images {
-        let made = service::image(Path::new("/bin/true")).unwrap();
+        let made = service::image(Binary::Full, Path::new("/bin/true")).unwrap();
         made.write(image, &Release::of_last_commit().unwrap()).unwrap();
     }
     let [one, other] = images.map(|image| digest(&image).unwrap());
@@ -167,7 +168,7 @@ fn scanners_know_the_distribution_of_the_packages() {
     let (path, text) = file(&system.0, &system.1).unwrap();
     let directory = Temporary::new("release-file");
     let layer = directory.0.join("layer.tar");
-    let image = service::image(Path::new("/bin/true")).unwrap();
+    let image = service::image(Binary::Full, Path::new("/bin/true")).unwrap();
     image.files.write(&layer, 0).unwrap();
     assert_eq!(
         said(Command::new("tar").arg("-xOf").arg(layer).arg(path)).unwrap(),
@@ -235,16 +236,18 @@ fn free_port() -> u16 {
 }
 
 /// Makes the image of the tested binary and unpacks it with a tool that is not ours.
-fn unpacked(binary: &Path, umoci: &Path, directory: &Path) -> PathBuf {
+fn unpacked(kind: Binary, binary: &Path, umoci: &Path, directory: &Path) -> PathBuf {
     let stripped = directory.join("cgs");
     let image = directory.join("image.tar");
     let layout = directory.join("layout");
     let root = directory.join("root");
     said(Command::new("strip").arg("-o").arg(&stripped).arg(binary)).unwrap();
-    let made = service::image(&stripped).unwrap();
+    let made = service::image(kind, &stripped).unwrap();
     made.write(&image, &Release::of_last_commit().unwrap()).unwrap();
-    let described = describe(&stripped, &image, "table").unwrap();
-    assert!(described.contains("digests:  sha256:"), "{described}");
+    if kind == Binary::Full {
+        let described = describe(&stripped, &image, "table").unwrap();
+        assert!(described.contains("digests:  sha256:"), "{described}");
+    }
     fs::create_dir_all(&layout).unwrap();
     said(Command::new("tar").arg("-xf").arg(&image).arg("-C").arg(&layout)).unwrap();
     let mut unpack = Command::new(umoci);
@@ -263,12 +266,19 @@ fn unpacked(binary: &Path, umoci: &Path, directory: &Path) -> PathBuf {
 }
 
 #[test]
-#[ignore = "needs CGS_BIN, bubblewrap, umoci, user namespaces"]
+#[ignore = "needs CGS_BIN, CGS_NODE_BIN, CGS_SIDECAR_BIN, bubblewrap, umoci, user namespaces"]
 fn an_unpacked_image_runs_a_node_on_a_read_only_root() {
     let tools = ["CGS_BIN", bubblewrap::VARIABLE, UMOCI];
     let [binary, bwrap, umoci] = tools.map(|tool| PathBuf::from(std::env::var_os(tool).expect(tool)));
     let directory = Temporary::new("unpacked-image");
-    let root = unpacked(&binary, &umoci, &directory.0);
+    let root = unpacked(Binary::Full, &binary, &umoci, &directory.0);
+    let [node_root, sidecar_root] =
+        [(Binary::Node, "CGS_NODE_BIN"), (Binary::Sidecar, "CGS_SIDECAR_BIN")].map(|(kind, variable)| {
+            let place = directory.0.join(kind.name());
+            fs::create_dir_all(&place).unwrap();
+            let binary = PathBuf::from(std::env::var_os(variable).expect(variable));
+            unpacked(kind, &binary, &umoci, &place)
+        });
     let volume = directory.0.join("volume");
     fs::create_dir_all(&volume).unwrap();
     if debian::is_root() {
@@ -277,6 +287,8 @@ fn an_unpacked_image_runs_a_node_on_a_read_only_root() {
     let run = |words: &[&str]| said(&mut container(&bwrap, &root, &volume, "cgs", words));
 
     assert!(run(&["sidecar", "--help"]).unwrap().contains("clean room"));
+    let mut sidecar = container(&bwrap, &sidecar_root, &volume, "cgs", &["sidecar", "--help"]);
+    assert!(said(&mut sidecar).unwrap().contains("clean room"));
     let refused = run(&["node", "init", "/service", "--founder", "ada"])
         .unwrap_err()
         .to_string();
@@ -287,7 +299,7 @@ fn an_unpacked_image_runs_a_node_on_a_read_only_root() {
     run(&["node", "init", ".", "--founder", "ada", "--address", &address]).unwrap();
     run(&["member", "keygen", "ada", "--encryption-key"]).unwrap();
     let log = directory.0.join("log");
-    let mut node = container(&bwrap, &root, &volume, "cgs", &["node", "--config", "node.json"]);
+    let mut node = container(&bwrap, &node_root, &volume, "cgs", &["node", "--config", "node.json"]);
     node.stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(File::create(&log).unwrap());
@@ -320,7 +332,7 @@ fn an_unpacked_image_runs_a_node_on_a_read_only_root() {
         verified.unwrap().status.code()
     };
     assert_eq!(
-        verify(&digest(&root.join(service::PROGRAM)).unwrap()),
+        verify(&digest(&node_root.join(service::PROGRAM)).unwrap()),
         Some(NOT_VERIFIABLE)
     );
     assert_eq!(verify(&"0".repeat(64)), Some(NOT_AS_EXPECTED));
