@@ -42,7 +42,7 @@ pub fn generate(
 ) -> Result<Generated, String> {
     check(order.data)?;
     let program = images.program.at(registry, PROGRAM);
-    let sidecar = images.sidecar.at(registry, "cgs");
+    let sidecar = images.sidecar.at(registry, images.sidecar_name);
     let evidence = evidence_of(release)?;
     let certificate = to_base64(order.certificate);
     let references = References {

@@ -26,8 +26,10 @@ pub struct ReleaseImages {
     pub version: String,
     /// The image of the program that answers questions.
     pub(super) program: Measured,
-    /// The image with `cgs`.
+    /// The image that runs `cgs sidecar`.
     pub(super) sidecar: Measured,
+    /// The name of that image in the file and in registries.
+    pub(super) sidecar_name: &'static str,
 }
 
 /// An image in the form of `cgs deployment layers --output json`.
@@ -84,10 +86,16 @@ impl ReleaseImages {
             }
             Ok(image)
         };
+        // Releases without a separate sidecar image run the sidecar from the full image.
+        let sidecar_name = match document.pointer("/images/cgs-sidecar") {
+            Some(_) => "cgs-sidecar",
+            None => "cgs",
+        };
         Ok(Self {
             version: version.ok_or("the version is missing")?.to_owned(),
             program: image(PROGRAM)?,
-            sidecar: image("cgs")?,
+            sidecar: image(sidecar_name)?,
+            sidecar_name,
         })
     }
 

@@ -153,3 +153,20 @@ fn contracts_with_a_clean_room_of_their_own_and_broken_files_are_refused() {
         assert!(why.contains(says), "{why}");
     }
 }
+
+#[test]
+fn template_uses_the_sidecar_image_if_the_release_has_one() {
+    let image = |digit: &str| {
+        json!({
+            "digests": [format!("sha256:{}", digit.repeat(64))], "layers": [digit.repeat(64)],
+            "command": ["/usr/bin/cgs"], "variables": [], "workingDir": "/data", "user": "65532:65532",
+        })
+    };
+    let listed = json!({"cgs": image("1"), "cgs-sidecar": image("2"), "cgs-answers": image("3")});
+    let release = ReleaseImages::read(&json!({"version": "1.0", "images": listed}).to_string()).unwrap();
+    let template = generated(&json!("Ada and Birch count people."), &release)
+        .unwrap()
+        .template;
+    assert!(template.contains(&format!("registry.example/cgs/cgs-sidecar@sha256:{}", "2".repeat(64))));
+    assert!(!template.contains(&"1".repeat(64)));
+}
