@@ -14,16 +14,14 @@ use ledger::{entry::Entry, tables};
 use serde_json::Value;
 
 use crate::{
+    attested_records::{check_digest, date_of_evidence},
     charges,
     compare::key_text,
     decision::Base,
     formatting::{changed, quoted, readable, readable_bytes, shown, utc},
     narrative::Members,
     questions,
-    records::{
-        AUTHORS, DELEGATES, DOCUMENTS, EVENTS, EXECUTION, Scope, check_digest, contract_of, date_of_evidence, digest,
-        json, text,
-    },
+    records::{AUTHORS, DELEGATES, DOCUMENTS, EVENTS, EXECUTION, Scope, contract_of, digest, json, text},
     report::{Detail, Fact, Kind},
     result_steps, resumes, statements,
     timeline::Description,

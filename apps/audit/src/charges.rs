@@ -5,9 +5,10 @@ use kv::Tx;
 use ledger::entry::Entry;
 
 use crate::{
+    attested_records::{check_digest, date_of_evidence},
     decision::Base,
     formatting::{quoted, readable},
-    records::{check_digest, date_of_evidence, json, text},
+    records::{json, text},
     report::{Detail, Kind},
     timeline::Description,
 };

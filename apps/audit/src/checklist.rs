@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use strict_input::json::from_unique_json;
 use time::{Duration, OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{
+    checklist_answers::{AnsweredRow, Answers},
     facts::{Evidence, counted},
     findings::{Answer, CommandNames, Finding},
     report::{Report, Verdict},
@@ -93,43 +94,6 @@ enum Fact {
     Reported,
     /// Members have rehearsed a recovery within this number of days.
     Rehearsed(u32),
-}
-
-/// The answers to a checklist.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Answers {
-    /// Name of the text.
-    pub title: String,
-    /// Address or place of the text.
-    pub source: String,
-    /// Date or edition of the text.
-    pub date: String,
-    /// What a reader has to know before.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub note: Option<String>,
-    /// The requirements in their order.
-    pub rows: Vec<AnsweredRow>,
-}
-
-/// A requirement with its answer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct AnsweredRow {
-    /// Its number in the text.
-    pub number: String,
-    /// What it asks for.
-    pub asks: String,
-    /// The answer of the ledger.
-    pub answer: Answer,
-    /// What the ledger shows, the gaps first.
-    pub findings: Vec<Finding>,
-    /// What the product lacks.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub gap: Option<String>,
-    /// What a person attests, by role.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub by_hand: BTreeMap<String, String>,
 }
 
 /// A checklist that cannot be used. The text names the place.
@@ -225,14 +189,6 @@ impl Row {
             gap: self.gap.clone(),
             by_hand: self.by_hand.clone(),
         }
-    }
-}
-
-impl Answers {
-    /// Returns the number of rows with an answer.
-    #[must_use]
-    pub fn count(&self, answer: &Answer) -> usize {
-        self.rows.iter().filter(|row| row.answer == *answer).count()
     }
 }
 

@@ -19,8 +19,10 @@
 
 mod acknowledgement;
 mod application_writes;
+mod attested_records;
 mod charges;
 mod checklist;
+mod checklist_answers;
 mod compare;
 mod decision;
 mod earlier_rules;
@@ -70,7 +72,8 @@ use sandbox::Engine;
 
 use walk::Walk;
 
-pub use checklist::{AnsweredRow, Answers, Checklist, ChecklistError, MAX_BYTES as MAX_CHECKLIST_BYTES};
+pub use checklist::{Checklist, ChecklistError, MAX_BYTES as MAX_CHECKLIST_BYTES};
+pub use checklist_answers::{AnsweredRow, Answers};
 pub use findings::{Answer, CommandNames, Finding};
 pub use page::{TimeZone, UnknownTimeZone, page};
 pub use people::{DeskRecord, Signer};

@@ -3,7 +3,7 @@
 use askama::Template;
 
 use crate::{
-    checklist::{AnsweredRow, Answers},
+    checklist_answers::{AnsweredRow, Answers},
     findings::{Answer, Finding},
     first_page::{self, Signed},
     formatting::shown,

@@ -21,8 +21,6 @@ pub(crate) use protocol::tables::{
 };
 use serde_json::Value;
 
-use crate::{report::Fact, timeline::Description};
-
 /// Authors of contract drafts: each transaction that writes a draft records its author here.
 pub(crate) const AUTHORS: &str = "public:cgs.authors.contracts";
 
@@ -139,27 +137,6 @@ pub(crate) fn contract_of(document: &[u8]) -> String {
 pub(crate) fn digest(data: &Value) -> String {
     let text = data.as_str().map_or_else(|| handler::to_js_text(data), str::to_owned);
     hex::encode(crypto::sha256(text.as_bytes()))
-}
-
-/// Returns the date of the evidence in the record of a release or charge, which has one if the policy limits the age.
-pub(crate) fn date_of_evidence(record: &Value) -> Option<Fact> {
-    let date = record.get("evidenceDate")?.as_u64()?;
-    Some(Fact::new(
-        "Date used to determine the age of the evidence",
-        date.to_string(),
-    ))
-}
-
-/// Compares a record with the claims digest of its transaction, which receipts prove. `what` names it.
-pub(crate) fn check_digest(description: &mut Description, entry: &Entry<'_>, value: &[u8], what: &str) {
-    let claimed = entry.claims_digest.unwrap_or_default();
-    let digest = crypto::sha256(value);
-    if claimed == digest {
-        description.confirm("The transaction’s claims digest matches this record.");
-        return;
-    }
-    let expected = format!("a record with the digest {}", hex::encode(claimed));
-    description.contradict(what, expected, hex::encode(digest));
 }
 
 #[cfg(test)]

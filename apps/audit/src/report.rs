@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::checklist::Answers;
+use crate::checklist_answers::Answers;
 
 /// An audit report.
 #[derive(Debug, Clone, Serialize)]

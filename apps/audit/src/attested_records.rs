@@ -1,0 +1,27 @@
+//! Checks and facts that apply to the records of both key releases and charges.
+
+use ledger::entry::Entry;
+use serde_json::Value;
+
+use crate::{report::Fact, timeline::Description};
+
+/// Returns the date of the evidence in the record of a release or charge, which has one if the policy limits the age.
+pub(crate) fn date_of_evidence(record: &Value) -> Option<Fact> {
+    let date = record.get("evidenceDate")?.as_u64()?;
+    Some(Fact::new(
+        "Date used to determine the age of the evidence",
+        date.to_string(),
+    ))
+}
+
+/// Compares a record with the claims digest of its transaction, which receipts prove. `what` names it.
+pub(crate) fn check_digest(description: &mut Description, entry: &Entry<'_>, value: &[u8], what: &str) {
+    let claimed = entry.claims_digest.unwrap_or_default();
+    let digest = crypto::sha256(value);
+    if claimed == digest {
+        description.confirm("The transaction’s claims digest matches this record.");
+        return;
+    }
+    let expected = format!("a record with the digest {}", hex::encode(claimed));
+    description.contradict(what, expected, hex::encode(digest));
+}
