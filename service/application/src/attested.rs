@@ -24,6 +24,7 @@ mod caches;
 pub(crate) mod delegation;
 mod input;
 pub(crate) mod matching;
+pub(crate) mod raw_evidence;
 pub mod release;
 mod request;
 pub(crate) mod statements;
@@ -47,10 +48,10 @@ pub(crate) use request::{AdmittedRequest, KeyBinding, SessionProof, authorise_or
 pub use statements::{CheckedStatement, UnverifiedStatement};
 
 use crate::{
-    evidence::Evidence,
     terms::Moment,
     uptime::{Instant, Uptime},
 };
+use raw_evidence::Evidence;
 
 /// Inputs of a handler beyond the state, the same in every run for one request, except the time.
 ///

@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+pub use crate::attested::raw_evidence::Evidence;
 use crate::{
     attested::Caches,
     authorisation::authorise,
@@ -31,16 +32,6 @@ const MAX_PARTS: usize = 256;
 /// Most records of a contract, and their size. The earliest are removed first; a party that exports them regularly has all.
 const MAX_KEPT: usize = 1000;
 const MAX_KEPT_BYTES: usize = 4 << 20;
-
-/// Evidence, exactly as a clean room sent it.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "CleanRoomEvidence")]
-pub struct Evidence {
-    /// The kind of evidence, as used in policies.
-    pub kind: String,
-    /// The `attestation` field from the clean room's requests.
-    pub attestation: Value,
-}
 
 /// An evidence digest, as it appears in key release and charge records.
 #[derive(Debug, Serialize, JsonSchema)]

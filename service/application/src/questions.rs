@@ -9,24 +9,21 @@
 //! **Invariant:** a question is charged once, in the transaction that begins it, and has one answer. So a clean room that was started again
 //! may compute again, and neither a failure nor a lost answer brings a second one for the same amount.
 //!
-//! A question ends by itself (`state`), as time is judged for all terms. Consent and terms are asked when it is asked,
+//! A question ends by itself (`question_record`), as time is judged for all terms. Consent and terms are asked when it is asked,
 //! begun and answered, so what was withdrawn or has ended meanwhile counts. Until it is begun, its asker must still be one.
-//! Consent to its analysis and its tables is checked again whenever the answer is reviewed, approved or opened (`consent`).
+//! Consent to its analysis and its tables is checked again whenever the answer is reviewed, approved or opened (`question_consent`).
 //! Questions do not move to a contract that replaces this one, nor does a recovered service have those that its files lack: they are asked
 //! again.
 
 mod answer;
 pub mod audit;
-mod consent;
-mod state;
 
 use std::collections::BTreeMap;
 
 use handler::{ApiError, Caller, Input, Output, Request, Result};
 use kv::Tx;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde::{Deserialize as _, Serialize};
 
 use crate::{
     analyses::{self, Approved},
@@ -38,15 +35,18 @@ use crate::{
     authorisation::{authorise, require_active_member},
     charges,
     option_status::require_consent,
+    question_consent::require_data_consent,
+    question_record::{Failure, QuestionRecord, QuestionState, QuestionStatus, is_asked},
     records::{self, invalid},
     results, signed_message,
-    terms::{self, Lineage, spending, spending::Amounts},
+    signed_question::SignedQuestion,
+    terms::{
+        self, Lineage,
+        spending::{self, Amounts},
+    },
     uptime::Instant,
 };
 pub use answer::answer;
-pub(crate) use consent::require_data_consent;
-pub(crate) use state::is_asked;
-use state::{Failure, QuestionRecord, QuestionState};
 
 /// Questions of a contract that have no answer yet.
 const MAX_OPEN: usize = 100;
@@ -54,71 +54,10 @@ const MAX_OPEN: usize = 100;
 /// Longest signed question, in bytes. An analysis has at most 32 parameters.
 const MAX_REQUEST_BYTES: usize = 48 << 10;
 
-/// Type of the signed message.
-const MESSAGE_TYPE: &str = "result_question";
-
-/// A question and its current status.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(rename = "Question")]
-pub struct QuestionStatus {
-    id: String,
-    state: QuestionState,
-    /// The ID of the member who asked the question.
-    by: String,
-    /// The ID of the document that contains the analysis.
-    analysis: String,
-    /// The SHA-256 hash of the analysis document's data.
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    digest: String,
-    /// The parameter values.
-    parameters: Map<String, Value>,
-    /// When the question was asked.
-    #[schemars(extend("format" = "date-time"))]
-    time: String,
-    /// When a clean room started work on the question.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[schemars(extend("format" = "date-time"))]
-    begun: Option<String>,
-    /// The reason why no clean room could start work on the question.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<Failure>,
-}
-
 /// A contract's questions.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct Questions {
     value: Vec<QuestionStatus>,
-}
-
-/// The document that an asker signs.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct SignedQuestion {
-    contract_id: String,
-    question_id: String,
-    analysis: String,
-    digest: String,
-    parameters: Map<String, Value>,
-}
-
-impl SignedQuestion {
-    /// Reads a question that the holder of a certificate (PEM) has signed.
-    ///
-    /// # Errors
-    /// A text that completes "the signed question …".
-    fn read(message: &[u8], (contract, id): (&str, &str), member: &str, certificate: &str) -> Result<Self, String> {
-        let payload = signed_message::verify(message, MESSAGE_TYPE, member, certificate)?;
-        let payload = payload.ok_or("is not JSON")?;
-        let question = Self::deserialize(payload).map_err(|why| format!("is malformed: {why}"))?;
-        if question.contract_id != contract || question.question_id != id {
-            return Err(format!(
-                "refers to question {:?} in contract {:?} instead of {id:?} in {contract:?}",
-                question.question_id, question.contract_id
-            ));
-        }
-        Ok(question)
-    }
 }
 
 /// A new question.

@@ -16,11 +16,11 @@
 //! **Invariant:** before enough reviewers have approved, nothing that the service stores opens the key. So neither its operator
 //! nor the holders of recovery shares can release a result early.
 
+mod access;
 mod announcement;
 pub mod audit;
 mod content;
 mod review;
-mod state;
 
 use std::collections::BTreeMap;
 
@@ -35,18 +35,18 @@ use crate::{
     attested::{AttestedContext, AttestedResult, authorise_or_verify, bodies::WithEvidence},
     authorisation::{Principal, authorise},
     history::{HistoryEndpoint, HistoryError, HistoryPage, WriteHistory, encode, recorded, respond_page},
-    questions,
+    question_consent, question_record,
     records::{self, RESULT_STEPS, add_some},
+    result_record::{Decision, ResultRecord, ResultState, Verdict, table},
     terms::{self, CONTRACT_TERMS},
 };
+use access::agreed;
 pub use announcement::announce;
-use announcement::{Description, PrivateRecord, agreed};
+use announcement::{Description, PrivateRecord};
 pub(crate) use announcement::{check_id, check_pending};
 pub use content::{ResultContent, get_content};
 pub(crate) use content::{announce_answer, check_answerable, is_announced, is_answer};
 pub use review::{ResultApproval, ResultKeyRequest, ResultRejection, SealedShare, approve, open, reject, review};
-pub(crate) use state::RecordedStep;
-use state::{Decision, ResultRecord, ResultState, Verdict, table};
 
 impl ResultRecord {
     /// Adds a decision. One rejection is final.
@@ -81,7 +81,7 @@ impl ResultRecord {
             description: None,
             salt: None,
             reasons: None,
-            has_content: self.state != ResultState::Rejected && questions::is_asked(tx, contract, id),
+            has_content: self.state != ResultState::Rejected && question_record::is_asked(tx, contract, id),
         }
     }
 
@@ -269,7 +269,7 @@ pub fn get_result(
     if !is_clean_room && record.admits(&terms, &caller.principal()) {
         let private = PrivateRecord::read(tx, contract, id)?;
         // The description contains the digest of an answer, from which a reader could find a short answer by trying values.
-        if questions::require_data_consent(tx, contract, id).is_ok() {
+        if question_consent::require_data_consent(tx, contract, id).is_ok() {
             result.description = Some(private.description);
             result.salt = Some(private.salt);
         }

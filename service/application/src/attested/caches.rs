@@ -10,12 +10,11 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use attestation::{EvidenceKind, Proven};
+use attestation::{EvidenceKind, Proven, Rejection, statement::VerifiedStatement};
 use crypto::{CryptoError, Digest, Hasher, RsaKey, sha256};
 use serde_json::Value;
 
-use super::statements::StatementOutcome;
-use crate::evidence::Evidence;
+use super::raw_evidence::Evidence;
 
 /// Bytes of evidence whose proofs are kept. A proof is smaller than its evidence of about 20 KiB.
 const MAX_EVIDENCE_BYTES: usize = 32 << 20;
@@ -25,6 +24,9 @@ const MAX_KEPT_STATEMENTS: usize = 256;
 
 /// Sessions of pods whose tokens are kept.
 const MAX_SESSIONS: usize = 8192;
+
+/// What a verified statement says, or the check that failed.
+pub(super) type StatementOutcome = Result<Arc<VerifiedStatement>, Rejection>;
 
 /// Results of slow operations that requests share.
 #[derive(Debug)]

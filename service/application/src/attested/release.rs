@@ -21,7 +21,7 @@ use crate::{
     idempotency::LAST_REPORTS,
     option_status::require_consent,
     records::{CHARGES, RELEASES, add_some, invalid},
-    results::RecordedStep,
+    result_record::RecordedStep,
     software::ProvenSoftware,
     terms::{self, CountedRelease, LimitedKind, Lineage, Moment},
 };

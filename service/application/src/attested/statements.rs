@@ -8,7 +8,7 @@ use std::sync::Arc;
 use attestation::{
     Claims, EvidenceKind, Rejection, Trail,
     claims::{add_endorsement_ledgers, endorsement_in},
-    statement::{self, LedgerKey, Ledgers, MAX_STATEMENTS, Statement, VerifiedStatement},
+    statement::{self, LedgerKey, Ledgers, MAX_STATEMENTS, Statement},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use handler::Result;
 use kv::Tx;
 use serde_json::Value;
 
-use super::{AttestedContext, AttestedRequest, Dependency, HandlerError};
+use super::{AttestedContext, AttestedRequest, Dependency, HandlerError, caches::StatementOutcome};
 use crate::{
     records::{self, JsonFields, invalid},
     software::LEDGERS,
@@ -26,9 +26,6 @@ use crate::{
 
 /// Field of a request with statements about the software.
 const FIELD: &str = "softwareStatements";
-
-/// What a verified statement says, or the check that failed.
-pub(super) type StatementOutcome = Result<Arc<VerifiedStatement>, Rejection>;
 
 /// A statement to verify with the keys of the voted ledgers.
 #[derive(Debug)]

@@ -7,14 +7,13 @@ use kv::Tx;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::{
-    QuestionStatus, is_over, require_data_consent, settle,
-    state::{QuestionRecord, QuestionState},
-};
+use super::{is_over, settle};
 use crate::{
     attested::{AttestedContext, AttestedResult, bodies::WithSignedData},
     charges::signed_request,
     option_status::require_consent,
+    question_consent::require_data_consent,
+    question_record::{QuestionRecord, QuestionState, QuestionStatus},
     records::{self, invalid},
     results, terms,
 };

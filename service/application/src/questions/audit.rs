@@ -5,15 +5,14 @@ use handler::Result;
 use kv::Tx;
 use serde_json::Value;
 
-use super::{
-    SignedQuestion, check, check_new,
-    state::{QuestionRecord, QuestionState},
-};
+use super::{check, check_new};
 use crate::{
     attested::policy_difference,
     option_status::require_consent,
+    question_record::{QuestionRecord, QuestionState},
     records::JsonFields,
     results, signed_message,
+    signed_question::SignedQuestion,
     terms::{self, Lineage},
     uptime::Instant,
 };

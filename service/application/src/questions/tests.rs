@@ -20,6 +20,7 @@ use crate::{
     drafts::USER_DOCUMENT,
     records::{CHARGES, QUESTIONS, RESULTS},
     results::{announce, get_content},
+    signed_question::MESSAGE_TYPE,
     terms::CONTRACT_TERMS,
     testing::{NOW, body, commit, container, input, member, refused, run_attested_at, user, with_policy},
 };

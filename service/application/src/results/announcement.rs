@@ -11,16 +11,14 @@ use protocol::ResultTerms;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{
-    content::reviewer_missing,
-    state::{Action, RecordedStep, ResultRecord, ResultState, table},
-};
+use super::access::{agreed, reviewer_missing};
 use crate::{
     attested::{AttestedContext, AttestedRequest, AttestedResult, ReleasedItem, bodies::WithSignedData, release},
     authorisation::Principal,
     option_status::require_consent,
-    questions,
+    question_record,
     records::{self, JsonFields, MEMBERS_CERTS, invalid, text},
+    result_record::{Action, RecordedStep, ResultRecord, ResultState, table},
     terms,
 };
 
@@ -113,20 +111,6 @@ impl NewResult {
     }
 }
 
-/// Returns the terms of a contract about its results.
-///
-/// # Errors
-/// 403 `ResultTermsMissing` if the members have not agreed on reviewers and recipients; 500 if the terms are invalid.
-pub(super) fn agreed(tx: &mut Tx, contract: &str) -> Result<ResultTerms> {
-    terms::of_contract(tx, contract)?.results.ok_or_else(|| {
-        let message = format!(
-            "The terms of contract {contract} do not cover results. To submit results, the members must accept a \
-             contract that lists reviewers and recipients."
-        );
-        ApiError::forbidden("ResultTermsMissing", message)
-    })
-}
-
 /// Checks the id of a result, or of a question.
 ///
 /// # Errors
@@ -152,7 +136,7 @@ fn check_new(tx: &mut Tx, contract: &str, id: &str, description: &Description) -
         let message = format!("Contract {contract} already has a result with ID '{id}'. Choose a different ID.");
         return Err(ApiError::new(409, "ResultAlreadyAnnounced", message));
     }
-    if questions::is_asked(tx, contract, id) {
+    if question_record::is_asked(tx, contract, id) {
         let message = format!("Contract {contract} already has a question with ID '{id}'. Choose a different ID.");
         return Err(ApiError::new(409, "ResultAlreadyAnnounced", message));
     }

@@ -6,14 +6,12 @@ use kv::Tx;
 use protocol::ResultTerms;
 use serde_json::Value;
 
-use super::{
-    review::Subject,
-    state::{Action, Decision, ResultRecord, ResultState, Verdict},
-};
+use super::review::Subject;
 use crate::{
     authorisation::Principal,
     option_status::{self, EXECUTION},
     records::{self, JsonFields, MEMBERS_INFO},
+    result_record::{Action, Decision, ResultRecord, ResultState, Verdict},
     signed_message, terms,
 };
 

@@ -7,21 +7,20 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{sha256, streaming_aead};
 use handler::{ApiError, Caller, Input, Output, Result};
 use kv::Tx;
-use protocol::ResultTerms;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::{
-    announcement::{Description, NewResult, PrivateRecord, agreed},
-    review::not_approved,
-    state::{ResultRecord, ResultState},
+    access::{agreed, check_reader, not_approved, reviewer_missing},
+    announcement::{Description, NewResult, PrivateRecord},
 };
 use crate::{
     attested::AttestedContext,
-    authorisation::{Principal, authorise},
-    questions::require_data_consent,
+    authorisation::authorise,
+    question_consent::require_data_consent,
     records::{JsonFields, MEMBERS_CERTS},
+    result_record::{ResultRecord, ResultState},
 };
 
 /// Summary of all answers. What was asked is public in the question.
@@ -51,12 +50,6 @@ pub(crate) fn check_answerable(tx: &mut Tx, contract: &str) -> Result {
         }
     }
     Ok(())
-}
-
-/// 403 `ReviewerMissing`
-pub(super) fn reviewer_missing(contract: &str, member: &str) -> ApiError {
-    let message = format!("Reviewer {member} of contract {contract} is no longer a member.");
-    ApiError::forbidden("ReviewerMissing", message)
 }
 
 /// Returns whether a contract has a result with this id.
@@ -150,16 +143,4 @@ pub fn get_content(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output
     Output::of(&ResultContent {
         content: STANDARD.encode(content),
     })
-}
-
-/// Refuses a caller who is neither reviewer nor recipient.
-///
-/// # Errors
-/// 403 `NotResultRecipient`
-pub(super) fn check_reader(contract: &str, terms: &ResultTerms, reader: &Principal) -> Result {
-    if terms.recipients.contains(reader) || terms.is_reviewer(reader) {
-        return Ok(());
-    }
-    let message = format!("The caller is neither a recipient nor a reviewer of results under contract {contract}.");
-    Err(ApiError::forbidden("NotResultRecipient", message))
 }

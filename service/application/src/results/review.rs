@@ -10,16 +10,17 @@ use serde_json::{Value, json};
 
 use super::{
     ResultStatus,
-    announcement::{PrivateRecord, agreed},
+    access::{agreed, check_reader, not_approved},
+    announcement::PrivateRecord,
     content,
-    state::{Action, Decision, RecordedStep, ResultRecord, ResultState, Verdict},
 };
 use crate::{
     attested::{AttestedContext, AttestedResult, release_result},
     authorisation::{Principal, authorise_write, require_active_member},
     option_status::require_consent,
-    questions::require_data_consent,
+    question_consent::require_data_consent,
     records::{self, invalid},
+    result_record::{Action, Decision, RecordedStep, ResultRecord, ResultState, Verdict},
     signed_message,
     terms::{self, Moment},
 };
@@ -352,7 +353,7 @@ pub fn open(
     let id = input.param("resultId");
     let terms = agreed(tx, contract)?;
     let reader = caller.principal();
-    content::check_reader(contract, &terms, &reader)?;
+    check_reader(contract, &terms, &reader)?;
     let record = ResultRecord::require(tx, contract, id)?;
     let body = records::read_body(&input)?;
     let share = records::truthy_field(&body, "share").map(|share| records::text(share, "share"));
@@ -376,39 +377,6 @@ pub fn open(
         terms::time(tx, contract, context.now())?,
     );
     release_result(tx, context, &step, key, move || Ok(secret))
-}
-
-/// 403 `ResultNotApproved`, with the way out if the terms have none.
-pub(super) fn not_approved(
-    contract: &str,
-    id: &str,
-    record: &ResultRecord,
-    terms: &ResultTerms,
-    reader: &Principal,
-) -> ApiError {
-    let message = if record.state == ResultState::Rejected {
-        format!("Result {id} was rejected, and its key has been deleted.")
-    } else {
-        let approvals = record.approvals().count();
-        let way_out = if !terms.is_reviewable() {
-            format!(
-                " The terms of contract {contract} do not allow any reviewer to see the result first, so it cannot \
-                 be approved. The parties can fix this by extending the contract (extend_contract with \
-                 firstReviewers)."
-            )
-        } else if terms.recipients.contains(reader) && terms.looks_early(reader) {
-            " The result was announced before the terms allowed the caller to see it first. Have the clean room \
-             announce it again."
-                .to_owned()
-        } else {
-            String::new()
-        };
-        format!(
-            "Result {id} has {approvals} of {} required approvals.{way_out}",
-            terms.needs
-        )
-    };
-    ApiError::forbidden("ResultNotApproved", message)
 }
 
 fn public_key(body: &Value) -> Result<String> {

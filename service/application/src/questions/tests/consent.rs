@@ -1,5 +1,7 @@
 //! Questions and answers after consent to their analysis or to one of their tables was withdrawn.
 
+use serde_json::Value;
+
 use super::*;
 use crate::{
     runtime_options::{disable_document, enable_document},

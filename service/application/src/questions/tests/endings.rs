@@ -1,5 +1,7 @@
 //! Who may ask and until when, and what happens to open questions when somebody leaves, withdraws or has forgotten something.
 
+use serde_json::Value;
+
 use super::*;
 use crate::runtime_options::{disable_contract, enable_contract};
 

@@ -16,7 +16,7 @@ use crate::{
 /// The state of a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
-pub(super) enum ResultState {
+pub(crate) enum ResultState {
     /// The reviewers have not decided yet.
     Pending,
     /// Enough reviewers have approved the result, so its recipients can open it.
@@ -26,7 +26,7 @@ pub(super) enum ResultState {
 }
 
 impl ResultState {
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Pending => "Pending",
             Self::Approved => "Approved",
@@ -38,7 +38,7 @@ impl ResultState {
 /// Content of a decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Approve,
     Reject,
 }
@@ -46,26 +46,26 @@ pub(super) enum Verdict {
 /// Signed decision of a reviewer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Decision {
-    pub(super) member_id: String,
-    pub(super) decision: Verdict,
+pub(crate) struct Decision {
+    pub(crate) member_id: String,
+    pub(crate) decision: Verdict,
     /// The signed message, in base64.
-    pub(super) request: String,
+    pub(crate) request: String,
 }
 
 /// Public record of a result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct ResultRecord {
-    pub(super) state: ResultState,
+pub(crate) struct ResultRecord {
+    pub(crate) state: ResultState,
     /// HMAC-SHA-256 of the description, in hexadecimal digits. The key is private, so that nobody can guess the text.
-    pub(super) commitment: String,
+    pub(crate) commitment: String,
     /// In the order of the ledger.
-    pub(super) decisions: Vec<Decision>,
+    pub(crate) decisions: Vec<Decision>,
 }
 
 impl ResultRecord {
     /// Returns the record of a result without decisions.
-    pub(super) fn new(commitment: String) -> Self {
+    pub(crate) fn new(commitment: String) -> Self {
         Self {
             state: ResultState::Pending,
             commitment,
@@ -77,7 +77,7 @@ impl ResultRecord {
     ///
     /// # Errors
     /// 500 if it is invalid.
-    pub(super) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
+    pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
         let table = table(contract);
         tx.get(&table, id.as_bytes())
             .map(|bytes| Self::parse(&table, &bytes))
@@ -88,7 +88,7 @@ impl ResultRecord {
     ///
     /// # Errors
     /// 404 `ResultNotFound`; 500 if the record is invalid.
-    pub(super) fn require(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
+    pub(crate) fn require(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
         let missing = || {
             ApiError::not_found(
                 "ResultNotFound",
@@ -98,30 +98,30 @@ impl ResultRecord {
         Self::find(tx, contract, id)?.ok_or_else(missing)
     }
 
-    pub(super) fn parse(table: &str, bytes: &[u8]) -> Result<Self> {
+    pub(crate) fn parse(table: &str, bytes: &[u8]) -> Result<Self> {
         serde_json::from_slice(bytes).map_err(|why| records::invalid_record(table, why))
     }
 
     /// Writes the record.
-    pub(super) fn write(&self, tx: &mut Tx, contract: &str, id: &str) {
+    pub(crate) fn write(&self, tx: &mut Tx, contract: &str, id: &str) {
         tx.put(&table(contract), id.to_owned(), to_js_text(&json!(self)));
     }
 
     /// Returns the ids of the reviewers who have approved.
-    pub(super) fn approvals(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn approvals(&self) -> impl Iterator<Item = &str> {
         let approvals = self.decisions.iter().filter(|one| one.decision == Verdict::Approve);
         approvals.map(|one| one.member_id.as_str())
     }
 }
 
 /// Returns the table of the results of a contract.
-pub(super) fn table(contract: &str) -> String {
+pub(crate) fn table(contract: &str) -> String {
     format!("{RESULTS}{contract}")
 }
 
 /// Kind of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
+pub(crate) enum Action {
     Announced,
     /// A reviewer has fetched its share.
     Reviewed,
@@ -140,7 +140,7 @@ impl Action {
         Self::Opened,
     ];
 
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Announced => "announced",
             Self::Reviewed => "reviewed",
@@ -150,7 +150,7 @@ impl Action {
         }
     }
 
-    pub(super) fn from_name(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|action| action.name() == name)
     }
 }
@@ -166,7 +166,7 @@ pub(crate) struct RecordedStep {
 impl RecordedStep {
     /// Creates the record of a step. `record` is that of the result after it; `by` is `None` for a clean room. `time` is the one by
     /// which the terms of the contract were judged.
-    pub(super) fn new(
+    pub(crate) fn new(
         (contract, id): (&str, &str),
         action: Action,
         by: Option<&Principal>,

@@ -8,11 +8,11 @@ use handler::{ApiError, Result};
 use kv::Tx;
 use serde_json::Value;
 
-use super::state::QuestionRecord;
 use crate::{
     analyses::Approved,
     authorisation::{PrincipalKind, stored_approvers},
     drafts::USER_DOCUMENT,
+    question_record::QuestionRecord,
     records::{self, JsonFields},
     runtime_options::require_document_consent,
     secrets,

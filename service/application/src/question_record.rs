@@ -8,10 +8,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{QuestionStatus, SignedQuestion};
 use crate::{
     charges::AskedRun,
     records::{self, QUESTIONS},
+    signed_question::SignedQuestion,
     terms::Moment,
     uptime::Instant,
 };
@@ -25,7 +25,7 @@ const SECONDS_TO_ANSWER: i64 = 7 * 86_400;
 /// The state of a question.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
-pub(super) enum QuestionState {
+pub(crate) enum QuestionState {
     /// Waiting for a clean room to start work.
     Asked,
     /// A clean room has charged the budgets and is computing the answer.
@@ -43,7 +43,7 @@ pub(super) enum QuestionState {
 /// can see the code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(inline)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// The clean room cannot find a table's file.
     DataMissing,
     /// The key stored by the data owner does not decrypt the file.
@@ -61,35 +61,35 @@ pub(super) enum Failure {
 /// Public record of a question.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct QuestionRecord {
-    pub(super) state: QuestionState,
+pub(crate) struct QuestionRecord {
+    pub(crate) state: QuestionState,
     /// Id of the asker.
-    pub(super) by: String,
+    pub(crate) by: String,
     /// Id of the document with the analysis.
-    pub(super) analysis: String,
+    pub(crate) analysis: String,
     /// SHA-256 of its data, in hexadecimal digits.
-    pub(super) digest: String,
-    pub(super) parameters: Map<String, Value>,
+    pub(crate) digest: String,
+    pub(crate) parameters: Map<String, Value>,
     /// The signed message, in base64.
-    pub(super) request: String,
+    pub(crate) request: String,
     /// When it was asked.
-    pub(super) time: Moment,
+    pub(crate) time: Moment,
     /// Time since the machine was started at which it was asked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) uptime: Option<String>,
+    pub(crate) uptime: Option<String>,
     /// When a clean room has begun.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) begun: Option<Moment>,
+    pub(crate) begun: Option<Moment>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) failure: Option<Failure>,
+    pub(crate) failure: Option<Failure>,
     /// What the clean room has proven that has answered or failed, and when. For the one that has begun, this is in the record of the charge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) room: Option<Map<String, Value>>,
+    pub(crate) room: Option<Map<String, Value>>,
 }
 
 impl QuestionRecord {
     /// Returns the record of a question that is asked now.
-    pub(super) fn new(signed: SignedQuestion, by: &str, request: &[u8], now: &Instant) -> Self {
+    pub(crate) fn new(signed: SignedQuestion, by: &str, request: &[u8], now: &Instant) -> Self {
         Self {
             state: QuestionState::Asked,
             by: by.to_owned(),
@@ -106,12 +106,12 @@ impl QuestionRecord {
     }
 
     /// Returns when it was asked.
-    pub(super) fn asked_at(&self) -> Instant {
+    pub(crate) fn asked_at(&self) -> Instant {
         Instant::of_text(self.time, self.uptime.as_deref())
     }
 
     /// Returns the same question once a clean room has begun.
-    pub(super) fn begun(&self, time: Moment) -> Self {
+    pub(crate) fn begun(&self, time: Moment) -> Self {
         Self {
             state: QuestionState::Begun,
             begun: Some(time),
@@ -120,7 +120,7 @@ impl QuestionRecord {
     }
 
     /// Returns whether the same member has asked the same, with another signature perhaps.
-    pub(super) fn is_about_the_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_about_the_same(&self, other: &Self) -> bool {
         self.by == other.by
             && self.analysis == other.analysis
             && self.digest == other.digest
@@ -128,7 +128,7 @@ impl QuestionRecord {
     }
 
     /// Returns the state at a time: a question that waits for too long has expired.
-    pub(super) fn state_at(&self, now: &Instant) -> QuestionState {
+    pub(crate) fn state_at(&self, now: &Instant) -> QuestionState {
         let is_open = match self.state {
             QuestionState::Asked => now.is_within(SECONDS_TO_BEGIN, &self.asked_at()),
             QuestionState::Begun => {
@@ -141,7 +141,7 @@ impl QuestionRecord {
     }
 
     /// Returns what members and clean rooms may know, which is all but the signature.
-    pub(super) fn status(&self, id: &str, now: &Instant) -> QuestionStatus {
+    pub(crate) fn status(&self, id: &str, now: &Instant) -> QuestionStatus {
         QuestionStatus {
             id: id.to_owned(),
             state: self.state_at(now),
@@ -156,7 +156,7 @@ impl QuestionRecord {
     }
 
     /// Returns the run that the question asks for.
-    pub(super) fn run<'a>(&'a self, id: &'a str) -> AskedRun<'a> {
+    pub(crate) fn run<'a>(&'a self, id: &'a str) -> AskedRun<'a> {
         AskedRun {
             question: id,
             document: &self.analysis,
@@ -164,7 +164,7 @@ impl QuestionRecord {
         }
     }
 
-    pub(super) fn parse(table: &str, bytes: &[u8]) -> Result<Self> {
+    pub(crate) fn parse(table: &str, bytes: &[u8]) -> Result<Self> {
         serde_json::from_slice(bytes).map_err(|why| records::invalid_record(table, why))
     }
 
@@ -172,7 +172,7 @@ impl QuestionRecord {
     ///
     /// # Errors
     /// 500 if the record is invalid.
-    pub(super) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
+    pub(crate) fn find(tx: &mut Tx, contract: &str, id: &str) -> Result<Option<Self>> {
         let table = table(contract);
         tx.get(&table, id.as_bytes())
             .map(|bytes| Self::parse(&table, &bytes))
@@ -183,7 +183,7 @@ impl QuestionRecord {
     ///
     /// # Errors
     /// 404 `QuestionNotFound`; 500 if the record is invalid.
-    pub(super) fn require(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
+    pub(crate) fn require(tx: &mut Tx, contract: &str, id: &str) -> Result<Self> {
         Self::find(tx, contract, id)?.ok_or_else(|| {
             let message = format!("Contract {contract} has no question with ID '{id}'.");
             ApiError::not_found("QuestionNotFound", message)
@@ -194,7 +194,7 @@ impl QuestionRecord {
     ///
     /// # Errors
     /// 500 if a record is invalid.
-    pub(super) fn all(tx: &mut Tx, contract: &str) -> Result<Vec<(String, Self)>> {
+    pub(crate) fn all(tx: &mut Tx, contract: &str) -> Result<Vec<(String, Self)>> {
         let table = table(contract);
         let mut questions = Vec::new();
         for (id, record) in tx.entries(&table) {
@@ -208,7 +208,7 @@ impl QuestionRecord {
     ///
     /// # Errors
     /// 500 if a record is invalid.
-    pub(super) fn open(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Vec<(String, Self)>> {
+    pub(crate) fn open(tx: &mut Tx, contract: &str, now: &Instant) -> Result<Vec<(String, Self)>> {
         #[derive(Deserialize)]
         struct OnlyState {
             state: QuestionState,
@@ -231,12 +231,12 @@ impl QuestionRecord {
     }
 
     /// Returns the transaction that has changed a question last.
-    pub(super) fn written(tx: &mut Tx, contract: &str, id: &str) -> Option<TxId> {
+    pub(crate) fn written(tx: &mut Tx, contract: &str, id: &str) -> Option<TxId> {
         tx.written(&table(contract), id.as_bytes())
     }
 
     /// Writes the record, and returns its digest.
-    pub(super) fn write(&self, tx: &mut Tx, contract: &str, id: &str) -> Digest {
+    pub(crate) fn write(&self, tx: &mut Tx, contract: &str, id: &str) -> Digest {
         let text = to_js_text(&json!(self));
         let digest = sha256(text.as_bytes());
         tx.put(&table(contract), id.to_owned(), text);
@@ -252,4 +252,32 @@ pub(crate) fn is_asked(tx: &mut Tx, contract: &str, id: &str) -> bool {
 /// Returns the table of the questions of a contract.
 fn table(contract: &str) -> String {
     format!("{QUESTIONS}{contract}")
+}
+
+/// A question and its current status.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Question")]
+pub struct QuestionStatus {
+    id: String,
+    state: QuestionState,
+    /// The ID of the member who asked the question.
+    by: String,
+    /// The ID of the document that contains the analysis.
+    analysis: String,
+    /// The SHA-256 hash of the analysis document's data.
+    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
+    digest: String,
+    /// The parameter values.
+    parameters: Map<String, Value>,
+    /// When the question was asked.
+    #[schemars(extend("format" = "date-time"))]
+    time: String,
+    /// When a clean room started work on the question.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    begun: Option<String>,
+    /// The reason why no clean room could start work on the question.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<Failure>,
 }

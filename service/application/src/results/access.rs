@@ -1,0 +1,76 @@
+//! Access to results: the terms that apply, and the errors for callers who cannot read a result.
+
+use handler::{ApiError, Result};
+use kv::Tx;
+use protocol::ResultTerms;
+
+use crate::{
+    authorisation::Principal,
+    result_record::{ResultRecord, ResultState},
+    terms,
+};
+
+/// 403 `ReviewerMissing`
+pub(super) fn reviewer_missing(contract: &str, member: &str) -> ApiError {
+    let message = format!("Reviewer {member} of contract {contract} is no longer a member.");
+    ApiError::forbidden("ReviewerMissing", message)
+}
+
+/// Refuses a caller who is neither reviewer nor recipient.
+///
+/// # Errors
+/// 403 `NotResultRecipient`
+pub(super) fn check_reader(contract: &str, terms: &ResultTerms, reader: &Principal) -> Result {
+    if terms.recipients.contains(reader) || terms.is_reviewer(reader) {
+        return Ok(());
+    }
+    let message = format!("The caller is neither a recipient nor a reviewer of results under contract {contract}.");
+    Err(ApiError::forbidden("NotResultRecipient", message))
+}
+
+/// 403 `ResultNotApproved`, with the way out if the terms have none.
+pub(super) fn not_approved(
+    contract: &str,
+    id: &str,
+    record: &ResultRecord,
+    terms: &ResultTerms,
+    reader: &Principal,
+) -> ApiError {
+    let message = if record.state == ResultState::Rejected {
+        format!("Result {id} was rejected, and its key has been deleted.")
+    } else {
+        let approvals = record.approvals().count();
+        let way_out = if !terms.is_reviewable() {
+            format!(
+                " The terms of contract {contract} do not allow any reviewer to see the result first, so it cannot \
+                 be approved. The parties can fix this by extending the contract (extend_contract with \
+                 firstReviewers)."
+            )
+        } else if terms.recipients.contains(reader) && terms.looks_early(reader) {
+            " The result was announced before the terms allowed the caller to see it first. Have the clean room \
+             announce it again."
+                .to_owned()
+        } else {
+            String::new()
+        };
+        format!(
+            "Result {id} has {approvals} of {} required approvals.{way_out}",
+            terms.needs
+        )
+    };
+    ApiError::forbidden("ResultNotApproved", message)
+}
+
+/// Returns the terms of a contract about its results.
+///
+/// # Errors
+/// 403 `ResultTermsMissing` if the members have not agreed on reviewers and recipients; 500 if the terms are invalid.
+pub(super) fn agreed(tx: &mut Tx, contract: &str) -> Result<ResultTerms> {
+    terms::of_contract(tx, contract)?.results.ok_or_else(|| {
+        let message = format!(
+            "The terms of contract {contract} do not cover results. To submit results, the members must accept a \
+             contract that lists reviewers and recipients."
+        );
+        ApiError::forbidden("ResultTermsMissing", message)
+    })
+}
