@@ -30,6 +30,7 @@ pub mod service;
 mod signed_times;
 pub mod state_digests;
 mod stored;
+mod wait_counters;
 
 pub use context::{Issuer, NodeEffect, ServiceContext, StandIn};
 pub use error::{GovernanceError, Result};

@@ -27,21 +27,20 @@ use crate::{
     envelope::Signed,
     members::{self, RecoveryRole, Status},
     proposals::note_request,
-    rekey, running_time,
+    rekey,
     service::{self, ServiceStatus},
     signed_times,
     stored::{self, answer},
+    wait_counters,
 };
+pub use records::SPARE_WAITS_DAYS;
+use records::{DAY, SpareKeys, last_change, put, spare_keys};
 pub use records::{
     KeyChange, MEMBER_CERTIFICATES, MEMBER_KEYS, NextSpareKey, RENEWED_MEMBERS, SigningRole, member_with, named,
     replaced_by, sets_renewed_member,
 };
-use records::{SpareKeys, last_change, put, spare_keys};
 pub(crate) use records::{awaits_date, spare_key, successor_waits};
 
-/// Days after which a spare key takes the place of a lost one.
-pub const SPARE_WAITS_DAYS: i64 = 30;
-const DAY: i64 = 86_400;
 /// Maximum time in seconds between the signing and the submission of a request that begins such a wait.
 const MAX_DELAY_SECONDS: i64 = 15 * 60;
 
@@ -181,7 +180,7 @@ pub fn name_spare(tx: &mut Tx, signed: &Signed, member_id: &str) -> Result<Outpu
     };
     put(tx, member_id, &record);
     if record.next_spare_key.is_some() {
-        running_time::begin(tx, member_id);
+        wait_counters::begin(tx, member_id);
     }
     note_request(tx, signed)?;
     Ok(answer(&MemberKeys::after(member_id, Some(record))).untyped())

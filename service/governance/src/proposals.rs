@@ -33,6 +33,7 @@ pub use ballots::{check_quota as check_ballot_quota, is_known as is_known_ballot
 pub use create::{Validated, check_numbers, create, validate};
 pub use preview::{Viewer, preview};
 pub(crate) use records::about;
+use records::not_found;
 pub use records::{ProposalInfo, ProposalState, ScriptFailure, open_ids};
 pub use replay::check as check_new;
 pub use resolve::resolve_again;
@@ -73,10 +74,6 @@ fn check_signed_id(signed: &Signed, proposal_id: &str) -> Result {
 pub fn is_open(tx: &mut Tx, signed: &Signed) -> Result<bool> {
     let info = ProposalInfo::read(tx, signed.proposal_id.as_deref().unwrap_or_default())?;
     Ok(info.is_some_and(|info| info.state == ProposalState::Open))
-}
-
-fn not_found(proposal_id: &str) -> ApiError {
-    ApiError::not_found("ProposalNotFound", format!("Could not find proposal {proposal_id}."))
 }
 
 /// `POST /gov/members/proposals/{proposalId}:withdraw`: withdraws an open proposal. Repeatable.

@@ -6,24 +6,8 @@
 
 use kv::Tx;
 
-use crate::{Result, member_keys, proposals, stored};
-
-/// Table of the seconds that the service has run since something began to wait: the id of a proposal, or of the member with a successor
-/// of a lost spare key, to a decimal number. Waits that began under earlier releases have no record.
-pub const RUNNING_TIME: &str = "public:cgs.running_time";
-
-/// Begins to count for a proposal or member.
-pub(crate) fn begin(tx: &mut Tx, id: &str) {
-    tx.put(RUNNING_TIME, id.to_owned(), "0");
-}
-
-/// Returns the seconds that the service has run since something began to wait; `None` if they are not counted.
-///
-/// # Errors
-/// [`GovernanceError::Stored`](crate::GovernanceError::Stored)
-pub(crate) fn since(tx: &mut Tx, id: &str) -> Result<Option<i64>> {
-    stored::json(tx, RUNNING_TIME, id.as_bytes())
-}
+pub use crate::wait_counters::RUNNING_TIME;
+use crate::{Result, member_keys, proposals, stored, wait_counters::since};
 
 /// Adds the time that the service has run to all that waits, and forgets what waits no longer. Writes nothing without a change.
 ///
@@ -60,7 +44,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::{OPEN_PROPOSALS, proposals::WAITS};
+    use crate::{OPEN_PROPOSALS, proposals::WAITS, wait_counters::begin};
 
     #[test]
     fn only_what_waits_is_counted() {

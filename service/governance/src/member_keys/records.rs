@@ -10,10 +10,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{DAY, SPARE_WAITS_DAYS};
 use crate::{
-    Result, running_time, signed_times,
+    Result, signed_times,
     stored::{self, sorted_text},
+    wait_counters,
 };
 
 /// Table of the certificates of members who have renewed theirs: fingerprint to member id, a JSON string. It has the earlier
@@ -22,6 +22,11 @@ pub const MEMBER_CERTIFICATES: &str = "public:cgs.member_certificates";
 
 /// Name of the feature of a constitution that finds members by their present certificates.
 pub const RENEWED_MEMBERS: &str = "renewedMembers";
+
+/// Days after which a spare key takes the place of a lost one.
+pub const SPARE_WAITS_DAYS: i64 = 30;
+
+pub(super) const DAY: i64 = 86_400;
 
 /// The key that signed a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -161,7 +166,7 @@ pub(super) fn spare_keys(tx: &mut Tx, member_id: &str) -> Result<SpareKeys> {
 
 /// Returns whether the successor of a lost spare key has waited for long enough.
 fn has_taken_place(tx: &mut Tx, member_id: &str, next: &NextSpareKey) -> Result<bool> {
-    Ok(match running_time::since(tx, member_id)? {
+    Ok(match wait_counters::since(tx, member_id)? {
         Some(ran) => ran >= SPARE_WAITS_DAYS * DAY,
         None => signed_times::latest(tx)? >= next.from,
     })

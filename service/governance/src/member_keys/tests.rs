@@ -186,7 +186,7 @@ fn d43_the_everyday_key_replaces_a_lost_spare_key_after_thirty_days() {
     // The service runs, and another member signs a date far ahead.
     let pass = |consortium: &mut Consortium, seconds: i64| {
         let mut tx = consortium.tx();
-        running_time::add(&mut tx, seconds).unwrap();
+        crate::running_time::add(&mut tx, seconds).unwrap();
         note_request(
             &mut tx,
             &Signed {

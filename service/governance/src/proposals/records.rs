@@ -16,7 +16,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::not_found;
 use crate::{GovernanceError, OPEN_PROPOSALS, stored};
 
 /// The state of a proposal.
@@ -366,4 +365,8 @@ impl Head {
         let head: Option<Self> = stored::json(tx, tables::PROPOSALS_INFO, proposal_id)?;
         Ok(head.filter(|head| head.state == ProposalState::Open))
     }
+}
+
+pub(super) fn not_found(proposal_id: &str) -> ApiError {
+    ApiError::not_found("ProposalNotFound", format!("Could not find proposal {proposal_id}."))
 }

@@ -25,7 +25,7 @@ use super::records::{self, ProposalState};
 use crate::{
     GovernanceError, Result,
     envelope::{MAX_CREATED_AT, Signed},
-    member_keys, running_time, signed_times, stored,
+    member_keys, signed_times, stored, wait_counters,
 };
 
 const DAY: i64 = 86_400;
@@ -85,7 +85,7 @@ impl Wait {
         if !self.is_running() {
             return Ok(false);
         }
-        Ok(match running_time::since(tx, proposal_id)? {
+        Ok(match wait_counters::since(tx, proposal_id)? {
             Some(ran) => ran >= self.seconds(),
             None => now.min(signed_times::latest(tx)?) >= self.until,
         })
@@ -137,7 +137,7 @@ pub(super) fn follow(
                 until,
             }
             .put(tx, proposal_id);
-            running_time::begin(tx, proposal_id);
+            wait_counters::begin(tx, proposal_id);
         }
         (Some(wait), None) if state == ProposalState::Accepted && wait.is_due(tx, proposal_id, now)? => {
             Wait {
