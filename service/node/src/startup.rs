@@ -12,6 +12,7 @@ pub(crate) mod files;
 pub(crate) mod join;
 pub(crate) mod node_record;
 pub(crate) mod plan;
+mod recorded_service;
 pub(crate) mod recover;
 mod rejoin;
 pub(crate) mod restart;

@@ -20,7 +20,6 @@ use disk::RealDisk;
 use governance::{
     genesis::GenesisNode,
     recovery::{self, BeginInput, RECOVERIES},
-    service,
 };
 use kv::{State, Tx, TxId};
 use ledger::secrets::LedgerSecrets;
@@ -36,6 +35,7 @@ use super::{
     files::{self, absolute},
     join, node_record,
     plan::{Machine, Plan, Prepared},
+    recorded_service::{self, service_certificate},
     restart, write,
 };
 use crate::{
@@ -136,13 +136,6 @@ pub(super) fn previous_identity(command: &Recover) -> Result<Option<Certificate>
     read.map(Some).map_err(|why| files::failed(SETTING, file, why))
 }
 
-/// Reads the certificate of the service in a ledger.
-fn service_certificate(state: &State) -> Result<Certificate> {
-    Ok(Certificate::from_pem(
-        &service::record(&mut Tx::new(state.clone()))?.cert,
-    )?)
-}
-
 fn validity(plan: &Plan<'_>, command: &Recover) -> Validity {
     Validity {
         from: certificates::valid_from(plan.now),
@@ -153,7 +146,7 @@ fn validity(plan: &Plan<'_>, command: &Recover) -> Validity {
 /// Prepares the first transaction of the recovered service. `state` holds the public tables before it.
 fn prepare(plan: &Plan<'_>, identity: Identity, state: &State, first: TxId, build_digest: String) -> Result<Prepared> {
     let config = plan.config;
-    let node = plan.describe(&identity, restart::mode(state)?, build_digest, state.tx_id());
+    let node = plan.describe(&identity, recorded_service::mode(state)?, build_digest, state.tx_id());
     let info = node_record::node(config, &identity, &node, &plan.names)?;
     node_record::check_data(config, &info)?;
     let input = BeginInput {

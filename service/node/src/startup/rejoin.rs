@@ -10,7 +10,11 @@ use kv::{State, TxId};
 use replication::{GroupRole, MemberRole, Participation, Returning, member_role, open_member};
 use tokio::{net::TcpListener, task::JoinHandle, time::Instant};
 
-use super::{ReadLedger, ReadyNode, Started, join, node_record, plan, plan::Plan, restart, unreadable};
+use super::{
+    ReadLedger, ReadyNode, Started, join, node_record,
+    plan::{self, Plan},
+    recorded_service, unreadable,
+};
 use crate::{
     NodeError, Result,
     cluster::{
@@ -94,7 +98,7 @@ pub(super) async fn start(
     let opened = opened.map_err(|why| NodeError::Runtime(std::io::Error::other(why)))?;
     let opened = opened.map_err(|why| unreadable(why, &keystore, config))?;
     let expected = opened.expected_state().clone();
-    let mode = restart::mode(&expected)?;
+    let mode = recorded_service::mode(&expected)?;
     take_certificates(&mut identity, &expected);
     files::write_outputs(config, &identity)?;
     let config = Arc::new(keep_address(config, &expected, &node_id, &plan.links).await);

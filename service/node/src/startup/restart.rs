@@ -1,11 +1,11 @@
 //! Restarts a service from its ledger: with a new ledger secret, in a new view, and with a record of the restart.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use base64::prelude::*;
 use crypto::{AesKey, Certificate};
 use governance::{
-    RESUME_MODE, ServiceContext, effects,
+    ServiceContext, effects,
     genesis::ResumeMode,
     resume::{self, CARRIED, RESUMES},
     service::{self, ServiceStatus},
@@ -23,6 +23,7 @@ use tokio::task::JoinHandle;
 use super::{
     ReadLedger, Started,
     files::{self, absolute},
+    recorded_service::{check_identity, is_recovering, mode},
     recover::Intact,
     write,
 };
@@ -31,11 +32,7 @@ use crate::{
     cluster::directory,
     config::{Config, CoseSignatures},
     info::NodeInfo,
-    keys::{
-        certificates::{self, CertificateError},
-        keystore::Identity,
-        ledger_secrets::StoredSecrets,
-    },
+    keys::{certificates, keystore::Identity, ledger_secrets::StoredSecrets},
     startup::{
         node_record,
         plan::{Plan, Prepared},
@@ -109,47 +106,12 @@ fn prepare(
     })
 }
 
-/// Returns whether the ledger ends during a recovery, before the private tables were read.
-pub(crate) fn is_recovering(state: &State) -> Result<bool> {
-    let status = service::status(&mut Tx::new(state.clone()))?;
-    Ok(matches!(
-        status,
-        ServiceStatus::Recovering | ServiceStatus::WaitingForRecoveryShares
-    ))
-}
-
 /// Reads the resume mode of the service, and checks that it restarts from its keys.
 fn check_mode(state: &State) -> Result<ResumeMode> {
     match mode(state)? {
         ResumeMode::Recovery => Err(NodeError::Resume),
         mode @ (ResumeMode::Auto | ResumeMode::Witnessed) => Ok(mode),
     }
-}
-
-/// Reads the resume mode of the service.
-pub(crate) fn mode(state: &State) -> Result<ResumeMode> {
-    let stored = state.get(RESUME_MODE, &UNIT_KEY);
-    stored
-        .and_then(|stored| serde_json::from_slice(&stored.value).ok())
-        .ok_or(NodeError::NoResumeMode)
-}
-
-/// Checks that the ledger names these keys: the service key, and the key of a trusted node. Returns the service
-/// certificate in the ledger.
-pub(crate) fn check_identity(state: &State, identity: &Identity, directory: &Path) -> Result<Certificate> {
-    let other = |whose| NodeError::OtherKeys {
-        state: directory.to_owned(),
-        whose,
-    };
-    let service = match certificates::of_service(state, identity) {
-        Err(CertificateError::OtherKey { .. }) => return Err(other("service")),
-        found => found?,
-    };
-    let node = identity.node_key.public().id();
-    state
-        .get(tables::NODES_INFO, node.as_bytes())
-        .map(|_| service)
-        .ok_or_else(|| other("node"))
 }
 
 /// Returns the ledger secrets from now on: those in use, and a new one from seqno `next`. A secret that an interrupted

@@ -5,14 +5,13 @@ use governance::genesis::ResumeMode;
 use kv::State;
 use replication::{OpenedLedger, ReplicationError, log::LogError};
 
-use super::service_certificate;
 use crate::{
     NodeError, Result,
     config::Recover,
     keys::keystore::{Identity, Keystore, KeystoreError, StoredLedgerSecrets},
     startup::{
         plan::{Machine, Plan},
-        restart,
+        recorded_service::{self, service_certificate},
     },
 };
 
@@ -111,12 +110,12 @@ fn obstacle(ledger: &OpenedLedger, identity: &Identity, directory: &Path) -> Res
         return Ok(Some(why.to_string()));
     }
     let ledger = ledger.state();
-    if let Err(why) = restart::check_identity(ledger, identity, directory) {
+    if let Err(why) = recorded_service::check_identity(ledger, identity, directory) {
         return Ok(Some(why.to_string()));
     }
-    if restart::is_recovering(ledger)? {
+    if recorded_service::is_recovering(ledger)? {
         return Ok(Some("a previous recovery did not finish".into()));
     }
-    let is_recovered = restart::mode(ledger)? == ResumeMode::Recovery;
+    let is_recovered = recorded_service::mode(ledger)? == ResumeMode::Recovery;
     Ok(is_recovered.then(|| "it was created with `resume: recovery`".into()))
 }

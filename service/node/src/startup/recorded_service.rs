@@ -1,0 +1,62 @@
+//! Reads the status, resume mode and certificate of the service from the ledger, for restarts and recoveries.
+
+use std::path::Path;
+
+use crypto::Certificate;
+use governance::{
+    RESUME_MODE,
+    genesis::ResumeMode,
+    service::{self, ServiceStatus},
+};
+use kv::{State, Tx, UNIT_KEY};
+use ledger::tables;
+
+use crate::{
+    NodeError, Result,
+    keys::{
+        certificates::{self, CertificateError},
+        keystore::Identity,
+    },
+};
+
+/// Returns whether the ledger ends during a recovery, before the private tables were read.
+pub(crate) fn is_recovering(state: &State) -> Result<bool> {
+    let status = service::status(&mut Tx::new(state.clone()))?;
+    Ok(matches!(
+        status,
+        ServiceStatus::Recovering | ServiceStatus::WaitingForRecoveryShares
+    ))
+}
+
+/// Reads the resume mode of the service.
+pub(crate) fn mode(state: &State) -> Result<ResumeMode> {
+    let stored = state.get(RESUME_MODE, &UNIT_KEY);
+    stored
+        .and_then(|stored| serde_json::from_slice(&stored.value).ok())
+        .ok_or(NodeError::NoResumeMode)
+}
+
+/// Checks that the ledger names these keys: the service key, and the key of a trusted node. Returns the service
+/// certificate in the ledger.
+pub(crate) fn check_identity(state: &State, identity: &Identity, directory: &Path) -> Result<Certificate> {
+    let other = |whose| NodeError::OtherKeys {
+        state: directory.to_owned(),
+        whose,
+    };
+    let service = match certificates::of_service(state, identity) {
+        Err(CertificateError::OtherKey { .. }) => return Err(other("service")),
+        found => found?,
+    };
+    let node = identity.node_key.public().id();
+    state
+        .get(tables::NODES_INFO, node.as_bytes())
+        .map(|_| service)
+        .ok_or_else(|| other("node"))
+}
+
+/// Reads the certificate of the service in a ledger.
+pub(super) fn service_certificate(state: &State) -> Result<Certificate> {
+    Ok(Certificate::from_pem(
+        &service::record(&mut Tx::new(state.clone()))?.cert,
+    )?)
+}
