@@ -11,6 +11,7 @@
 mod entries;
 mod state;
 mod tx;
+mod versioned;
 mod writes;
 
 #[cfg(test)]
@@ -18,8 +19,9 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-pub use state::{Map, RestoreError, State, StateBuilder, Versioned};
+pub use state::{Map, RestoreError, State, StateBuilder};
 pub use tx::{ReadConflict, ReadSet, Tx};
+pub use versioned::Versioned;
 pub use writes::{MapWrites, ParseTxIdError, TxId, WriteSet};
 
 /// Key of the only entry in a single-value table: eight zero bytes (CCF).

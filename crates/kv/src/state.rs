@@ -5,16 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
-use crate::{TxId, WriteSet, entries::MapEntries};
-
-/// A value with its version.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Versioned {
-    /// The value.
-    pub value: Bytes,
-    /// The transaction that wrote it.
-    pub written: TxId,
-}
+use crate::{TxId, WriteSet, entries::MapEntries, versioned::Versioned};
 
 /// A map with its entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,0 +1,14 @@
+//! A stored value and the transaction that wrote it.
+
+use bytes::Bytes;
+
+use crate::TxId;
+
+/// A value with its version.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Versioned {
+    /// The value.
+    pub value: Bytes,
+    /// The transaction that wrote it.
+    pub written: TxId,
+}
