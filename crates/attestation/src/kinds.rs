@@ -21,6 +21,7 @@ pub(crate) mod tdx;
 pub(crate) mod tdx_machine;
 mod token;
 pub(crate) mod verifier_token;
+mod workload_claims;
 
 use std::fmt;
 
@@ -32,10 +33,10 @@ use strict_input::json::from_unique_json;
 
 use crate::{Bound, Check, Claims, Rejection, Result, Trail, Verifier, snp, tdx::Collateral, uvm};
 use container::Caci;
-use delegation::WorkloadClaims;
 use machine::Cvm;
 use process::Virtual;
 use software::Software;
+use workload_claims::WorkloadClaims;
 
 /// Returns names that end with numbers.
 macro_rules! numbered {

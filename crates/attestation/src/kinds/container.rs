@@ -8,11 +8,11 @@ use serde_json::{Map, Value};
 use super::{
     ClaimForm::{Hex, Number, Text, Truth, Version},
     EvidenceKind, Format, GpuClaims, NONCE_BOUND, ParsedEvidence, Platform, base64, decode,
-    delegation::WorkloadClaims,
     gpu::gpu_claims,
     reject,
     software::{ledgers, software},
     typed,
+    workload_claims::WorkloadClaims,
 };
 use crate::{Bound, Check, Claims, Document, Proven, Result, Trail, Verifier, claims::firmware, snp, statement, uvm};
 

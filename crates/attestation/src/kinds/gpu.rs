@@ -9,8 +9,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::{
-    EvidenceKind, Format, NONCE_BOUND, ParsedEvidence, Platform, Raw, base64, decode, delegation::WorkloadClaims,
-    identity, reject, typed,
+    EvidenceKind, Format, NONCE_BOUND, ParsedEvidence, Platform, Raw, base64, decode, identity, reject, typed,
+    workload_claims::WorkloadClaims,
 };
 use crate::{
     Bound, Check, Claims, Proven, Rejection, Result, Trail, Verifier,

@@ -8,11 +8,11 @@ use serde_json::{Map, Value, json};
 use super::{
     ClaimForm::{Base64, Hex, Text, Truth, Version},
     EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, base64, decode,
-    delegation::WorkloadClaims,
     gpu::gpu_claims,
     numbered, reject,
     software::software,
     typed,
+    workload_claims::WorkloadClaims,
 };
 use crate::{Bound, Check, Claims, Document, Proven, Result, Trail, Verifier, claims::firmware, cvm};
 

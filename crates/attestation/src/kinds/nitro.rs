@@ -6,11 +6,10 @@ use serde_json::{Value, json};
 
 use super::{
     ClaimForm::{Age, Hex, Text, Truth, Version},
-    EvidenceKind, Format, ParsedEvidence, Platform, Raw, base64, decode,
-    delegation::WorkloadClaims,
-    numbered,
+    EvidenceKind, Format, ParsedEvidence, Platform, Raw, base64, decode, numbered,
     software::software,
     typed,
+    workload_claims::WorkloadClaims,
 };
 use crate::{Bound, Check, Claims, Proven, Result, Trail, Verifier, bytes::day, nitro, report_data_of};
 

@@ -4,8 +4,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{
-    EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, Raw, base64, decode, delegation::WorkloadClaims,
-    gpu::gpu_claims, reject, software::software, typed,
+    EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, Raw, base64, decode, gpu::gpu_claims, reject,
+    software::software, typed, workload_claims::WorkloadClaims,
 };
 use crate::{
     Bound, Check, Claims, Proven, Result, Trail, Verifier,

@@ -12,13 +12,13 @@ use serde_json::{Map, Value, json};
 
 use super::{
     EvidenceKind, Format, GpuClaims, ParsedEvidence, Platform, base64, decode,
-    delegation::WorkloadClaims,
     gpu::gpu_claims,
     machine::parse_registers,
     numbered,
     software::software,
     tdx::{SINCE, of_quote, quote_claims},
     typed,
+    workload_claims::WorkloadClaims,
 };
 use crate::{
     Bound, Check, ClaimForm, Proven, Result, Trail, Verifier, cvm,

@@ -9,11 +9,10 @@ use serde_json::{Map, Value, json};
 
 use super::{
     ClaimForm::{self, Age, Hex, Number, Text, Truth, Version},
-    EvidenceKind, Format, ParsedEvidence, Platform, Raw,
-    delegation::WorkloadClaims,
-    reject,
+    EvidenceKind, Format, ParsedEvidence, Platform, Raw, reject,
     software::software,
     typed,
+    workload_claims::WorkloadClaims,
 };
 use crate::{
     Bound, Check, Claims, Proven, Result, Trail, Verifier,
