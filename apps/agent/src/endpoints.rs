@@ -4,6 +4,7 @@ mod contracts;
 mod documents;
 mod drafts;
 mod events;
+mod governance_reads;
 mod proposals;
 mod questions;
 mod relay;

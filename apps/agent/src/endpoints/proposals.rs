@@ -10,8 +10,8 @@ use supervisor::Mutex;
 
 use super::{
     events::{link_here, load},
+    governance_reads::gov_json,
     relay::parse,
-    service::gov_json,
 };
 use crate::{
     call::Call,

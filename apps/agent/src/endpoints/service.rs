@@ -5,6 +5,7 @@ use protocol::JsonFields as _;
 use serde_json::{Map, Value, json};
 
 use super::{
+    governance_reads::{gov_json, gov_text},
     proposals::{actions_of, open_proposals},
     relay::{post, send},
 };
@@ -41,16 +42,6 @@ pub(crate) static MEMBER_ROUTES: &[Route] = routes! {
     POST "/members/statedigests/update" => update_state_digest;
     POST "/members/statedigests/ack" => acknowledge;
 };
-
-async fn gov_text(call: Call, path: &str) -> Replied {
-    let answer = call.upstream.gov(path).await?;
-    Ok(Reply::text(answer.body.clone()).with_transaction_of(&answer))
-}
-
-/// Passes on JSON that the governance API has at `path`.
-pub(super) async fn gov_json(call: Call, path: &str) -> Replied {
-    Ok(Reply::json(&call.upstream.gov(path).await?))
-}
 
 /// Passes on the status: 204 from a node that is ready.
 async fn is_ready(call: Call, path: &str) -> Replied {

@@ -1,0 +1,16 @@
+//! Handlers that read a governance path from the service and return the response.
+
+use crate::{
+    call::Call,
+    reply::{Replied, Reply},
+};
+
+pub(super) async fn gov_text(call: Call, path: &str) -> Replied {
+    let answer = call.upstream.gov(path).await?;
+    Ok(Reply::text(answer.body.clone()).with_transaction_of(&answer))
+}
+
+/// Passes on JSON that the governance API has at `path`.
+pub(super) async fn gov_json(call: Call, path: &str) -> Replied {
+    Ok(Reply::json(&call.upstream.gov(path).await?))
+}
