@@ -2,13 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use client::{Body, TxId, pin::Pin};
+use client::{Body, pin::Pin};
 use http::Method;
 use percent_encoding::percent_decode_str;
 
 use crate::{
     Credentials, Link, Result, SidecarError, link::Retry, path, pending_retries::UnansweredRequests,
-    requests::KeptQuestions,
+    question_cache::KeptQuestions,
 };
 
 /// Delay between the first two attempts to prepare. It doubles up to the maximum.
@@ -24,15 +24,6 @@ pub struct CleanRoom {
     pub(crate) unanswered: Arc<UnansweredRequests>,
     pub(crate) kept_questions: Arc<KeptQuestions>,
     prefix: Option<Arc<str>>,
-}
-
-/// A response of the service, and the committed transaction that recorded it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Committed<T> {
-    /// The requested value.
-    pub value: T,
-    /// Transaction id; for a read, the last transaction that was read.
-    pub transaction: Option<TxId>,
 }
 
 impl CleanRoom {

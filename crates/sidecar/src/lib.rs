@@ -28,6 +28,7 @@
 //! ID tokens from files.
 
 mod clean_room;
+mod committed;
 mod credentials;
 mod data;
 mod discovery;
@@ -36,12 +37,14 @@ mod evidence;
 mod link;
 mod path;
 mod pending_retries;
+mod question_cache;
 mod requests;
 mod secret;
 mod server;
 mod token_file;
 
-pub use clean_room::{CleanRoom, Committed};
+pub use clean_room::CleanRoom;
+pub use committed::Committed;
 pub use credentials::{Credentials, LocalIdp};
 pub use data::{DataPlace, OpenData, data_keys, open_granted};
 pub use discovery::{Digests, Discovery};

@@ -20,7 +20,6 @@ use crate::{
     pending_retries::{PendingRequest, REPEATABLE},
 };
 pub use budgets::{AnalysisRun, AnalysisText, Charged};
-pub(crate) use questions::KeptQuestions;
 pub use results::{Announced, NewResult, TokenAlgorithm, TokenOptions};
 
 /// Nonces per request: one if a policy requires fresh evidence, and another if a response was lost after the service

@@ -2,12 +2,6 @@
 //!
 //! The service recognises each of these requests when it is repeated: a question is charged once, and has one answer.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant},
-};
-
 use base64::prelude::*;
 use client::{Answer, Question};
 use http::Method;
@@ -19,12 +13,6 @@ use crate::{CleanRoom, Committed, Result, SidecarError, link::Retry, path::segme
 
 /// Lengths of answers, in bytes. An answer is filled up with spaces to the next one, so that its length tells little.
 const ANSWER_BYTES: [usize; 4] = [1 << 10, 4 << 10, 16 << 10, 64 << 10];
-
-/// Time for which the questions of a contract are answered from memory if the service wants fresh evidence for each request.
-const KEPT_FOR: Duration = Duration::from_secs(10);
-
-/// Contracts whose questions are kept.
-const MAX_CONTRACTS: usize = 64;
 
 impl CleanRoom {
     /// Returns the questions of the contract that have no answer yet. If the service wants fresh evidence, it is asked every ten
@@ -114,58 +102,9 @@ fn filled_up(answer: &Value) -> Result<Vec<u8>> {
     Ok(text)
 }
 
-/// The open questions of contracts that were read with fresh evidence, by their paths.
-#[derive(Debug, Default)]
-pub(crate) struct KeptQuestions(Mutex<BTreeMap<String, ReadQuestions>>);
-
-#[derive(Debug)]
-struct ReadQuestions {
-    questions: Committed<Vec<Question>>,
-    since: Instant,
-}
-
-impl KeptQuestions {
-    fn get(&self, path: &str) -> Option<Committed<Vec<Question>>> {
-        let kept = self.lock();
-        let read = kept.get(path)?;
-        (read.since.elapsed() < KEPT_FOR).then(|| read.questions.clone())
-    }
-
-    fn keep(&self, path: String, questions: Committed<Vec<Question>>) {
-        let mut kept = self.lock();
-        kept.retain(|_, read| read.since.elapsed() < KEPT_FOR);
-        if kept.len() < MAX_CONTRACTS {
-            let since = Instant::now();
-            kept.insert(path, ReadQuestions { questions, since });
-        }
-    }
-
-    fn forget(&self, path: &str) {
-        self.lock().remove(path);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ReadQuestions>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn questions_are_kept_until_the_clean_room_changes_one() {
-        let kept = KeptQuestions::default();
-        let none = Committed {
-            value: Vec::new(),
-            transaction: None,
-        };
-        kept.keep("/trial".into(), none.clone());
-        assert_eq!(kept.get("/trial"), Some(none));
-        assert_eq!(kept.get("/study"), None);
-        kept.forget("/trial");
-        assert_eq!(kept.get("/trial"), None);
-    }
 
     #[test]
     fn answers_have_one_of_four_lengths() {

@@ -1,0 +1,71 @@
+//! A short-lived cache of the open questions of each contract.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use client::Question;
+
+use crate::Committed;
+
+/// Time for which the questions of a contract are answered from memory if the service wants fresh evidence for each request.
+const KEPT_FOR: Duration = Duration::from_secs(10);
+
+/// Contracts whose questions are kept.
+const MAX_CONTRACTS: usize = 64;
+
+/// The open questions of contracts that were read with fresh evidence, by their paths.
+#[derive(Debug, Default)]
+pub(crate) struct KeptQuestions(Mutex<BTreeMap<String, ReadQuestions>>);
+
+#[derive(Debug)]
+struct ReadQuestions {
+    questions: Committed<Vec<Question>>,
+    since: Instant,
+}
+
+impl KeptQuestions {
+    pub(crate) fn get(&self, path: &str) -> Option<Committed<Vec<Question>>> {
+        let kept = self.lock();
+        let read = kept.get(path)?;
+        (read.since.elapsed() < KEPT_FOR).then(|| read.questions.clone())
+    }
+
+    pub(crate) fn keep(&self, path: String, questions: Committed<Vec<Question>>) {
+        let mut kept = self.lock();
+        kept.retain(|_, read| read.since.elapsed() < KEPT_FOR);
+        if kept.len() < MAX_CONTRACTS {
+            let since = Instant::now();
+            kept.insert(path, ReadQuestions { questions, since });
+        }
+    }
+
+    pub(crate) fn forget(&self, path: &str) {
+        self.lock().remove(path);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ReadQuestions>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn questions_are_kept_until_the_clean_room_changes_one() {
+        let kept = KeptQuestions::default();
+        let none = Committed {
+            value: Vec::new(),
+            transaction: None,
+        };
+        kept.keep("/trial".into(), none.clone());
+        assert_eq!(kept.get("/trial"), Some(none));
+        assert_eq!(kept.get("/study"), None);
+        kept.forget("/trial");
+        assert_eq!(kept.get("/trial"), None);
+    }
+}
