@@ -117,11 +117,19 @@ impl Service {
         let Some(stored) = self.stored.as_ref().filter(|_| !self.is_open.load(Relaxed)) else {
             return Ok(());
         };
-        if let Some(predecessor) = Predecessor::of(self, &stored.profiles).await? {
+        if let Some(predecessor) = self.find_predecessor(&stored.profiles).await? {
             return predecessor.check_ended().await;
         }
         self.is_open.store(true, Relaxed);
         Ok(())
+    }
+
+    /// Returns the service that this one claims to replace, or `None` unless its members are recovering it.
+    pub(crate) async fn find_predecessor(&self, profiles: &Profiles) -> Result<Option<Predecessor>> {
+        if !self.network().await?.is_recovering() {
+            return Ok(None);
+        }
+        Predecessor::of(self.connection(), profiles).await
     }
 
     /// Sets the longest time for which nodes may not know a transaction that the service has shown before; three seconds by

@@ -18,7 +18,7 @@ use tokio::{
 
 use super::successor::{Candidate, recoveries};
 use crate::{
-    ClientError, Profiles, Result, Service,
+    ClientError, Connection, Profiles, Result,
     endpoint::{Endpoint, NodeRequest},
 };
 
@@ -53,12 +53,9 @@ impl Predecessor {
         })
     }
 
-    /// Returns the service that `current` says it replaces; `None` unless its members are recovering it.
-    pub(crate) async fn of(current: &Service, profiles: &Profiles) -> Result<Option<Self>> {
-        if !current.network().await?.is_recovering() {
-            return Ok(None);
-        }
-        let recoveries = recoveries(current.connection()).await?.recoveries;
+    /// Returns the service that `current` says it replaces, or `None` if it lists no recovery.
+    pub(crate) async fn of(current: &Connection, profiles: &Profiles) -> Result<Option<Self>> {
+        let recoveries = recoveries(current).await?.recoveries;
         let Some(last) = recoveries.last() else {
             return Ok(None);
         };

@@ -108,7 +108,7 @@ impl Recovering {
             };
             let service = Service::without_pin(found.connection()?);
             let predecessor = if is_same {
-                Predecessor::of(&service, profiles).await?
+                service.find_predecessor(profiles).await?
             } else {
                 Some(known.clone())
             };
