@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::{Consortium, plan::Plan, same};
+use super::{Consortium, same};
 use crate::{
     CurrentText, TextKind,
     check::{ServiceState, proposed_threshold},
@@ -139,14 +139,18 @@ impl Present {
         })
     }
 
-    /// Adds the closed proposals about the differences of a plan, for [`Plan::new`] with the same text.
-    pub(super) async fn read_history(&mut self, plan: &Plan, service: &Service) -> client::Result<()> {
+    /// Adds the closed proposals whose actions satisfy `is_relevant`, with their logs.
+    pub(super) async fn read_history(
+        &mut self,
+        service: &Service,
+        is_relevant: impl Fn(&[Action]) -> bool,
+    ) -> client::Result<()> {
         let closed = service.proposals().await?;
         let closed = closed
             .into_iter()
             .filter(|proposal| ["Accepted", "Rejected", "Withdrawn"].contains(&proposal.state.as_str()));
         let mut closed = all(closed.map(|proposal| KnownProposal::read(proposal, service))).await?;
-        closed.retain(|known| plan.entries.iter().any(|entry| entry.is_about(&known.actions)));
+        closed.retain(|known| is_relevant(&known.actions));
         for known in &mut closed {
             known.log = service.proposal_log(&known.proposal.id).await?;
         }

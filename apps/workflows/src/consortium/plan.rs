@@ -181,7 +181,8 @@ impl Plan {
         if !first.differs() {
             return Ok(first);
         }
-        present.read_history(&first, service).await?;
+        let is_about_difference = |actions: &[Action]| first.entries.iter().any(|entry| entry.is_about(actions));
+        present.read_history(service, is_about_difference).await?;
         let mut plan = Self::new(wanted, again, &present);
         for below in plan.entries.iter_mut().filter_map(|entry| entry.below.as_mut()) {
             if let Some(written) = below.text.written(service).await {
