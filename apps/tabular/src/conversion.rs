@@ -166,7 +166,7 @@ fn write_table(
         }
         let person = person_of(&line);
         if people.as_mut().is_some_and(|people| people.add(compared(&person))) {
-            misfits.add(row, table.person.header(), Reason::SecondRow);
+            misfits.add(row.line(), table.person.header(), Reason::SecondRow);
             continue;
         }
         converted.rows += 1;
@@ -197,7 +197,7 @@ fn write_row(
     if row.is_longer(columns) {
         let last = fields.iter().max_by_key(|(at, _)| *at);
         let header = last.map(|(_, field)| field.header).unwrap_or_default();
-        misfits.add(row, header, Reason::LongRow);
+        misfits.add(row.line(), header, Reason::LongRow);
         return false;
     }
     let mut has_person = true;
@@ -214,7 +214,7 @@ fn write_row(
             }
         };
         outcomes.push(written.unwrap_or_else(|reason| {
-            misfits.add(row, field.header, reason);
+            misfits.add(row.line(), field.header, reason);
             Outcome::Missing
         }));
         if matches!(field.values, Values::Person(_)) {
@@ -234,11 +234,11 @@ fn person_of(line: &[u8]) -> Cow<'_, str> {
 }
 
 impl Misfits {
-    fn add(&mut self, row: Row<'_>, column: &str, reason: Reason) {
+    fn add(&mut self, line: u64, column: &str, reason: Reason) {
         self.total += 1;
         if self.first.len() < SHOWN {
             self.first.push(Misfit {
-                line: row.line(),
+                line,
                 column: column.to_owned(),
                 reason,
             });
