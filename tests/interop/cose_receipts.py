@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Verifies COSE receipts (*.cose in a folder) with two packages, CCF's and scitt-cose, against a service certificate."""
+"""Verifies COSE receipts (*.cose in a folder) with CCF's package and scitt-cose, against a service certificate."""
 
 import argparse
 import sys

@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Mutex, PoisonError};
 
 use crate::Result;
 use crate::places::{succeed, target};
@@ -14,6 +15,9 @@ pub(crate) fn is_root() -> bool {
 
 /// Installs packages as root.
 pub(crate) fn install(packages: &[&str]) -> Result<()> {
+    // apt-get fails if another thread's apt-get holds the package database.
+    static APT: Mutex<()> = Mutex::new(());
+    let _guard = APT.lock().unwrap_or_else(PoisonError::into_inner);
     println!("installing {}", packages.join(", "));
     succeed(apt().args(["update"]))?;
     let options = ["install", "--yes", "--no-install-recommends"];

@@ -15,38 +15,6 @@ pub(crate) struct Step {
     pub(crate) command: Command,
 }
 
-impl Step {
-    /// Returns the command that runs some of its tests, one after the other.
-    fn only(&self, names: &[String]) -> Command {
-        let mut command = Command::new(self.command.get_program());
-        command.args(self.command.get_args().take_while(|word| *word != "--"));
-        command.args(["--", "--exact", "--nocapture", "--test-threads", "1"]);
-        command.args(names);
-        for (name, value) in self.command.get_envs() {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
-        command
-    }
-}
-
-/// Tests that may have failed because the machine was busy.
-pub(crate) struct Doubtful {
-    step: Step,
-    names: Vec<String>,
-}
-
-/// Runs doubtful tests again, with nothing beside them.
-pub(crate) fn repeat(doubtful: Vec<Doubtful>, report: &mut Report) -> Result<()> {
-    for Doubtful { step, names } in doubtful {
-        let mut command = step.only(&names);
-        report.repeat(&step.again, names, &mut command)?;
-    }
-    Ok(())
-}
-
 /// Steps that no lane has taken yet.
 struct Queue {
     /// Taken from both ends.
@@ -74,8 +42,8 @@ impl Queue {
 }
 
 /// Runs the steps of `busy` from both ends, and beside them those that mostly wait. The output of those from the front is shown at
-/// once, that of the others between them. Returns the tests to [repeat].
-pub(crate) fn run(busy: Vec<Step>, waiting: Vec<Step>, report: &mut Report) -> Result<Vec<Doubtful>> {
+/// once, that of the others between them.
+pub(crate) fn run(busy: Vec<Step>, waiting: Vec<Step>, report: &mut Report) -> Result<()> {
     let queue = Mutex::new(Queue {
         busy: busy.into(),
         waiting: waiting.into(),
@@ -102,22 +70,17 @@ pub(crate) fn run(busy: Vec<Step>, waiting: Vec<Step>, report: &mut Report) -> R
             });
         }
         drop(finished);
-        let mut doubtful = Vec::new();
         while let Some(mut step) = next {
-            let names = report.tests(&step.title, &step.again, &mut step.command)?;
-            doubtful.push(Doubtful { step, names });
+            report.tests(&step.title, &step.again, &mut step.command)?;
             for (step, outcome, output) in results.try_iter() {
-                let names = report.finished(&step.title, &step.again, outcome?, &output);
-                doubtful.push(Doubtful { step, names });
+                report.finished(&step.title, &step.again, outcome?, &output);
             }
             next = take(Lane::Front);
         }
         for (step, outcome, output) in results {
-            let names = report.finished(&step.title, &step.again, outcome?, &output);
-            doubtful.push(Doubtful { step, names });
+            report.finished(&step.title, &step.again, outcome?, &output);
         }
-        doubtful.retain(|tests| !tests.names.is_empty());
-        Ok(doubtful)
+        Ok(())
     })
 }
 
@@ -129,10 +92,12 @@ mod tests {
     use crate::report::Report;
 
     fn step(title: &str) -> Step {
+        let mut command = Command::new("echo");
+        command.arg("test result: ok. 1 passed; 0 failed");
         Step {
             title: title.to_owned(),
             again: String::new(),
-            command: Command::new("true"),
+            command,
         }
     }
 

@@ -22,7 +22,8 @@ pub(crate) fn run() -> Result<bool> {
     let loadgen = ["fmt", "--manifest-path", "bench/loadgen/Cargo.toml", "--check"];
     report.check("rustfmt of the load generator", AGAIN, cargo().args(loadgen))?;
     if clippy_builds() {
-        println!("skipped: clippy and rustdoc. `cargo xtask test` has clippy read the code that it compiles");
+        // Clippy has already checked the code while `cargo xtask test` compiled it.
+        report.skip("rustdoc", "needs a separate build: run `cargo xtask lint`");
     } else {
         compilers(&mut report)?;
     }
@@ -38,8 +39,10 @@ pub(crate) fn run() -> Result<bool> {
             packages::check(&mut report, &python)?;
             manifests(&mut report, &python)?;
         }
-        // An unreachable registry is no fault of the change.
-        Err(why) => println!("skipped: ruff, mypy and kubernetes-validate, which could not be installed: {why}"),
+        Err(err) => {
+            report.missing_tool("Python packages", &err, AGAIN);
+            report.skip("ruff, mypy, tsc and kubernetes-validate", "needs Python packages");
+        }
     }
     Ok(report.finish())
 }

@@ -17,11 +17,13 @@ mod lint;
 mod packages;
 mod pages;
 mod places;
+mod prerequisites;
 mod python;
 mod report;
 mod seeds;
 mod suites;
 mod test;
+mod test_plan;
 mod tidy;
 mod tools;
 

@@ -84,7 +84,8 @@ pub(crate) fn check(report: &mut Report, python: &Path) -> Result<()> {
     let compiled = run(&["--only", "typescript"], &scratch, "0.0.0")?;
     let said = String::from_utf8_lossy(&compiled.stderr).trim().to_owned();
     if compiled.status.code() == Some(NOT_FETCHED) {
-        println!("skipped: tsc, which could not be fetched: {said}");
+        report.missing_tool("tsc", &said, AGAIN);
+        report.skip("tsc --strict packages/typescript", "needs tsc");
         return Ok(());
     }
     let faults = if compiled.status.success() {

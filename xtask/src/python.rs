@@ -102,20 +102,17 @@ pub(crate) fn environment() -> Result<PathBuf> {
         apart.args(["--ignore-requires-python", NEWER_CCF, "--target"]);
         succeed(apart.arg(directory.join("ccf7")))
     })?;
-    add_statements(&python, &directory.join("pyscitt"));
+    add_statements(&python, &directory.join("pyscitt"))?;
     Ok(python)
 }
 
-/// Adds the packages for signed statements in a folder of their own. Their test is skipped without them.
-fn add_statements(python: &Path, folder: &Path) {
-    let installed = install_once(folder, &STATEMENTS.join("\n"), || {
+/// Adds the packages for signed statements in a folder of their own.
+fn add_statements(python: &Path, folder: &Path) -> Result<()> {
+    install_once(folder, &STATEMENTS.join("\n"), || {
         let mut install = pip_install(python);
         install.args(["--upgrade", "--no-deps", "--ignore-requires-python"]);
         succeed(install.args(STATEMENTS).arg("--target").arg(folder))
-    });
-    if let Err(why) = installed {
-        println!("they are not installed, and the test of signed statements will be skipped: {why}");
-    }
+    })
 }
 
 /// Returns a command that runs a Python tool in a folder, and keeps its caches out of it.

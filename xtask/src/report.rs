@@ -9,8 +9,8 @@ use crate::{Result, places::lack_of_space};
 /// A test program that takes longer has a line of its own in the summary.
 const SLOW: Duration = Duration::from_secs(10);
 
-/// If more tests of a step fail, the reason is not a busy machine.
-const MOST_REPEATED: usize = 5;
+/// If this variable is set, as it is in `.ci/run`, a tool that cannot be installed is a failure.
+const REQUIRE_TOOLS: &str = "CGS_REQUIRE_TOOLS";
 
 /// The steps so far.
 #[derive(Default)]
@@ -20,8 +20,8 @@ pub(crate) struct Report {
     lines: Vec<String>,
     /// Titles of failed steps, and the commands that repeat them.
     failures: Vec<(String, String)>,
-    /// Tests that failed beside others and passed alone.
-    unsteady: Vec<String>,
+    /// The name and reason of each test or check that did not run.
+    skipped: Vec<(String, String)>,
 }
 
 impl Report {
@@ -54,47 +54,36 @@ impl Report {
     }
 
     /// Runs `cargo test` and counts its tests. Of several test programs, a slow one has its own line in the summary.
-    /// Returns the tests to [repeat](Self::repeat).
-    pub(crate) fn tests(&mut self, title: &str, again: &str, command: &mut Command) -> Result<Vec<String>> {
+    pub(crate) fn tests(&mut self, title: &str, again: &str, command: &mut Command) -> Result<()> {
         headline(title);
         let outcome = Outcome::of(command, |line| println!("{line}"))?;
-        let doubtful = outcome.doubtful();
         self.outcome(title, again, outcome);
-        Ok(doubtful)
-    }
-
-    /// Runs tests again that failed while others kept the machine busy. Those that pass alone are named in the summary, and are no
-    /// failures.
-    pub(crate) fn repeat(&mut self, again: &str, names: Vec<String>, command: &mut Command) -> Result<()> {
-        headline(&format!("Again, and alone: {}", names.join(", ")));
-        let outcome = Outcome::of(command, |line| println!("{line}"))?;
-        let steady: Vec<String> = names
-            .into_iter()
-            .filter(|name| !outcome.failures.contains(name))
-            .collect();
-        if outcome.passed < steady.len() as u64 || outcome.failed > outcome.failures.len() as u64 {
-            println!("Not all of them were run to their end.");
-            return Ok(());
-        }
-        self.failed = self.failed.saturating_sub(steady.len() as u64);
-        self.passed += steady.len() as u64;
-        self.unsteady.extend(steady);
-        if outcome.failed == 0 {
-            self.failures.retain(|(_, command)| command != again);
-        }
         Ok(())
     }
 
-    /// Adds tests that have run beside others, with their output. Returns the tests to [repeat](Self::repeat).
-    pub(crate) fn finished(&mut self, title: &str, again: &str, outcome: Outcome, output: &[String]) -> Vec<String> {
+    /// Adds tests that have run beside others, with their output.
+    pub(crate) fn finished(&mut self, title: &str, again: &str, outcome: Outcome, output: &[String]) {
         headline(title);
         output.iter().for_each(|line| println!("{line}"));
-        let doubtful = outcome.doubtful();
         self.outcome(title, again, outcome);
-        doubtful
+    }
+
+    /// Records a test or check that did not run. It counts as neither passed nor failed.
+    pub(crate) fn skip(&mut self, name: &str, reason: &str) {
+        self.skipped.push((name.to_owned(), reason.to_owned()));
+    }
+
+    /// Reports that a tool could not be installed, which is a failure in CI. The caller must also [skip](Self::skip)
+    /// whatever needs the tool.
+    pub(crate) fn missing_tool(&mut self, tool: &str, error: &str, again: &str) {
+        println!("{tool} could not be installed: {error}");
+        if std::env::var_os(REQUIRE_TOOLS).is_some() {
+            self.add(&format!("Install {tool}"), again, Duration::ZERO, 0, 1);
+        }
     }
 
     fn outcome(&mut self, title: &str, again: &str, outcome: Outcome) {
+        self.skipped.extend(outcome.ignored);
         for program in &outcome.slow {
             self.line(&format!("{title}: {}", program.name), program.took, program.failed);
         }
@@ -154,15 +143,16 @@ impl Report {
         for line in &self.lines {
             println!("{line}");
         }
-        for name in &self.unsteady {
-            println!("unsteady: {name} failed beside other tests, and passed alone");
-        }
         for (title, again) in &self.failures {
             println!("{title} failed; to run it again: {again}");
         }
         if let Some(lack) = lack_of_space().filter(|_| self.failed > 0) {
             println!("{lack}");
         }
+        for (name, reason) in &self.skipped {
+            println!("SKIPPED  {name}: {reason}");
+        }
+        println!("{} skipped", self.skipped.len());
         println!("{} passed, {} failed", self.passed, self.failed);
         self.failed == 0
     }
@@ -173,8 +163,8 @@ pub(crate) struct Outcome {
     took: Duration,
     passed: u64,
     failed: u64,
-    /// The names of failed tests.
-    failures: Vec<String>,
+    /// The name and reason of each ignored test.
+    ignored: Vec<(String, String)>,
     /// The slow ones of several test programs.
     slow: Vec<Program>,
 }
@@ -191,7 +181,7 @@ impl Outcome {
         let mut passed = 0;
         let mut failed = 0;
         let mut programs = Programs::default();
-        let mut failures = Failures::default();
+        let mut ignored = Vec::new();
         for line in BufReader::new(output).lines() {
             let line = line?;
             if !line.ends_with(" ... ok") {
@@ -200,7 +190,9 @@ impl Outcome {
             if let Some(name) = running(&line) {
                 programs.begin(name);
             }
-            failures.read(&line);
+            if let Some((name, reason)) = parse_ignored(&line) {
+                ignored.push((name.to_owned(), reason.unwrap_or("no reason given").to_owned()));
+            }
             if let Some((good, bad)) = counted(&line) {
                 passed += good;
                 failed += bad;
@@ -208,9 +200,6 @@ impl Outcome {
             }
         }
         let good = child.wait()?.success();
-        if good && passed == 0 {
-            passed = 1;
-        }
         if !good && failed == 0 {
             failed = 1;
         }
@@ -218,39 +207,9 @@ impl Outcome {
             took: started.elapsed(),
             passed,
             failed,
-            failures: failures.all,
+            ignored,
             slow: programs.slow(),
         })
-    }
-
-    /// Returns the failed tests if they are so few that a busy machine may be the reason.
-    pub(crate) fn doubtful(&self) -> Vec<String> {
-        let are_known = self.failures.len() as u64 == self.failed;
-        if are_known && self.failures.len() <= MOST_REPEATED {
-            self.failures.clone()
-        } else {
-            Vec::new()
-        }
-    }
-}
-
-/// The names of failed tests in the output of test programs.
-#[derive(Default)]
-struct Failures {
-    all: Vec<String>,
-    /// Those of the list that is being read. A program prints two: their output first, then their names.
-    listed: Option<Vec<String>>,
-}
-
-impl Failures {
-    fn read(&mut self, line: &str) {
-        if line == "failures:" {
-            self.listed = Some(Vec::new());
-        } else if line.starts_with("test result: ") {
-            self.all.extend(self.listed.take().unwrap_or_default());
-        } else if let (Some(names), Some(name)) = (&mut self.listed, line.strip_prefix("    ")) {
-            names.push(name.to_owned());
-        }
     }
 }
 
@@ -326,6 +285,12 @@ fn running(line: &str) -> Option<&str> {
     name.rsplit('/').next().filter(|_| is_hash)
 }
 
+/// Returns the test name and the optional reason in a line like `test a::b ... ignored, needs root`.
+pub(crate) fn parse_ignored(line: &str) -> Option<(&str, Option<&str>)> {
+    let (name, rest) = line.strip_prefix("test ")?.split_once(" ... ignored")?;
+    Some((name.trim_end_matches(" - should panic"), rest.strip_prefix(", ")))
+}
+
 /// The counts in a line like `test result: ok. 12 passed; 0 failed; 0 ignored; …`.
 fn counted(line: &str) -> Option<(u64, u64)> {
     let (_, counts) = line.strip_prefix("test result: ")?.split_once(". ")?;
@@ -365,19 +330,21 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_passes_alone_is_unsteady_and_no_failure() {
-        let both = "failures:\n\n---- a::b stdout ----\n    left: 1\n\nfailures:\n    a::b\n    c\n\ntest result: FAILED. 3 passed; 2 failed; 0 ignored\n";
-        let one = "failures:\n    c\n\ntest result: FAILED. 1 passed; 1 failed; 0 ignored\n";
+    fn failed_tests_fail_the_report() {
+        let output = "test result: FAILED. 3 passed; 2 failed; 0 ignored\n";
         let mut report = Report::default();
-        let doubtful = report.tests("unit", "again", &mut prints(both, 101)).unwrap();
-        assert_eq!(doubtful, ["a::b", "c"]);
+        report.tests("unit", "again", &mut prints(output, 101)).unwrap();
         assert_eq!(report.counts(), (3, 2));
-        report.repeat("again", doubtful, &mut prints(one, 101)).unwrap();
-        assert_eq!(report.counts(), (4, 1));
-        assert_eq!((report.unsteady.len(), report.failures.len()), (1, 1));
-        let crashed = &mut prints("", 1);
-        report.repeat("again", vec!["c".to_owned()], crashed).unwrap();
-        assert_eq!(report.counts(), (4, 1));
+        assert!(!report.finish());
+    }
+
+    #[test]
+    fn ignored_tests_are_skipped_and_never_passed() {
+        let output = "test a::b ... ignored, needs root\ntest result: ok. 0 passed; 0 failed; 1 ignored\n";
+        let mut report = Report::default();
+        report.tests("unit", "again", &mut prints(output, 0)).unwrap();
+        assert_eq!(report.counts(), (0, 0));
+        assert_eq!(report.skipped, [("a::b".to_owned(), "needs root".to_owned())]);
     }
 
     #[test]

@@ -2,19 +2,27 @@
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::thread::JoinHandle;
 
 use crate::lanes::{self, Step};
 use crate::lint::clippy_builds;
 use crate::places::{cargo, lack_of_space, target};
+use crate::prerequisites::Availability;
 use crate::report::Report;
 use crate::suites::{ALONE, SUITES, Suite, WAITING};
-use crate::tools::TOOLS;
+use crate::test_plan::TestPlan;
+use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
 use crate::{Result, chromium, python};
 
 const UNIT: &str = "unit";
 /// The suite that is a program of its own.
 const COMMAND_LINE: &str = "command_line";
+/// The binaries under test, each with the variable that gives its path to the tests.
+const BINARIES: [(&str, &str); 3] = [
+    ("CGS_BIN", "cgs"),
+    ("CGS_NODE_BIN", "cgs-node"),
+    ("CGS_SIDECAR_BIN", "cgs-sidecar"),
+];
+const INSTALLER_PANICKED: &str = "a thread that installs a program for the tests panicked";
 
 struct Options {
     only: Vec<String>,
@@ -62,12 +70,18 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     }
     // Other programs are installed while the compiler runs.
     let python = std::thread::spawn(|| python::environment().map_err(|why| why.to_string()));
-    let tools = TOOLS
-        .each_ref()
-        .map(|tool| std::thread::spawn(|| (tool.find)(tool.variable).map_err(|why| why.to_string())));
-    let browser = options
-        .includes("browser")
-        .then(|| std::thread::spawn(|| chromium::program().map_err(|why| why.to_string())));
+    let tools: Vec<_> = TOOLS
+        .iter()
+        .filter(|tool| tool.variable != chromium::VARIABLE || options.includes("browser"))
+        .map(|tool| {
+            let install = || (tool.find)(tool.variable).map_err(|why| why.to_string());
+            (tool, std::thread::spawn(install))
+        })
+        .collect();
+    let system_programs = std::thread::spawn(|| {
+        let programs = SYSTEM_PROGRAMS.each_ref();
+        programs.map(|program| (program.name, program.ensure_installed().map_err(|err| err.to_string())))
+    });
     // Tests ask cargo about features that this build does not have, without a network.
     let fetch = ["fetch", "--locked"];
     report.check(
@@ -89,46 +103,72 @@ pub(crate) fn run(words: &[&str]) -> Result<bool> {
     let python = python
         .join()
         .map_err(|_| "the thread that installs Python's packages panicked")??;
-    let tools: std::thread::Result<Vec<_>> = tools.into_iter().map(JoinHandle::join).collect();
-    let tools = tools.map_err(|_| "a thread that installs a program for the tests panicked")?;
-    let browser = browser
-        .map(JoinHandle::join)
-        .transpose()
-        .map_err(|_| "the thread that installs Chromium panicked")?;
-    if !is_built {
-        return Ok(report.finish());
+    let mut settings = vec![("CGS_PYTHON", python), ("RUST_BACKTRACE", "0".into())];
+    let mut installations = Vec::from(system_programs.join().map_err(|_| INSTALLER_PANICKED)?);
+    for (tool, thread) in tools {
+        let path = thread.join().map_err(|_| INSTALLER_PANICKED)?;
+        installations.push((tool.name, path.map(|path| settings.push((tool.variable, path)))));
     }
-    let mut settings = vec![
-        ("CGS_BIN", keep_binary()?),
-        ("CGS_PYTHON", python),
-        ("RUST_BACKTRACE", "0".into()),
-    ];
-    for (tool, place) in TOOLS.iter().zip(tools) {
-        settings.extend(found(tool.variable, tool.subject, tool.name, place));
+    let mut availability = Availability::default();
+    for (name, result) in installations {
+        if let Err(err) = result {
+            report.missing_tool(name, &err, build);
+            availability.mark_missing(name);
+        }
     }
-    settings.extend(browser.and_then(|browser| found(chromium::VARIABLE, "the web page", "Chromium", browser)));
-    let mut busy: Vec<Step> = options.includes(UNIT).then(unit_tests).into_iter().collect();
+    if is_built {
+        for (variable, binary) in BINARIES {
+            settings.push((variable, keep_binary(binary)?));
+        }
+        run_steps(&options, &settings, &mut availability, &mut report)?;
+    }
+    Ok(report.finish())
+}
+
+/// Runs the selected tests whose prerequisites are available, and reports the others as skipped.
+fn run_steps(
+    options: &Options,
+    settings: &[(&str, PathBuf)],
+    availability: &mut Availability,
+    report: &mut Report,
+) -> Result<()> {
+    let mut busy = Vec::new();
     let mut waiting = Vec::new();
     let mut last = Vec::new();
-    for suite in SUITES.iter().filter(|suite| options.includes(suite.name)) {
-        let steps = match suite.name {
-            ALONE => &mut last,
-            name if WAITING.contains(&name) => &mut waiting,
-            _ => &mut busy,
-        };
-        steps.push(suite_tests(suite));
+    if options.includes(UNIT) {
+        let plan = TestPlan::from_command(tests(&["--tests"]), availability)?;
+        busy.push(unit_tests(&plan, report));
+    }
+    if SUITES.iter().any(|suite| options.includes(suite.name)) {
+        let plan = TestPlan::from_command(tests(&["--test", "suites"]), availability)?;
+        for suite in SUITES.iter().filter(|suite| options.includes(suite.name)) {
+            let steps = match suite.name {
+                ALONE => &mut last,
+                name if WAITING.contains(&name) => &mut waiting,
+                _ => &mut busy,
+            };
+            steps.extend(if suite.name == COMMAND_LINE {
+                let plan = TestPlan::from_command(tests(&["--test", COMMAND_LINE]), availability)?;
+                suite_tests(suite, &plan, report)?
+            } else {
+                suite_tests(suite, &plan, report)?
+            });
+        }
     }
     for step in busy.iter_mut().chain(&mut waiting).chain(&mut last) {
         step.command.envs(settings.iter().cloned());
     }
-    let mut doubtful = lanes::run(busy, waiting, &mut report)?;
-    doubtful.extend(lanes::run(last, Vec::new(), &mut report)?);
-    lanes::repeat(doubtful, &mut report)?;
-    Ok(report.finish())
+    lanes::run(busy, waiting, report)?;
+    lanes::run(last, Vec::new(), report)
 }
 
-fn unit_tests() -> Step {
-    let mut command = tests(&["--no-fail-fast"]);
+fn unit_tests(plan: &TestPlan, report: &mut Report) -> Step {
+    let mut command = tests(&["--no-fail-fast", "--", "--include-ignored", "--exact"]);
+    for (name, reason) in plan.skipped("") {
+        report.skip(name, reason);
+        // Test programs with their own `main` would read a separate name as a filter.
+        command.arg(format!("--skip={name}"));
+    }
     // Many tests wait for a process or a disk.
     command.env("RUST_TEST_THREADS", "4");
     let again = "cargo xtask test --only unit".to_owned();
@@ -139,40 +179,26 @@ fn unit_tests() -> Step {
     }
 }
 
-fn suite_tests(Suite { name, about, threads }: &Suite) -> Step {
-    Step {
+/// Returns `None` if all tests of the suite are skipped.
+fn suite_tests(Suite { name, about, threads }: &Suite, plan: &TestPlan, report: &mut Report) -> Result<Option<Step>> {
+    let (program, prefix) = match *name {
+        COMMAND_LINE => (COMMAND_LINE, String::new()),
+        _ => ("suites", format!("{name}::")),
+    };
+    let (runnable, skipped) = (plan.runnable(&prefix), plan.skipped(&prefix));
+    if runnable.is_empty() && skipped.is_empty() {
+        return Err(format!("no tests were found in the suite {name}").into());
+    }
+    for (test, reason) in skipped {
+        report.skip(test, reason);
+    }
+    let mut command = tests(&["--test", program, "--", "--nocapture", "--test-threads", threads]);
+    command.args(["--include-ignored", "--exact"]).args(&runnable);
+    Ok((!runnable.is_empty()).then(|| Step {
         title: format!("Suite {name}: {about}"),
         again: format!("cargo xtask test --only {name}"),
-        command: match *name {
-            COMMAND_LINE => tests(&["--test", name, "--", "--nocapture", "--test-threads", threads]),
-            _ => {
-                let module = format!("{name}::");
-                tests(&[
-                    "--test",
-                    "suites",
-                    "--",
-                    &module,
-                    "--nocapture",
-                    "--test-threads",
-                    threads,
-                ])
-            }
-        },
-    }
-}
-
-/// Returns the setting that names a program to the tests, or says which tests are skipped without it.
-fn found(
-    variable: &'static str,
-    subject: &str,
-    program: &str,
-    place: std::result::Result<PathBuf, String>,
-) -> Option<(&'static str, PathBuf)> {
-    // An unreachable archive is no fault of the change.
-    let complain = |why: &String| {
-        println!("skipped: tests of {subject}, since {program} is not installed, and could not be: {why}")
-    };
-    place.inspect_err(complain).ok().map(|place| (variable, place))
+        command,
+    }))
 }
 
 fn tests(words: &[&str]) -> Command {
@@ -182,12 +208,12 @@ fn tests(words: &[&str]) -> Command {
 }
 
 /// Copies the binary, so that a concurrent build does not change the one under test.
-fn keep_binary() -> Result<PathBuf> {
-    let kept = target().join("tested/cgs");
+fn keep_binary(name: &str) -> Result<PathBuf> {
+    let kept = target().join("tested").join(name);
     std::fs::create_dir_all(target().join("tested"))?;
     // The file of a running process cannot be overwritten, but replaced.
     let _ = std::fs::remove_file(&kept);
-    std::fs::copy(target().join("debug/cgs"), &kept)?;
+    std::fs::copy(target().join("debug").join(name), &kept)?;
     Ok(kept)
 }
 

@@ -1,6 +1,7 @@
 //! The project's own rules, which no other tool checks.
 
 mod sentences;
+mod skips;
 mod tokens;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,12 +15,11 @@ const MAX_LINES: usize = 800;
 /// Recorded or foreign data.
 const EXCLUDED: [&str; 3] = ["tests/conformance/", "tests/data/", "Cargo.lock"];
 /// Reminders, debugging aids, and paths of a single machine.
-const LEFTOVERS: [&str; 7] = [
+const LEFTOVERS: [&str; 6] = [
     concat!("FIX", "ME"),
     concat!("todo", "!("),
     concat!("unimplemented", "!("),
     concat!("dbg", "!("),
-    concat!("#[", "ignore"),
     concat!("/ho", "me/"),
     concat!("/wo", "rk/"),
 ];
@@ -42,6 +42,7 @@ pub(crate) fn complaints() -> Result<Vec<String>> {
             tests.extend(functions(text, "def "));
         }
         leftovers(name, text, &mut found);
+        skips::check(name, text, &mut found);
     }
     sentences::complaints(&files, &mut found);
     found.extend(pages::complaints(&files, &tests));

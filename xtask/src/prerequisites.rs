@@ -1,0 +1,140 @@
+//! The prerequisites that a test can declare with `#[ignore = "needs A, B"]`, and how each one is detected.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use crate::debian;
+use crate::places::{repository, target};
+use crate::tools::{SYSTEM_PROGRAMS, TOOLS};
+
+/// The directory for samples from other projects. Any path below it is a valid prerequisite.
+const SAMPLES: &str = "../shared/testdata/";
+
+/// Variables that `cargo xtask test` always sets.
+const VARIABLES: [&str; 4] = ["CGS_BIN", "CGS_NODE_BIN", "CGS_SIDECAR_BIN", "CGS_PYTHON"];
+
+/// A property of the machine that cannot be installed.
+struct HostFeature {
+    name: &'static str,
+    is_present: fn() -> bool,
+}
+
+const HOST_FEATURES: [HostFeature; 7] = [
+    HostFeature {
+        name: "user namespaces",
+        is_present: can_create_namespaces,
+    },
+    HostFeature {
+        name: "/dev/net/tun",
+        is_present: || Path::new("/dev/net/tun").exists(),
+    },
+    HostFeature {
+        name: "root",
+        is_present: debian::is_root,
+    },
+    HostFeature {
+        name: "a non-root user",
+        is_present: || !debian::is_root(),
+    },
+    HostFeature {
+        name: "two processors",
+        is_present: || std::thread::available_parallelism().is_ok_and(|count| count.get() > 1),
+    },
+    HostFeature {
+        name: "a world-readable target directory",
+        is_present: is_target_world_readable,
+    },
+    HostFeature {
+        name: "unexpired sample certificates",
+        is_present: are_sample_certificates_valid,
+    },
+];
+
+/// Splits an `#[ignore]` reason into prerequisites. Returns `None` if the reason lists anything that cannot be detected.
+pub(crate) fn parse(reason: &str) -> Option<Vec<&str>> {
+    let is_known = |name: &str| {
+        name.starts_with(SAMPLES)
+            || VARIABLES.contains(&name)
+            || HOST_FEATURES.iter().any(|feature| feature.name == name)
+            || TOOLS.iter().any(|tool| tool.name == name)
+            || SYSTEM_PROGRAMS.iter().any(|program| program.name == name)
+    };
+    let names = reason.strip_prefix("needs ")?.split(", ");
+    names.map(|name| is_known(name).then_some(name)).collect()
+}
+
+/// Records which prerequisites this machine has. Each one is probed at most once.
+#[derive(Default)]
+pub(crate) struct Availability(BTreeMap<String, bool>);
+
+impl Availability {
+    /// Records that a tool could not be installed. All other tools are assumed to be present.
+    pub(crate) fn mark_missing(&mut self, tool: &str) {
+        self.0.insert(tool.to_owned(), false);
+    }
+
+    pub(crate) fn has(&mut self, prerequisite: &str) -> bool {
+        *self.0.entry(prerequisite.to_owned()).or_insert_with(|| {
+            if prerequisite.starts_with(SAMPLES) {
+                return repository().join(prerequisite).exists();
+            }
+            let feature = HOST_FEATURES.iter().find(|feature| feature.name == prerequisite);
+            feature.is_none_or(|feature| (feature.is_present)())
+        })
+    }
+}
+
+fn succeeds(command: &mut Command) -> bool {
+    command.output().is_ok_and(|output| output.status.success())
+}
+
+fn can_create_namespaces() -> bool {
+    let namespaces = ["--user", "--map-root-user", "--net", "--mount", "--pid", "--fork"];
+    succeeds(Command::new("unshare").args(namespaces).args(["--mount-proc", "true"]))
+}
+
+fn is_target_world_readable() -> bool {
+    let is_searchable = |directory: &Path| {
+        let metadata = directory.metadata();
+        metadata.is_ok_and(|metadata| metadata.permissions().mode() & 0o001 != 0)
+    };
+    let target = target().canonicalize();
+    target.is_ok_and(|target| target.ancestors().all(is_searchable))
+}
+
+/// The `drill` suite starts the services in these archives, and no client connects once their certificates expire.
+fn are_sample_certificates_valid() -> bool {
+    // One hour covers the rest of the test run.
+    let script = r#"tar xJOf "$0" net/service_cert.pem | openssl x509 -checkend 3600 -noout"#;
+    ["3f34a2b", "b4d24f8"].iter().all(|version| {
+        let archive = repository().join(format!("{SAMPLES}compat/{version}.tar.xz"));
+        succeeds(Command::new("sh").args(["-c", script]).arg(archive))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Availability, parse};
+
+    #[test]
+    fn reasons_must_list_known_prerequisites() {
+        assert_eq!(
+            parse("needs age, root, ../shared/testdata/age").unwrap(),
+            ["age", "root", "../shared/testdata/age"]
+        );
+        for reason in ["", "flaky", "needs ", "needs luck", "needs age and root"] {
+            assert_eq!(parse(reason), None, "{reason}");
+        }
+    }
+
+    #[test]
+    fn absent_samples_and_uninstalled_tools_are_unavailable() {
+        let mut availability = Availability::default();
+        availability.mark_missing("age");
+        assert!(!availability.has("age") && availability.has("umoci"));
+        assert!(!availability.has("../shared/testdata/no-such-sample"));
+        assert_ne!(availability.has("root"), availability.has("a non-root user"));
+    }
+}
