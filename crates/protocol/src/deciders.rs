@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::{Action, shipped_action};
+use crate::{Action, shipped_action, terms::key};
 
 /// Confirms which service is meant, and is no decision.
 const NO_DECISION: &str = "assert_service_identity";
@@ -170,7 +170,7 @@ impl Deciders {
 /// Returns the parties in the terms of a contract.
 #[must_use]
 pub fn parties_in(terms: &Value) -> Parties {
-    let parties = terms.get("parties")?.as_array()?;
+    let parties = terms.get(key::PARTIES)?.as_array()?;
     Some(parties.iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
@@ -184,7 +184,7 @@ fn parties_of_new(terms: &Value, of_contract: &dyn Fn(&str) -> Parties) -> Parti
 }
 
 fn replaced(terms: &Value) -> Option<&str> {
-    terms.get("replaces")?.as_str()
+    terms.get(key::REPLACES)?.as_str()
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Terms about the results of clean rooms: who reviews them, and who receives them.
 
 use serde::Deserialize;
+use serde_json::{Map, Value, json};
 
-use crate::{Principal, PrincipalKind};
+use crate::{JsonFields as _, Principal, PrincipalKind, add_some, terms::key};
 
 /// Most reviewers, and most recipients.
 pub const MAX_READERS: usize = 64;
@@ -29,6 +30,40 @@ pub struct ResultTerms {
 }
 
 impl ResultTerms {
+    /// Reads the term and skips anything that is unknown or malformed. Returns `None` if `json` is not an object.
+    pub(crate) fn from_json_lossy(json: &Value) -> Option<Self> {
+        let json = json.as_object()?;
+        let ids = |name: &str| -> Option<Vec<String>> {
+            let ids = json.get(name)?.as_array()?.iter().filter_map(Value::as_str);
+            Some(ids.map(str::to_owned).collect())
+        };
+        let reviewers = ids("reviewers").unwrap_or_default();
+        let recipient = |record| Principal::from_record(record, "id", "idType");
+        Some(Self {
+            needs: json.number("needs").unwrap_or(reviewers.len() as u64),
+            reviewers,
+            recipients: json.list(key::RECIPIENTS).iter().filter_map(recipient).collect(),
+            first_reviewers: ids(key::FIRST_REVIEWERS),
+        })
+    }
+
+    /// Returns the term as JSON, without the fields that are not set.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
+        let Self {
+            reviewers,
+            needs,
+            recipients,
+            first_reviewers,
+        } = self;
+        let mut json = Map::new();
+        json.insert("reviewers".into(), json!(reviewers));
+        json.insert("needs".into(), json!(needs));
+        json.insert(key::RECIPIENTS.into(), json!(recipients));
+        add_some(&mut json, key::FIRST_REVIEWERS, first_reviewers.clone());
+        json.into()
+    }
+
     /// Returns the number of approvals that a result needs, to compare it with that of the given ones.
     #[must_use]
     pub fn needed(&self) -> usize {
@@ -61,8 +96,6 @@ impl ResultTerms {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

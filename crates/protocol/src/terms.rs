@@ -1,28 +1,70 @@
 //! The form of terms.
+//!
+//! The service reads [`Terms`] strictly, with `Terms::parse`. Programs that only display or edit terms must cope with
+//! newer services, so they use [`TermsDocument`] or [`Terms::from_json_lossy`].
+//!
+//! Code that must handle every term destructures [`Terms`] without `..`, so that a new field is a compile error there.
+//! The types have `to_json` methods instead of `Serialize`, which would add default values to the OpenAPI document.
 
+mod document;
 #[cfg(any(test, feature = "validation"))]
 mod validation;
 
 use std::fmt;
 
-use serde::{Deserialize, Serialize, Serializer};
+pub use document::TermsDocument;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned, de::Error as _};
+use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 use time::{PrimitiveDateTime, format_description::BorrowedFormatItem, macros::format_description};
 
-use crate::ResultTerms;
+use crate::{JsonFields as _, ResultTerms, add_some, parties_in};
+
+/// JSON keys of the terms, for code that must preserve or inspect the JSON as it was written.
+pub mod key {
+    /// See [`Terms::parties`](super::Terms::parties).
+    pub const PARTIES: &str = "parties";
+    /// See [`Terms::sealed`](super::Terms::sealed).
+    pub const SEALED: &str = "sealed";
+    /// See [`Terms::valid_until`](super::Terms::valid_until).
+    pub const VALID_UNTIL: &str = "validUntil";
+    /// See [`Terms::limits`](super::Terms::limits).
+    pub const LIMITS: &str = "limits";
+    /// See [`Terms::budgets`](super::Terms::budgets).
+    pub const BUDGETS: &str = "budgets";
+    /// See [`Terms::results`](super::Terms::results).
+    pub const RESULTS: &str = "results";
+    /// See [`Terms::replaces`](super::Terms::replaces).
+    pub const REPLACES: &str = "replaces";
+    /// A key inside [`RESULTS`].
+    pub const RECIPIENTS: &str = "recipients";
+    /// A key inside [`RESULTS`], and an argument of `extend_contract`.
+    pub const FIRST_REVIEWERS: &str = "firstReviewers";
+    /// A key inside each entry of [`BUDGETS`].
+    pub const EXACT_MOST: &str = "exactMost";
+}
+
+/// A part of a term that earlier constitutions do not know; later ones list it in their features.
+pub const FIRST_REVIEWERS: &str = "results.firstReviewers";
+
+/// As [`FIRST_REVIEWERS`].
+pub const EXACT_BUDGETS: &str = "budgets.exactMost";
+
+/// JSON pointer from the terms to the list of first reviewers.
+pub const FIRST_REVIEWERS_POINTER: &str = "/results/firstReviewers";
 
 /// Names of the terms that this program enforces.
 pub const ENFORCED: &[&str] = &ALL;
 
 /// Names of all terms, in the order of the fields.
 const ALL: [&str; 7] = [
-    "parties",
-    "sealed",
-    "validUntil",
-    "limits",
-    "budgets",
-    "results",
-    "replaces",
+    key::PARTIES,
+    key::SEALED,
+    key::VALID_UNTIL,
+    key::LIMITS,
+    key::BUDGETS,
+    key::RESULTS,
+    key::REPLACES,
 ];
 
 /// Maximum length of a list of parties, owners or reviewers.
@@ -89,7 +131,7 @@ pub struct Limit {
 }
 
 /// The kind of item that a limit counts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 #[cfg_attr(feature = "schema", schemars(inline))]
@@ -102,6 +144,9 @@ pub enum LimitedKind {
     Certificate,
     /// Signatures created with the service's signing key.
     Signature,
+    /// A kind that a newer service supports. Strict parsing never produces this variant.
+    #[serde(skip)]
+    Unknown(String),
 }
 
 /// An amount that workloads must charge before they compute. The budget's name indicates its unit.
@@ -118,7 +163,7 @@ pub struct Budget {
     /// The exact total, such as `0.000010`, if it cannot be expressed in thousandths. In that case, `most` is rounded
     /// up.
     #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
-    pub exact_most: Option<Amount>,
+    pub exact_most: Option<ExactAmount>,
     /// The percentage spent at which the budget's owners are warned.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 100)))]
     pub warn_at: Option<u64>,
@@ -131,10 +176,95 @@ pub struct Budget {
 }
 
 impl Budget {
+    /// Creates a budget that all parties own.
+    #[must_use]
+    pub fn new(name: impl Into<String>, total: Amount) -> Self {
+        Self {
+            name: name.into(),
+            most: total.thousandths_up(),
+            exact_most: total.finer().map(ExactAmount::from),
+            warn_at: None,
+            owners: None,
+            only_approved: false,
+        }
+    }
+
     /// Returns the whole amount.
     #[must_use]
     pub fn total(&self) -> Amount {
-        self.exact_most.unwrap_or(Amount::of_thousandths(self.most))
+        let exact = self.exact_most.as_ref().map(|exact| exact.amount);
+        exact.unwrap_or(Amount::of_thousandths(self.most))
+    }
+
+    /// Reads a budget and ignores unknown fields. Returns `None` if a known field is missing or has the wrong type.
+    fn from_json_lossy(json: &Value) -> Option<Self> {
+        let most = json.number("most")?;
+        let exact = |text: String| ExactAmount {
+            amount: Amount::of_record(most, Some(&text)),
+            text,
+        };
+        Some(Self {
+            name: json.text("name")?.to_owned(),
+            most,
+            exact_most: optional(json, key::EXACT_MOST).ok()?.map(exact),
+            warn_at: optional(json, "warnAt").ok()?,
+            owners: optional(json, "owners").ok()?,
+            only_approved: json.get("onlyApproved").map_or(Some(false), Value::as_bool)?,
+        })
+    }
+
+    /// Returns the budget as JSON, without the fields that are not set.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
+        let Self {
+            name,
+            most,
+            exact_most,
+            warn_at,
+            owners,
+            only_approved,
+        } = self;
+        let mut json = Map::new();
+        json.insert("name".into(), json!(name));
+        json.insert("most".into(), json!(most));
+        add_some(&mut json, key::EXACT_MOST, exact_most.as_ref().map(ExactAmount::as_str));
+        add_some(&mut json, "warnAt", *warn_at);
+        add_some(&mut json, "owners", owners.clone());
+        add_some(&mut json, "onlyApproved", only_approved.then_some(true));
+        json.into()
+    }
+}
+
+/// An amount with its original spelling. `0.00001` and `0.000010` are different terms when drafts are compared.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ExactAmount {
+    amount: Amount,
+    text: String,
+}
+
+impl ExactAmount {
+    /// Returns the amount as it was written.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+}
+
+impl From<Amount> for ExactAmount {
+    fn from(amount: Amount) -> Self {
+        let text = amount.to_string();
+        Self { amount, text }
+    }
+}
+
+impl<'de> Deserialize<'de> for ExactAmount {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Value::deserialize(deserializer)?;
+        let amount = Amount::deserialize(&json).map_err(D::Error::custom)?;
+        Ok(match json {
+            Value::String(text) => Self { amount, text },
+            _ => amount.into(),
+        })
     }
 }
 
@@ -175,14 +305,21 @@ impl fmt::Display for Moment {
 }
 
 impl LimitedKind {
+    /// Looks up a kind by its name. Returns `None` for a kind that this version does not support.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::deserialize(json!(name)).ok()
+    }
+
     /// Returns the name, which is that of the kind in release records.
     #[must_use]
-    pub fn name(self) -> &'static str {
+    pub fn name(&self) -> &str {
         match self {
             Self::Secret => "secret",
             Self::Token => "token",
             Self::Certificate => "certificate",
             Self::Signature => "signature",
+            Self::Unknown(name) => name,
         }
     }
 }
@@ -193,6 +330,60 @@ impl LimitedKind {
 pub struct InvalidTerms(pub String);
 
 impl Terms {
+    /// Reads the terms without validating them, and skips anything that is unknown or malformed. Never enforce the
+    /// result. To display terms, use [`TermsDocument`], which keeps the skipped terms.
+    #[must_use]
+    pub fn from_json_lossy(json: &Value) -> Self {
+        let limits = json.list(key::LIMITS).iter();
+        let budgets = json.list(key::BUDGETS).iter();
+        Self {
+            parties: parties_in(json),
+            sealed: json.get(key::SEALED) == Some(&Value::Bool(true)),
+            valid_until: optional(json, key::VALID_UNTIL).ok().flatten(),
+            limits: limits.filter_map(Limit::from_json_lossy).collect(),
+            budgets: budgets.filter_map(Budget::from_json_lossy).collect(),
+            results: json.get(key::RESULTS).and_then(ResultTerms::from_json_lossy),
+            replaces: json.text(key::REPLACES).map(str::to_owned),
+        }
+    }
+
+    /// Returns the terms that are set, as a JSON object. Drafts store the keys in this order.
+    #[must_use]
+    pub fn to_json(&self) -> Map<String, Value> {
+        let Self {
+            parties,
+            sealed,
+            valid_until,
+            limits,
+            budgets,
+            results,
+            replaces,
+        } = self;
+        let non_empty = |entries: Vec<Value>| Some(entries).filter(|entries| !entries.is_empty());
+        let limits = limits.iter().map(Limit::to_json).collect();
+        let budgets = budgets.iter().map(Budget::to_json).collect();
+        let mut json = Map::new();
+        add_some(&mut json, key::PARTIES, parties.clone());
+        add_some(&mut json, key::VALID_UNTIL, valid_until.map(|end| end.to_string()));
+        add_some(&mut json, key::LIMITS, non_empty(limits));
+        add_some(&mut json, key::BUDGETS, non_empty(budgets));
+        add_some(&mut json, key::REPLACES, replaces.clone());
+        add_some(&mut json, key::SEALED, sealed.then_some(true));
+        add_some(&mut json, key::RESULTS, results.as_ref().map(ResultTerms::to_json));
+        json
+    }
+
+    /// Returns the features that the constitution must list for these terms, in addition to the names of the terms.
+    pub fn required_features(&self) -> impl Iterator<Item = &'static str> {
+        let has_exact_budget = self.budgets.iter().any(|budget| budget.exact_most.is_some());
+        let has_first_reviewers = self.results.iter().any(|results| results.first_reviewers.is_some());
+        let features = [
+            has_exact_budget.then_some(EXACT_BUDGETS),
+            has_first_reviewers.then_some(FIRST_REVIEWERS),
+        ];
+        features.into_iter().flatten()
+    }
+
     /// Returns whether there is a term of this name.
     #[must_use]
     pub fn is_known(name: &str) -> bool {
@@ -217,7 +408,64 @@ impl Terms {
 impl Limit {
     /// Returns what distinguishes a limit from the others of its contract. `most` can be raised, and does not.
     #[must_use]
-    pub fn identity(&self) -> (LimitedKind, Option<&str>, Option<u64>) {
-        (self.kind, self.item.as_deref(), self.per_seconds)
+    pub fn identity(&self) -> (&LimitedKind, Option<&str>, Option<u64>) {
+        (&self.kind, self.item.as_deref(), self.per_seconds)
+    }
+
+    /// Returns whether the limit is only allowed in a contract with an expiry time.
+    #[must_use]
+    pub fn requires_expiry(&self) -> bool {
+        self.per_seconds.is_some()
+    }
+
+    /// Reads a limit of any kind and ignores unknown fields. Returns `None` if a known field is missing or has the
+    /// wrong type.
+    #[must_use]
+    pub fn from_json_lossy(json: &Value) -> Option<Self> {
+        let kind = json.text("kind")?;
+        Some(Self {
+            kind: LimitedKind::from_name(kind).unwrap_or_else(|| LimitedKind::Unknown(kind.to_owned())),
+            item: optional(json, "item").ok()?,
+            most: json.number("most")?,
+            per_seconds: optional(json, "perSeconds").ok()?,
+        })
+    }
+
+    /// Returns the limit as JSON, without the fields that are not set.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
+        let Self {
+            kind,
+            item,
+            most,
+            per_seconds,
+        } = self;
+        let mut json = Map::new();
+        json.insert("kind".into(), kind.name().into());
+        add_some(&mut json, "item", item.clone());
+        json.insert("most".into(), json!(most));
+        add_some(&mut json, "perSeconds", *per_seconds);
+        json.into()
     }
 }
+
+/// Returns JSON pointers to every list in the terms that can refer to members. An entry of such a list is a member ID
+/// or a [`Principal`](crate::Principal).
+pub fn member_list_pointers(terms: &Value) -> impl Iterator<Item = String> + use<> {
+    let fixed = [
+        "/parties",
+        "/results/reviewers",
+        FIRST_REVIEWERS_POINTER,
+        "/results/recipients",
+    ];
+    let owners = (0..terms.list(key::BUDGETS).len()).map(|index| format!("/budgets/{index}/owners"));
+    fixed.into_iter().map(str::to_owned).chain(owners)
+}
+
+/// Reads a field that can be missing or `null`.
+fn optional<T: DeserializeOwned>(json: &Value, name: &str) -> serde_json::Result<Option<T>> {
+    json.get(name).map_or(Ok(None), Option::deserialize)
+}
+
+#[cfg(test)]
+mod tests;

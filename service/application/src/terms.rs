@@ -22,6 +22,7 @@ use std::{collections::BTreeMap, iter};
 
 use handler::{ApiError, Result};
 use kv::Tx;
+use protocol::terms::{FIRST_REVIEWERS_POINTER, key};
 pub use protocol::{
     tables::{CONTRACT_TERMS, SIGNED_TIME},
     terms::{Budget, ENFORCED, Limit, LimitedKind, Moment, Terms},
@@ -145,8 +146,8 @@ pub(crate) fn terms_in(record: &Value) -> Option<Value> {
             }
         }
     };
-    follow(terms.pointer_mut("/results/firstReviewers"));
-    let budgets = terms.get_mut("budgets").and_then(Value::as_array_mut);
+    follow(terms.pointer_mut(FIRST_REVIEWERS_POINTER));
+    let budgets = terms.get_mut(key::BUDGETS).and_then(Value::as_array_mut);
     for budget in budgets.into_iter().flatten() {
         follow(budget.get_mut("owners"));
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use kv::TxId;
-use protocol::ResultTerms;
+use protocol::{ResultTerms, terms::TermsDocument};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 use time::format_description::well_known::Rfc3339;
 
@@ -104,6 +104,12 @@ impl Terms {
     #[must_use]
     pub fn results(&self) -> Option<ResultTerms> {
         ResultTerms::deserialize(self.other.get("results")?).ok()
+    }
+}
+
+impl From<&Terms> for TermsDocument {
+    fn from(terms: &Terms) -> Self {
+        Self::from_json_lossy(json!(terms))
     }
 }
 
@@ -225,9 +231,22 @@ impl Service {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
+
+    #[test]
+    fn conversion_to_a_document_preserves_the_json() {
+        let terms = json!({
+            "moon": 1, "sealed": false, "parties": ["ada"], "replaces": null, "validUntil": "2027-06-30T00:00:00Z",
+            "limits": [{"kind": "moon", "most": 5, "item": null}],
+            "budgets": [{"name": "delta", "most": 1, "exactMost": "0.000010", "onlyApproved": false}],
+            "results": {"needs": 1, "reviewers": ["ada"], "recipients": [], "firstReviewers": null},
+        });
+        let public: Terms = serde_json::from_value(terms.clone()).unwrap();
+        for document in [TermsDocument::from(&public), TermsDocument::read(&terms).unwrap()] {
+            assert_eq!(json!(document.normalize()).to_string(), json!(public).to_string());
+            assert_eq!(document.known.results, public.results());
+        }
+    }
 
     #[test]
     fn the_terms_say_who_reads_text_and_results() {

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::{
     ALL, Budget, InvalidTerms, Limit, LimitedKind, MAX_AMOUNT, MAX_BUDGETS, MAX_LIMITS, MAX_NAME_CHARS, MAX_NUMBER,
-    MAX_PARTIES, Terms,
+    MAX_PARTIES, Terms, key,
 };
 use crate::{MAX_READERS, ResultTerms};
 
@@ -29,13 +29,13 @@ impl Terms {
             )));
         }
         let parsed = Self {
-            parties: field(fields, "parties")?,
-            sealed: field(fields, "sealed")?.unwrap_or_default(),
-            valid_until: field(fields, "validUntil")?,
-            limits: list(fields, "limits")?,
-            budgets: list(fields, "budgets")?,
-            results: field(fields, "results")?,
-            replaces: field(fields, "replaces")?,
+            parties: field(fields, key::PARTIES)?,
+            sealed: field(fields, key::SEALED)?.unwrap_or_default(),
+            valid_until: field(fields, key::VALID_UNTIL)?,
+            limits: list(fields, key::LIMITS)?,
+            budgets: list(fields, key::BUDGETS)?,
+            results: field(fields, key::RESULTS)?,
+            replaces: field(fields, key::REPLACES)?,
         };
         parsed.check().map_err(invalid)?;
         Ok(parsed)
@@ -109,7 +109,8 @@ impl Terms {
         }
         if budget
             .exact_most
-            .is_some_and(|exact| exact.thousandths_up() != budget.most)
+            .as_ref()
+            .is_some_and(|exact| exact.amount.thousandths_up() != budget.most)
         {
             return Err(format!("{place}.most must equal exactMost in thousandths, rounded up."));
         }
@@ -136,7 +137,7 @@ impl Terms {
             Some("can only set item, which is a secret ID, when kind is secret")
         } else if !limit.per_seconds.is_none_or(is_number) {
             Some("must set perSeconds to a number from 1 to 1000000000")
-        } else if limit.per_seconds.is_some() && self.valid_until.is_none() {
+        } else if limit.requires_expiry() && self.valid_until.is_none() {
             Some("sets perSeconds, which requires terms.validUntil")
         } else {
             None

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use handler::{ApiError, Caller, Result, to_js_text};
 use kv::{Tx, UNIT_KEY};
-use protocol::{actions_in, terms::InvalidTerms};
+use protocol::{
+    actions_in,
+    terms::{EXACT_BUDGETS, FIRST_REVIEWERS, FIRST_REVIEWERS_POINTER, InvalidTerms, key},
+};
 use serde_json::Value;
 
 use super::{ENFORCED, Terms};
@@ -18,12 +21,6 @@ const NO_FEATURES: &str = "this service's constitution has no features() functio
 
 const NOT_IN_RULES: &str = "this service's constitution does not enforce this term. Propose the constitution that \
      ships with this cgs version";
-
-/// A part of a term that earlier constitutions do not know; later ones list it in their features.
-const FIRST_REVIEWERS: &str = "results.firstReviewers";
-
-/// As [`FIRST_REVIEWERS`].
-const EXACT_BUDGETS: &str = "budgets.exactMost";
 
 /// Returns the terms in a stored draft or a request; `None` without terms, which an empty object means too.
 pub(crate) fn of_draft(terms: Option<&Value>) -> Option<&Value> {
@@ -88,14 +85,14 @@ fn check_enforced(tx: &mut Tx, terms: &Value) -> Result {
     if !mentions("features") {
         return Err(not_supported("*", NO_FEATURES));
     }
-    if terms.pointer("/results/firstReviewers").is_some() && !mentions("firstReviewers") {
+    if terms.pointer(FIRST_REVIEWERS_POINTER).is_some() && !mentions(key::FIRST_REVIEWERS) {
         return Err(not_supported(FIRST_REVIEWERS, NOT_IN_RULES));
     }
-    if terms.get("budgets").is_some_and(|budgets| !budgets.is_null()) && !mentions("budgets") {
-        return Err(not_supported("budgets", NOT_IN_RULES));
+    if terms.get(key::BUDGETS).is_some_and(|budgets| !budgets.is_null()) && !mentions(key::BUDGETS) {
+        return Err(not_supported(key::BUDGETS, NOT_IN_RULES));
     }
-    let mut budgets = terms.list("budgets").iter();
-    if budgets.any(|budget| budget.get("exactMost").is_some()) && !mentions("exactMost") {
+    let mut budgets = terms.list(key::BUDGETS).iter();
+    if budgets.any(|budget| budget.get(key::EXACT_MOST).is_some()) && !mentions(key::EXACT_MOST) {
         return Err(not_supported(EXACT_BUDGETS, NOT_IN_RULES));
     }
     Ok(())
@@ -133,12 +130,7 @@ pub fn check_proposal(tx: &mut Tx, proposer: &str, proposal: &Value) -> Result<B
             return Err(not_party(proposer, id, "propose the contract"));
         }
         names.extend(given.as_object().into_iter().flatten().map(|(name, _)| name.clone()));
-        if terms.budgets.iter().any(|budget| budget.exact_most.is_some()) {
-            names.insert(EXACT_BUDGETS.to_owned());
-        }
-        if terms.results.is_some_and(|results| results.first_reviewers.is_some()) {
-            names.insert(FIRST_REVIEWERS.to_owned());
-        }
+        names.extend(terms.required_features().map(str::to_owned));
     }
     Ok(names)
 }

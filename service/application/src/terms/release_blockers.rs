@@ -35,18 +35,30 @@ impl Lineage {
 impl InForce {
     /// Returns why nothing is released at this time of the node's clock; `None` if the contract is live.
     fn obstacle(&self, tx: &mut Tx, contract: &str, now: Moment) -> Result<Option<ApiError>> {
+        let Terms {
+            parties,
+            valid_until,
+            // Enforced for each release or charge, in `budget` and `spending`.
+            limits: _,
+            budgets: _,
+            // Enforced in `sealed_text` and `results`.
+            sealed: _,
+            results: _,
+            // The constitution sets `replaced_by` on the replaced contract.
+            replaces: _,
+        } = &self.terms;
         if let Some(successor) = &self.replaced_by {
             let message = format!("Contract '{contract}' has been replaced by contract '{successor}'.");
             return Ok(Some(ApiError::forbidden("ContractEnded", message)));
         }
-        if let Some(end) = self.terms.valid_until.filter(|end| now >= *end) {
+        if let Some(end) = valid_until.filter(|end| now >= *end) {
             let message = format!(
                 "Contract '{contract}' expired at {end} (terms.validUntil), so nothing more is released. Extending \
                  it requires the approval of all parties."
             );
             return Ok(Some(ApiError::forbidden("ContractEnded", message)));
         }
-        if let Some(end) = self.terms.valid_until
+        if let Some(end) = *valid_until
             && let Some((member, date)) = last_signed(tx, &self.terms)?.filter(|(_, date)| *date >= end)
         {
             let message = format!(
@@ -57,7 +69,7 @@ impl InForce {
             );
             return Ok(Some(ApiError::forbidden("ContractEnded", message)));
         }
-        for party in self.terms.parties.iter().flatten() {
+        for party in parties.iter().flatten() {
             if !is_present(tx, party)? {
                 let message = format!(
                     "Nothing is released under contract '{contract}' because its party m[{party}] (terms.parties) is \
@@ -191,5 +203,14 @@ fn last_recovery(tx: &mut Tx) -> Result<Option<Value>> {
 
 /// Returns whether something that clean rooms get or charge is counted.
 fn has_counters(terms: &Terms) -> bool {
-    !(terms.limits.is_empty() && terms.budgets.is_empty())
+    let Terms {
+        limits,
+        budgets,
+        parties: _,
+        sealed: _,
+        valid_until: _,
+        results: _,
+        replaces: _,
+    } = terms;
+    !(limits.is_empty() && budgets.is_empty())
 }

@@ -29,7 +29,7 @@ fn all_terms_are_read() {
     );
     assert_eq!(terms.valid_until.unwrap().0, 1_814_313_600);
     assert_eq!(terms.valid_until.unwrap().to_string(), "2027-06-30T00:00:00Z");
-    assert_eq!(terms.limits[0].identity(), (LimitedKind::Secret, Some("a_key"), None));
+    assert_eq!(terms.limits[0].identity(), (&LimitedKind::Secret, Some("a_key"), None));
     assert_eq!((terms.limits[1].most, terms.limits[1].per_seconds), (1, Some(3600)));
     assert_eq!(terms.results.unwrap().recipients[0].kind, PrincipalKind::User);
     assert_eq!(terms.replaces.as_deref(), Some("trial"));
