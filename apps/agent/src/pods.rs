@@ -1,7 +1,7 @@
 //! What the owner of a secret has to know about pods.
 
-use client::{ContractState, Service, Terms};
-use serde_json::Value;
+use client::{ContractState, Service};
+use protocol::terms::TermsDocument;
 
 /// Returns a note for the owner of a secret that pods do not get by its name alone, since the owner is no party of the contract. `id`
 /// is that of the secret. `None` also if the service does not answer: the secret is stored already.
@@ -29,19 +29,19 @@ pub async fn note_for_pods(service: &Service, contract: &str, id: &str) -> Optio
 async fn parties(service: &Service, contract: &str) -> client::Result<Vec<String>> {
     let now = service.contract(contract).await?;
     let terms = if now.state == ContractState::Accepted {
-        service.contract_terms(contract).await?.terms
+        workflows::terms::in_force(&service.contract_terms(contract).await?)
     } else {
         let draft = service.contract_json(contract).await?;
-        draft.get("terms").cloned().and_then(read)
+        draft
+            .get("terms")
+            .and_then(TermsDocument::read)
+            .unwrap_or_default()
+            .known
     };
-    if let Some(parties) = terms.and_then(|terms| terms.parties) {
+    if let Some(parties) = terms.parties {
         return Ok(parties);
     }
     let members = service.members().await?;
     let deciders = members.into_iter().filter(|member| member.decides());
     Ok(deciders.map(|member| member.id).collect())
-}
-
-fn read(terms: Value) -> Option<Terms> {
-    serde_json::from_value(terms).ok()
 }

@@ -1,6 +1,7 @@
 //! The first page of a report, for a reader who has to know what was agreed: the text, its terms in words, and who signed what and when.
 
-use client::{Names, Terms};
+use client::Names;
+use protocol::terms::TermsDocument;
 use workflows::Phrase;
 
 use crate::{
@@ -55,13 +56,14 @@ pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<Sig
 /// Returns the terms of a contract, in the words of the page.
 pub(crate) fn terms(report: &Report, contract: &ContractSummary) -> Vec<Fact> {
     let text = contract.terms.as_deref().unwrap_or("{}");
-    let Ok(terms) = serde_json::from_str::<Terms>(text) else {
+    let json = serde_json::from_str(text).ok();
+    let Some(terms) = json.as_ref().and_then(TermsDocument::read) else {
         return vec![Fact::new("Terms", text)];
     };
     facts(&terms, &report.members)
 }
 
-fn facts(terms: &Terms, members: &[Member]) -> Vec<Fact> {
+fn facts(terms: &TermsDocument, members: &[Member]) -> Vec<Fact> {
     let names = members.iter().map(|member| (member.id.clone(), name(member)));
     let names = Names::chosen(names.collect());
     let facts = workflows::terms::facts(terms, None, &names).into_iter();
@@ -109,7 +111,7 @@ mod tests {
             "limits": [{"kind": "secret", "item": format!("{ada}_vitals"), "most": 2}],
             "budgets": [{"name": "privacy", "most": 8000, "owners": [birch], "onlyApproved": true}],
         });
-        let facts = facts(&serde_json::from_value(terms).unwrap(), &members);
+        let facts = facts(&TermsDocument::read(&terms).unwrap(), &members);
         let said: Vec<String> = facts
             .iter()
             .map(|fact| format!("{}: {}", fact.name, fact.value))

@@ -13,8 +13,9 @@ use std::{borrow::Borrow, collections::BTreeMap, sync::Arc};
 
 use askama::{Template, filters::Safe};
 use axum::{Extension, extract::Query};
-use client::{Consent, ContractState, Service, Terms, TxId};
+use client::{Consent, ContractState, Service, TxId};
 use futures_util::future::join_all;
+use protocol::terms::TermsDocument;
 use serde::Deserialize;
 use supervisor::Mutex;
 use workflows::TextKind;
@@ -251,18 +252,18 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
             Some("ContractEnded") => Some("Ended".to_owned()),
             Some(_) => Some("Stopped".to_owned()),
         };
-        status.terms
+        status.terms.as_ref().map(TermsDocument::from)
     } else {
         let now = TextKind::Contract.read(service, id).await?;
         let readings = visit.site.readings().of(now.draft(), service);
         details.is_unread = !readings.has_shown(&now.version);
         details.is_changed = details.is_unread && readings.has_any();
         details.title = now.title().map(str::to_owned);
-        now.terms.and_then(|terms| serde_json::from_value::<Terms>(terms).ok())
+        now.terms.as_ref().and_then(TermsDocument::read)
     };
     let Some(terms) = terms else { return Ok(details) };
-    details.ends = terms.valid_until.as_deref().and_then(crate::text::parse);
-    details.parties = terms.parties.map(|parties| {
+    details.ends = terms.expiry_text().and_then(crate::text::parse);
+    details.parties = terms.known.parties.map(|parties| {
         let mut names: Vec<String> = parties.iter().map(|id| visit.names.of(id).to_owned()).collect();
         names.sort();
         first_names(&names, &format!("{}#terms", TextKind::Contract.address(id)))

@@ -20,7 +20,7 @@ mod progress;
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
-use client::{ClientError, Events, Range, Service, Switch, Terms};
+use client::{ClientError, Events, Range, Service, Switch};
 use futures_util::future::try_join_all;
 
 use crate::{
@@ -272,7 +272,7 @@ impl Loaded {
             questions,
             approved: approved?,
             results: results?,
-            terms: terms?.terms.as_ref().and_then(Terms::results).unwrap_or_default(),
+            terms: workflows::terms::in_force(&terms?).results.unwrap_or_default(),
         })
     }
 

@@ -9,7 +9,10 @@ use std::{borrow::Borrow, collections::BTreeMap};
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
 use client::{ChangeKind, CleanRoomResult, ClientError, ResultState, ResultTerms};
-use protocol::{Principal, PrincipalKind};
+use protocol::{
+    Principal, PrincipalKind,
+    terms::{TermsDocument, key},
+};
 use serde::Deserialize;
 
 use crate::{
@@ -197,12 +200,16 @@ async fn load(view: ContractContext<'_>) -> Result<Option<Vec<ShownResult>>> {
         service.changes(ChangeKind::Results(contract.to_owned()))
     );
     let terms = match terms {
-        Ok(status) => status.terms.filter(|terms| terms.other.contains_key("results")),
+        Ok(status) => status
+            .terms
+            .as_ref()
+            .map(TermsDocument::from)
+            .filter(|terms| terms.contains(key::RESULTS)),
         Err(ClientError::Refused { status: 404, .. }) => None,
         Err(why) => return Err(why.into()),
     };
     let Some(terms) = terms else { return Ok(None) };
-    let terms = terms.results().unwrap_or_default();
+    let terms = terms.known.results.unwrap_or_default();
     let changes = changes?;
     let order: BTreeMap<&str, (usize, Option<i64>)> = changes
         .iter()

@@ -1,7 +1,8 @@
 //! Terms of contracts in words.
 
 use askama::{Template, filters::Safe};
-use client::{Names, Service, Terms, TermsStatus};
+use client::{Names, Service, TermsStatus};
+use protocol::terms::{Budget, Terms, TermsDocument};
 use serde_json::Value;
 use workflows::Phrase;
 
@@ -47,17 +48,17 @@ pub(crate) fn facts(
     privacy_budgets: &[&str],
     names: &Names,
 ) -> Vec<Fact> {
-    let in_force = status.and_then(|status| status.terms.clone());
+    let in_force = status.and_then(|status| status.terms.as_ref().map(TermsDocument::from));
     let read = in_force.or_else(|| match terms {
-        Some(terms) => serde_json::from_value::<Terms>(terms.clone()).ok(),
-        None => Some(Terms::default()),
+        Some(terms) => TermsDocument::read(terms),
+        None => Some(TermsDocument::default()),
     });
     let Some(terms) = read else {
         // Terms of a later version are shown as they are, not left out.
         let text = terms.map(Value::to_string).unwrap_or_default();
         return vec![fact("Terms", format!("<code>{}</code>", escape(&text)))];
     };
-    let shown = |one: workflows::terms::Fact| match (one.label.as_str(), &terms.replaces) {
+    let shown = |one: workflows::terms::Fact| match (one.label.as_str(), &terms.known.replaces) {
         ("End", _) => fact("End", end(&terms)),
         ("Replaces", Some(replaced)) => fact(
             "Replaces",
@@ -67,7 +68,7 @@ pub(crate) fn facts(
                 link_to(replaced)
             ),
         ),
-        (BUDGETS, _) if one.value.is_none() => fact(BUDGETS, budgets(&terms, one.phrases, privacy_budgets)),
+        (BUDGETS, _) if one.value.is_none() => fact(BUDGETS, budgets(&terms.known, one.phrases, privacy_budgets)),
         (label, _) => match &one.value {
             Some(value) => fact(label, format!("<code>{}</code>", escape(value))),
             None => {
@@ -103,8 +104,8 @@ fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> Str
     const KNOWN: &str = "This is a privacy budget, measured in epsilon (ε, differential privacy).";
     const GENERAL: &str = "Workloads must charge a budget before they compute. Privacy budgets for tables are \
          measured in epsilon (ε, differential privacy).";
-    let is_privacy = |budget: &client::Budget| privacy_budgets.contains(&budget.name.as_str());
-    let line = |(budget, words): (&client::Budget, Phrase)| {
+    let is_privacy = |budget: &Budget| privacy_budgets.contains(&budget.name.as_str());
+    let line = |(budget, words): (&Budget, Phrase)| {
         if is_privacy(budget) {
             format!("{} {KNOWN}", sentence(words))
         } else {
@@ -156,8 +157,8 @@ fn sentence(words: Phrase) -> String {
     phrase(&words.capitalized()).0 + "."
 }
 
-fn end(terms: &Terms) -> String {
-    let Some(text) = &terms.valid_until else {
+fn end(terms: &TermsDocument) -> String {
+    let Some(text) = terms.expiry_text() else {
         return "The contract has no end date. It remains in force until the parties replace it.".to_owned();
     };
     let Some(at) = crate::text::parse(text) else {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::LazyLock};
 
 use client::{Action, Names};
-use protocol::{JsonFields as _, ShippedAction, shipped_action};
+use protocol::{JsonFields as _, ShippedAction, shipped_action, terms::key};
 use serde_json::Value;
 
 use crate::{Phrase, amount};
@@ -150,10 +150,13 @@ fn of(action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
 /// Describes an extension that only raises budgets: `raise privacy to 9.000 in the contract trial`.
 fn larger_budgets(action: &Action, contract: &str) -> Option<Phrase> {
     let args = action.args.as_ref()?.as_object().filter(|args| args.len() == 2)?;
-    let budgets = args.get("budgets")?.as_array().filter(|budgets| !budgets.is_empty())?;
+    let budgets = args
+        .get(key::BUDGETS)?
+        .as_array()
+        .filter(|budgets| !budgets.is_empty())?;
     let mut phrase = Phrase::default();
     for (at, budget) in budgets.iter().enumerate() {
-        let most = amount(budget.number("most")?, budget.text("exactMost"));
+        let most = amount(budget.number("most")?, budget.text(key::EXACT_MOST));
         phrase = phrase
             .text(if at == 0 { "increase " } else { ", " })
             .name(budget.text("name")?)
@@ -172,9 +175,9 @@ fn special(action: &Action) -> Option<Phrase> {
             let looks_first = action
                 .args
                 .as_ref()?
-                .get("firstReviewers")
+                .get(key::FIRST_REVIEWERS)
                 .is_some_and(|first| !first.is_null());
-            match text("validUntil") {
+            match text(key::VALID_UNTIL) {
                 Some(until) => start("extend the contract ")
                     .name(&contract)
                     .text(" until ")

@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use client::{Budget, BudgetStatus, Charge, Limit, Names, ResultTerms, Terms, TermsStatus};
+use client::{BudgetStatus, Charge, Names, Service, TermsStatus};
+use protocol::{
+    ResultTerms,
+    terms::{Budget, ExactAmount, Limit, LimitedKind, Terms, TermsDocument, key},
+};
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
@@ -37,53 +41,75 @@ impl Fact {
             value: None,
         }
     }
+
+    fn from_unknown_term(name: &str, value: &Value) -> Self {
+        Self {
+            value: Some(value.to_string()),
+            ..Self::new(name, Vec::new())
+        }
+    }
 }
 
 /// Returns whether terms seal the text of their contract, so that only its parties read it.
 #[must_use]
 pub fn is_sealed(terms: Option<&Value>) -> bool {
-    terms.and_then(|terms| terms.get("sealed")) == Some(&Value::Bool(true))
+    terms.is_some_and(|terms| Terms::from_json_lossy(terms).sealed)
+}
+
+/// Returns the terms of an accepted contract, including extensions. They are empty if the contract has no terms.
+#[must_use]
+pub fn in_force(status: &TermsStatus) -> Terms {
+    let document = status.terms.as_ref().map(TermsDocument::from);
+    document.unwrap_or_default().known
 }
 
 /// Describes all terms of a contract. `status` is that of an accepted one, with what is left of its limits and budgets.
 #[must_use]
-pub fn facts(terms: &Terms, status: Option<&TermsStatus>, names: &Names) -> Vec<Fact> {
-    let decide = match &terms.parties {
+pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Names) -> Vec<Fact> {
+    let Terms {
+        parties: party_ids,
+        sealed,
+        valid_until: _,
+        limits,
+        budgets,
+        results: result_terms,
+        replaces,
+    } = &document.known;
+    let decide = match party_ids {
         Some(ids) => parties(ids, names),
         None => Phrase::default().text("all voting members, any of which can stop the contract"),
     };
     let mut facts = vec![
         Fact::new("Parties", vec![decide]),
-        Fact::new("End", vec![end(terms.valid_until.as_deref())]),
+        Fact::new("End", vec![end(document.expiry_text())]),
     ];
-    if !terms.limits.is_empty() {
+    if !limits.is_empty() {
         let left = |at: usize| status.and_then(|status| status.left.get(at)).copied();
-        let limits = terms.limits.iter().enumerate();
+        let limits = limits.iter().enumerate();
         let limits = limits.map(|(at, one)| limit(one, left(at), names));
         facts.push(Fact::new("Release limits", limits.collect()));
     }
-    if !terms.budgets.is_empty() {
+    if !budgets.is_empty() {
         let left = |name: &str| status.and_then(|status| status.budgets.iter().find(|one| one.name == name));
-        let budgets = terms.budgets.iter().map(|one| budget(one, left(&one.name), names));
+        let budgets = budgets.iter().map(|one| budget(one, left(&one.name), names));
         facts.push(Fact::new("Budgets", budgets.collect()));
     }
-    facts.extend(terms.other.iter().map(|(term, value)| other(term, value, names)));
-    if let Some(replaced) = &terms.replaces {
+    let unknown = document
+        .unknown()
+        .map(|(name, value)| (name, Fact::from_unknown_term(name, value)));
+    let mut additional: Vec<_> = unknown.collect();
+    if *sealed {
+        additional.push((key::SEALED, Fact::new("Text", vec![Phrase::default().text(SEALED)])));
+    }
+    if let Some(result_terms) = result_terms {
+        additional.push((key::RESULTS, Fact::new("Results", vec![results(result_terms, names)])));
+    }
+    facts.extend(document.in_original_order(additional));
+    if let Some(replaced) = replaces {
         let phrase = Phrase::default().text("the contract ").name(replaced).text(REPLACED);
         facts.push(Fact::new("Replaces", vec![phrase]));
     }
     facts
-}
-
-fn other(term: &str, value: &Value, names: &Names) -> Fact {
-    match (term, results(value, names)) {
-        ("sealed", _) if *value == Value::Bool(true) => Fact::new("Text", vec![Phrase::default().text(SEALED)]),
-        ("results", Some(phrase)) => Fact::new("Results", vec![phrase]),
-        _ => Fact {
-            value: Some(value.to_string()),
-            ..Fact::new(term, Vec::new())
-        },
-    }
 }
 
 /// What follows for clean rooms from a last day.
@@ -131,7 +157,6 @@ pub fn limit(limit: &Limit, left: Option<u64>, names: &Names) -> Phrase {
         item,
         most,
         per_seconds,
-        ..
     } = limit;
     let phrase = match item {
         Some(item) => {
@@ -157,8 +182,8 @@ pub fn limit_option(limit: &Limit, names: &Names) -> String {
         item,
         most,
         per_seconds,
-        ..
     } = limit;
+    let kind = kind.name();
     let what = match item.as_deref().map(|item| item.split_once('_').ok_or(item)) {
         Some(Ok((owner, secret))) => format!("{kind} {}/{secret}", names.of(owner)),
         Some(Err(item)) => format!("{kind} {item}"),
@@ -172,13 +197,20 @@ pub fn limit_option(limit: &Limit, names: &Names) -> String {
 /// take budgets in the same words.
 #[must_use]
 pub fn budget(budget: &Budget, status: Option<&BudgetStatus>, names: &Names) -> Phrase {
-    let mut phrase = Phrase::default()
-        .name(&budget.name)
-        .text(&format!(": {}", amount(budget.most, budget.exact_most.as_deref())));
+    let Budget {
+        name,
+        most,
+        exact_most,
+        warn_at,
+        owners,
+        only_approved,
+    } = budget;
+    let total = amount(*most, exact_most.as_ref().map(ExactAmount::as_str));
+    let mut phrase = Phrase::default().name(name).text(&format!(": {total}"));
     if let Some(status) = status {
         phrase = phrase.text(&format!(", {} left", amount(status.left, status.exact_left.as_deref())));
     }
-    if let Some(share) = budget.warn_at {
+    if let Some(share) = warn_at {
         let reached = if status.is_some_and(BudgetStatus::is_low) {
             " (reached)"
         } else {
@@ -186,15 +218,25 @@ pub fn budget(budget: &Budget, status: Option<&BudgetStatus>, names: &Names) -> 
         };
         phrase = phrase.text(&format!("; warning at {share}%{reached}"));
     }
-    if let Some(owners) = &budget.owners {
+    if let Some(owners) = owners {
         let owners = named(owners, names);
         phrase = phrase.text("; protects ").names(owners.into_iter());
     }
-    phrase.text(if budget.only_approved {
-        "; only approved analyses"
-    } else {
-        ""
-    })
+    phrase.text(if *only_approved { "; only approved analyses" } else { "" })
+}
+
+/// Fetches the spending under the contracts that `terms` replace, and describes it with [`renewed_budgets`]. Returns
+/// nothing if the terms are unreadable or replace no accepted contract.
+///
+/// # Errors
+/// Fails if the terms of a replaced contract cannot be fetched.
+pub async fn fetch_renewed_budgets(service: &Service, terms: &Value) -> client::Result<Vec<Phrase>> {
+    let Ok(request) = client::Terms::deserialize(terms) else {
+        return Ok(Vec::new());
+    };
+    let spent = service.spending_before(&request).await?;
+    let terms = Terms::from_json_lossy(terms);
+    Ok(spent.map(|spent| renewed_budgets(&terms, &spent)).unwrap_or_default())
 }
 
 /// Says for each budget of a contract that replaces others whether it goes on or begins anew: `privacy goes on: 6.000 were spent before`.
@@ -260,15 +302,15 @@ fn is_owner(id: &str, names: &Names) -> bool {
 
 impl Phrase {
     /// Adds the kind of a limit. One that this version does not know is a text of the parties.
-    fn kinds(self, kind: &str, count: u64) -> Self {
+    fn kinds(self, kind: &LimitedKind, count: u64) -> Self {
         let plural = match kind {
-            "secret" => "secrets",
-            "token" => "tokens",
-            "certificate" => "certificates",
-            "signature" => "signatures",
-            _ => return self.name(kind),
+            LimitedKind::Secret => "secrets",
+            LimitedKind::Token => "tokens",
+            LimitedKind::Certificate => "certificates",
+            LimitedKind::Signature => "signatures",
+            LimitedKind::Unknown(name) => return self.name(name),
         };
-        self.text(if count == 1 { kind } else { plural })
+        self.text(if count == 1 { kind.name() } else { plural })
     }
 }
 
@@ -285,13 +327,18 @@ fn window(seconds: u64) -> String {
     }
 }
 
-/// Describes the approval of results; `None` for terms of an unknown form.
+/// Describes the approval of results.
 #[must_use]
-pub fn results(terms: &Value, names: &Names) -> Option<Phrase> {
-    let terms = ResultTerms::deserialize(terms).ok()?;
-    let reviewers = named(&terms.reviewers, names);
-    let recipients = named(terms.recipients.iter().map(|one| &one.id), names);
-    let first = named(terms.first_reviewers.iter().flatten(), names);
+pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
+    let ResultTerms {
+        reviewers,
+        needs: _,
+        recipients,
+        first_reviewers,
+    } = terms;
+    let reviewers = named(reviewers, names);
+    let recipients = named(recipients.iter().map(|one| &one.id), names);
+    let first = named(first_reviewers.iter().flatten(), names);
     let needs = terms.needed();
     let has = if needs == 1 { " has" } else { " have" };
     let phrase = Phrase::default().text("each result is released only after ");
@@ -314,7 +361,7 @@ pub fn results(terms: &Value, names: &Names) -> Option<Phrase> {
             ))
         }
     };
-    Some(phrase.text("; results go to ").names(recipients.into_iter()))
+    phrase.text("; results go to ").names(recipients.into_iter())
 }
 
 /// Returns the names of members in their order. Ids are in the order of random keys.
@@ -324,16 +371,10 @@ fn named<'a>(ids: impl IntoIterator<Item = &'a String>, names: &'a Names) -> Vec
     found
 }
 
-/// Returns whether results can be approved at all under the terms about them. Terms of an unknown form count as reviewable.
-#[must_use]
-pub fn is_reviewable(terms: &Value) -> bool {
-    let terms = ResultTerms::deserialize(terms).ok();
-    terms.is_none_or(|terms| terms.is_reviewable())
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use strict_input::amount::Amount;
 
     use super::*;
 
@@ -368,8 +409,13 @@ mod tests {
         json!({ "reviewers": reviewers, "needs": needs, "recipients": recipients, "firstReviewers": first })
     }
 
+    fn read_results(term: &Value) -> Option<ResultTerms> {
+        TermsDocument::read(&json!({ "results": term })).unwrap().known.results
+    }
+
     #[test]
     fn d44_somebody_must_be_able_to_look_first() {
+        let is_reviewable = |term: &Value| read_results(term).is_none_or(|term| term.is_reviewable());
         let both = ["ada", "birch"];
         for (terms, expected) in [
             (terms(&both, 2, &both, &[]), false),
@@ -400,7 +446,7 @@ mod tests {
     #[test]
     fn the_one_who_looks_first_is_named() {
         let both = ["birch", "ada"];
-        let said = |terms: &Value| results(terms, &Names::default()).unwrap().to_string();
+        let said = |terms: &Value| results(&read_results(terms).unwrap(), &Names::default()).to_string();
         assert_eq!(
             said(&terms(&both, 2, &both, &["ada"])),
             "each result is released only after ada and birch have approved it; ada reviews each result first and \
@@ -411,7 +457,7 @@ mod tests {
             said(&terms(&both, 1, &["ada"], &[]))
                 .starts_with("each result is released only after 1 of ada and birch has approved it")
         );
-        assert_eq!(results(&json!({ "moon": 1 }), &Names::default()), None);
+        assert_eq!(read_results(&json!({ "moon": 1 })), None);
     }
 
     #[test]
@@ -419,7 +465,7 @@ mod tests {
         // The second name has a Cyrillic letter.
         let terms = json!({"replaces": "old", "budgets": [{"name": "data", "most": 8000}, {"name": "d\u{430}ta", "most": 8000}]});
         let spent = BTreeMap::from([("data".to_owned(), "6.000".to_owned())]);
-        let said = renewed_budgets(&serde_json::from_value(terms).unwrap(), &spent);
+        let said = renewed_budgets(&Terms::from_json_lossy(&terms), &spent);
         let said: Vec<String> = said.iter().map(ToString::to_string).collect();
         assert_eq!(said[0], "data carries over, with 6.000 already spent");
         assert!(said[1].starts_with("d\u{430}ta starts from zero"), "{said:?}");
@@ -431,7 +477,7 @@ mod tests {
             "parties": ["birch", "ada"], "validUntil": "2027-07-01T00:00:00Z", "moon": {"full": true}, "sealed": true,
             "limits": [{"kind": "secret", "most": 20}, {"kind": "token", "most": 5, "perSeconds": 3600}], "replaces": "old",
         });
-        let facts = facts(&serde_json::from_value(terms).unwrap(), None, &Names::default());
+        let facts = facts(&TermsDocument::read(&terms).unwrap(), None, &Names::default());
         let said = |fact: &Fact| {
             let phrases: Vec<String> = fact.phrases.iter().map(ToString::to_string).collect();
             format!(
@@ -461,7 +507,7 @@ mod tests {
 
     #[test]
     fn budgets_tell_what_is_left_and_whom_they_protect() {
-        let mut one = Budget::new("privacy of vitals-2025", 8000);
+        let mut one = Budget::new("privacy of vitals-2025", Amount::of_thousandths(8000));
         assert_eq!(
             budget(&one, None, &Names::default()).to_string(),
             "privacy of vitals-2025: 8.000"
@@ -484,9 +530,12 @@ mod tests {
     #[test]
     fn limits_tell_what_is_left() {
         let said = |kind: &str, item: Option<&str>, most, per_seconds, left| {
-            let mut one = Limit::new(kind, most);
-            one.item = item.map(str::to_owned);
-            one.per_seconds = per_seconds;
+            let one = Limit {
+                kind: LimitedKind::from_name(kind).unwrap(),
+                item: item.map(str::to_owned),
+                most,
+                per_seconds,
+            };
             limit(&one, left, &Names::default()).to_string()
         };
         let secret = "ab".repeat(32) + "_key_1";

@@ -6,6 +6,7 @@ use client::{
     Action, Approver, ClientError, ContractState, DraftId, EarlierDraft, Service, TxId, UserDocument, UserDraft, Vote,
     sealed_commitment,
 };
+use protocol::terms::Terms;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -220,6 +221,12 @@ pub fn title(data: &Value) -> Option<&str> {
 }
 
 impl CurrentText {
+    /// Returns the terms that this version can read. They are empty for a document or a contract without terms.
+    #[must_use]
+    pub fn known_terms(&self) -> Terms {
+        self.terms.as_ref().map(Terms::from_json_lossy).unwrap_or_default()
+    }
+
     /// Takes the text of a sealed contract in place of the commitment to it, if the caller can read it.
     async fn open(&mut self, service: &Service) -> client::Result<()> {
         if sealed_commitment(&self.data).is_none() {

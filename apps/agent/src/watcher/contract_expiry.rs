@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use client::{Action, Service, Terms};
+use client::{Action, Service};
+use protocol::terms::{Terms, TermsDocument};
 use supervisor::Mutex;
 
 use super::pending::Awaited;
@@ -48,15 +49,15 @@ async fn first_end(service: &Service, actions: &[Action]) -> Option<i64> {
         let Some(args) = &action.args else { continue };
         let new = args.get("contract").and_then(|contract| contract.get("terms"));
         let terms: Option<Terms> = match (new, args.get("contractId").and_then(|id| id.as_str())) {
-            (Some(new), _) => serde_json::from_value(new.clone()).ok(),
+            (Some(new), _) => TermsDocument::read(new).map(|document| document.known),
             (None, Some(contract)) => service
                 .contract_terms(contract)
                 .await
                 .ok()
-                .and_then(|status| status.terms),
+                .map(|status| workflows::terms::in_force(&status)),
             (None, None) => None,
         };
-        let end = terms.and_then(|terms| terms.end());
+        let end = terms.and_then(|terms| terms.valid_until).map(|end| end.0);
         first = first.into_iter().chain(end).min();
     }
     first

@@ -6,8 +6,9 @@ use std::{
     sync::Arc,
 };
 
-use client::{ChangeKind, ContractState, Service, Terms};
+use client::{ChangeKind, ContractState, Service};
 use futures_util::future::join_all;
+use protocol::terms::TermsDocument;
 use tokio::sync::Mutex;
 use workflows::TextKind;
 
@@ -92,12 +93,12 @@ impl FoundContract {
         let Ok(now) = TextKind::Contract.read(service, id).await else {
             return Self::default();
         };
-        let terms = now.terms.and_then(|terms| serde_json::from_value::<Terms>(terms).ok());
+        let terms = now.terms.as_ref().and_then(TermsDocument::read);
         let mut text = text_diff::editable(&now.data).0.to_lowercase();
         text.truncate(text.floor_char_boundary(MAX_TEXT_BYTES));
         Self {
             changed: changed.cloned().unwrap_or_default(),
-            parties: terms.and_then(|terms| terms.parties).unwrap_or_default(),
+            parties: terms.and_then(|terms| terms.known.parties).unwrap_or_default(),
             text,
         }
     }

@@ -3,16 +3,19 @@
 use std::collections::BTreeSet;
 
 use jiff::civil::Date;
-use protocol::JsonFields as _;
+use protocol::{
+    JsonFields as _, Principal, PrincipalKind, ResultTerms,
+    terms::{Limit, LimitedKind, MAX_NUMBER, Terms, key},
+};
 use serde_json::{Map, Value, json};
 use workflows::CurrentText;
 
 /// Kinds of releases whose limits have fields, with the ends of their names, and with their words.
-const KINDS: [(&str, &str, &str); 4] = [
-    ("secret", "", "Keys"),
-    ("token", "-token", "Cloud access tokens"),
-    ("certificate", "-certificate", "Certificates"),
-    ("signature", "-signature", "Signatures"),
+const KINDS: [(LimitedKind, &str, &str); 4] = [
+    (LimitedKind::Secret, "", "Keys"),
+    (LimitedKind::Token, "-token", "Cloud access tokens"),
+    (LimitedKind::Certificate, "-certificate", "Certificates"),
+    (LimitedKind::Signature, "-signature", "Signatures"),
 ];
 
 /// Windows of a limit, in seconds, with their words. Without one, a limit is for all runs together.
@@ -23,9 +26,6 @@ const WINDOWS: [(&str, &str); 5] = [
     ("604800", "per week"),
     ("2592000", "per 30 days"),
 ];
-
-/// Most releases of a limit.
-const MOST_RELEASES: u64 = 1_000_000_000;
 
 /// The terms that have fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -117,55 +117,57 @@ impl TermFields {
 
     /// Reads the terms of a draft.
     pub(super) fn of_terms(version: &str, terms: Option<&Value>) -> Self {
-        let of = |path: &str| terms.and_then(|terms| terms.pointer(path));
-        let text = |path: &str| of(path).and_then(Value::as_str).unwrap_or_default().to_owned();
-        let items = |path: &str| {
-            of(path)
-                .and_then(Value::as_array)
-                .map(Vec::as_slice)
-                .unwrap_or_default()
-        };
-        let ids = |path: &str| {
-            items(path)
-                .iter()
-                .filter_map(Value::as_str)
-                .map(str::to_owned)
-                .collect()
-        };
-        let reviewers: BTreeSet<String> = ids("/results/reviewers");
-        let needs = of("/results/needs")
-            .and_then(Value::as_u64)
-            .filter(|needs| *needs != reviewers.len() as u64);
+        let Terms {
+            parties,
+            sealed,
+            valid_until,
+            limits,
+            // The form has no fields for budgets, and `apply` keeps them.
+            budgets: _,
+            results,
+            replaces,
+        } = terms.map(Terms::from_json_lossy).unwrap_or_default();
+        let ResultTerms {
+            reviewers,
+            needs,
+            recipients,
+            first_reviewers,
+        } = results.unwrap_or_default();
+        let reviewers: BTreeSet<String> = reviewers.into_iter().collect();
+        let needs = Some(needs).filter(|needs| *needs != reviewers.len() as u64);
+        let members = recipients
+            .into_iter()
+            .filter(|recipient| recipient.kind == PrincipalKind::Member);
+        let text = |number: Option<u64>| number.map(|number| number.to_string()).unwrap_or_default();
         let limits = KINDS.map(|(kind, _, _)| {
-            let found = items("/limits").iter().find(|limit| has_field(limit, kind));
-            let text = |name: &str| {
-                let value = found.and_then(|limit| limit.get(name)).filter(|value| !value.is_null());
-                value.map(Value::to_string).unwrap_or_default()
-            };
+            let found = limits.iter().find(|limit| has_field(limit, &kind));
             LimitFields {
-                most: text("most"),
-                per: text("perSeconds"),
+                most: text(found.map(|limit| limit.most)),
+                per: text(found.and_then(|limit| limit.per_seconds)),
             }
         });
         Self {
             version: version.to_owned(),
-            parties: ids("/parties"),
-            recipients: items("/results/recipients").iter().filter_map(member).collect(),
-            first: ids("/results/firstReviewers"),
+            parties: parties.into_iter().flatten().collect(),
+            recipients: members.map(|member| member.id).collect(),
+            first: first_reviewers.into_iter().flatten().collect(),
             reviewers,
-            needs: needs.map(|needs| needs.to_string()).unwrap_or_default(),
-            until: last_day(&text("/validUntil")),
+            needs: text(needs),
+            until: valid_until.map(|end| last_day(&end.to_string())).unwrap_or_default(),
             limits,
-            replaces: text("/replaces"),
-            sealed: of("/sealed") == Some(&Value::Bool(true)),
+            replaces: replaces.unwrap_or_default(),
+            sealed,
         }
     }
 
     /// Returns the terms of an accepted contract for its next version, which replaces it. An end that has passed is left out.
     pub(super) fn of_next(earlier: &CurrentText) -> Self {
         let mut fields = Self::of_terms("", earlier.terms.as_ref());
-        let end = earlier.terms.as_ref().and_then(|terms| terms.text("validUntil"));
-        if end.and_then(crate::text::parse).is_some_and(|end| end <= client::now()) {
+        if earlier
+            .known_terms()
+            .valid_until
+            .is_some_and(|end| end.0 <= client::now())
+        {
             fields.until.clear();
         }
         fields.replaces.clone_from(&earlier.id);
@@ -201,7 +203,7 @@ impl TermFields {
             Some(value) => drop(new.insert(name.to_owned(), value)),
             None => drop(new.shift_remove(name)),
         };
-        set("parties", (!self.parties.is_empty()).then(|| json!(self.parties)));
+        set(key::PARTIES, (!self.parties.is_empty()).then(|| json!(self.parties)));
         let end = self.end(&old)?;
         let is_past = |end: &Value| {
             end.as_str()
@@ -210,18 +212,18 @@ impl TermFields {
         };
         if end
             .as_ref()
-            .is_some_and(|end| old.get("validUntil") != Some(end) && is_past(end))
+            .is_some_and(|end| old.get(key::VALID_UNTIL) != Some(end) && is_past(end))
         {
             return Err(format!(
                 "The last day, {}, has already passed. Choose a later date.",
                 self.until
             ));
         }
-        set("validUntil", end);
-        set("limits", self.all_limits(&old)?);
-        set("replaces", (!self.replaces.is_empty()).then(|| json!(self.replaces)));
-        set("sealed", self.sealed.then_some(Value::Bool(true)));
-        set("results", self.results(&old)?);
+        set(key::VALID_UNTIL, end);
+        set(key::LIMITS, self.all_limits(&old)?);
+        set(key::REPLACES, (!self.replaces.is_empty()).then(|| json!(self.replaces)));
+        set(key::SEALED, self.sealed.then_some(Value::Bool(true)));
+        set(key::RESULTS, self.results(&old)?);
         Ok(new.into())
     }
 
@@ -230,7 +232,7 @@ impl TermFields {
         if self.until.is_empty() {
             return Ok(None);
         }
-        let before = old.text("validUntil");
+        let before = old.text(key::VALID_UNTIL);
         if let Some(before) = before.filter(|before| last_day(before) == self.until) {
             return Ok(Some(before.into()));
         }
@@ -245,25 +247,34 @@ impl TermFields {
     }
 
     fn all_limits(&self, old: &Map<String, Value>) -> Result<Option<Value>, String> {
-        let mut limits: Vec<Value> = old.get("limits").and_then(Value::as_array).cloned().unwrap_or_default();
+        let mut limits: Vec<Value> = old
+            .get(key::LIMITS)
+            .and_then(Value::as_array)
+            .cloned()
+            .unwrap_or_default();
         for (limit, (kind, _, words)) in self.limits.iter().zip(KINDS) {
             // Those of a single key, and further ones of a kind, have no fields.
-            let before = limits.iter().position(|limit| has_field(limit, kind));
+            let before = limits
+                .iter()
+                .position(|entry| Limit::from_json_lossy(entry).is_some_and(|limit| has_field(&limit, &kind)));
             if limit.most.is_empty() {
                 before.map(|before| limits.remove(before));
                 continue;
             }
             let most = number(&format!("limit for {}", words.to_lowercase()), &limit.most)?;
-            let mut new = json!({ "kind": kind, "most": most });
-            if let (Some(new), false) = (new.as_object_mut(), limit.per.is_empty()) {
-                new.insert("perSeconds".into(), number("limit period", &limit.per)?.into());
-                if self.until.is_empty() {
-                    return Err("A recurring limit requires an end date. Choose a last day for the contract.".into());
-                }
+            let period = (!limit.per.is_empty()).then(|| number("limit period", &limit.per));
+            let new = Limit {
+                kind,
+                item: None,
+                most,
+                per_seconds: period.transpose()?,
+            };
+            if new.requires_expiry() && self.until.is_empty() {
+                return Err("A recurring limit requires an end date. Choose a last day for the contract.".into());
             }
             match before.and_then(|before| limits.get_mut(before)) {
-                Some(before) => *before = new,
-                None => limits.push(new),
+                Some(before) => *before = new.to_json(),
+                None => limits.push(new.to_json()),
             }
         }
         Ok((!limits.is_empty()).then(|| limits.into()))
@@ -286,32 +297,33 @@ impl TermFields {
                 "You cannot require {needs} approvals, because the number of approvers is {approve}."
             ));
         }
-        let before = old
-            .get("results")
-            .and_then(|results| results.get("recipients")?.as_array());
-        let users = before
-            .into_iter()
-            .flatten()
-            .filter(|recipient| member(recipient).is_none())
-            .cloned();
-        let members = self.recipients.iter().map(|id| json!({ "id": id, "idType": "member" }));
-        let recipients: Vec<Value> = members.chain(users).collect();
-        let mut results = json!({ "reviewers": self.reviewers, "needs": needs, "recipients": recipients });
-        if let Some(results) = results.as_object_mut().filter(|_| !self.first.is_empty()) {
-            results.insert("firstReviewers".into(), json!(self.first));
-        }
+        let results = ResultTerms {
+            reviewers: self.reviewers.iter().cloned().collect(),
+            needs,
+            recipients: self.recipients.iter().map(Principal::member).collect(),
+            first_reviewers: (!self.first.is_empty()).then(|| self.first.iter().cloned().collect()),
+        };
         if !self.first.is_subset(&self.reviewers) {
             return Err(
                 "A member that reviews results first must also be an approver. Select both boxes for that member."
                     .into(),
             );
         }
-        if !workflows::terms::is_reviewable(&results) {
+        if !results.is_reviewable() {
             let why = "No approver would be allowed to see a result first, so no result could ever be approved. \
                  Select who reviews first, or add an approver that does not receive results.";
             return Err(why.into());
         }
-        Ok(Some(results))
+        // The form only lists members, so any other recipient is copied from the previous terms.
+        let previous = old
+            .get(key::RESULTS)
+            .into_iter()
+            .flat_map(|results| results.list(key::RECIPIENTS));
+        let mut json = results.to_json();
+        if let Some(Value::Array(recipients)) = json.get_mut(key::RECIPIENTS) {
+            recipients.extend(previous.filter(|recipient| member(recipient).is_none()).cloned());
+        }
+        Ok(Some(json))
     }
 }
 
@@ -322,9 +334,8 @@ fn member(recipient: &Value) -> Option<String> {
 }
 
 /// Returns whether a limit is for all releases of a kind, which has fields.
-fn has_field(limit: &Value, kind: &str) -> bool {
-    let has_item = limit.get("item").is_some_and(|value| !value.is_null());
-    limit.get("kind").is_some_and(|value| value == kind) && !has_item
+fn has_field(limit: &Limit, kind: &LimitedKind) -> bool {
+    limit.kind == *kind && limit.item.is_none()
 }
 
 /// Returns the last day of an end, `2027-06-30` for `2027-07-01T00:00:00Z`; empty without an end.
@@ -334,7 +345,7 @@ fn last_day(end: &str) -> String {
 }
 
 fn number(what: &str, typed: &str) -> Result<u64, String> {
-    let number = typed.parse().ok().filter(|number| (1..=MOST_RELEASES).contains(number));
+    let number = typed.parse().ok().filter(|number| (1..=MAX_NUMBER).contains(number));
     number.ok_or_else(|| {
         format!("{typed:?} is not a valid {what}. Enter a whole number of at least 1, or leave the field blank.")
     })

@@ -3,6 +3,7 @@
 use askama::{Template, filters::Safe};
 use axum::response::Response;
 use client::{ClientError, Service};
+use protocol::terms::key;
 use serde_json::Value;
 use workflows::{TextKind, terms::is_sealed};
 
@@ -49,7 +50,7 @@ impl NewReaders {
 }
 
 fn parties(terms: Option<&Value>) -> Vec<&str> {
-    let parties = terms.and_then(|terms| terms.get("parties")?.as_array());
+    let parties = terms.and_then(|terms| terms.get(key::PARTIES)?.as_array());
     parties.into_iter().flatten().filter_map(Value::as_str).collect()
 }
 

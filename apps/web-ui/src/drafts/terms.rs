@@ -4,7 +4,7 @@ use askama::{Template, filters::Safe};
 use axum::{extract::Path, response::Response};
 use client::{ClientError, ContractState, Member, Service};
 use http::StatusCode;
-use protocol::JsonFields as _;
+use protocol::{JsonFields as _, terms::key};
 use serde_json::{Map, Value};
 use workflows::{CurrentText, TextKind};
 
@@ -63,7 +63,7 @@ pub(super) async fn in_force(service: &Service, id: &str) -> client::Result<Curr
 /// # Errors
 /// Those of the service.
 pub(super) async fn obstacle(terms: Option<&Value>, id: &str, service: &Service) -> client::Result<Option<String>> {
-    let Some(replaced) = terms.and_then(|terms| terms.text("replaces")) else {
+    let Some(replaced) = terms.and_then(|terms| terms.text(key::REPLACES)) else {
         return Ok(None);
     };
     if replaced == id {
@@ -173,7 +173,9 @@ async fn changed_since(version: &str, now: &CurrentText, visit: &PageContext) ->
 }
 
 fn has_parties(now: &CurrentText) -> bool {
-    now.terms.as_ref().is_some_and(|terms| terms.get("parties").is_some())
+    now.terms
+        .as_ref()
+        .is_some_and(|terms| terms.get(key::PARTIES).is_some())
 }
 
 /// Returns the members who can be parties.

@@ -182,16 +182,10 @@ async fn renewed_budgets(details: &ProposalDetails, service: &Service) -> Result
     let mut items = String::new();
     for action in &details.actions {
         let terms = action.args.as_ref().and_then(|args| args.pointer("/contract/terms"));
-        let Some(terms) = terms.filter(|_| action.name == "set_contract").cloned() else {
+        let Some(terms) = terms.filter(|_| action.name == "set_contract") else {
             continue;
         };
-        let Ok(terms) = serde_json::from_value::<client::Terms>(terms) else {
-            continue;
-        };
-        let Some(spent) = service.spending_before(&terms).await? else {
-            continue;
-        };
-        for budget in workflows::terms::renewed_budgets(&terms, &spent) {
+        for budget in workflows::terms::fetch_renewed_budgets(service, terms).await? {
             items += &format!("<li>{}</li>", phrase(&budget).0);
         }
     }

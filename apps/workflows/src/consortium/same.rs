@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{Action, Terms};
+use client::Action;
 use crypto::{Certificate, KeyParts, certificates_from_pem};
-use protocol::JsonFields as _;
+use protocol::{JsonFields as _, terms::TermsDocument};
 use serde_json::{Map, Value, json};
 
 /// Fields that the service adds to the text of a draft.
@@ -124,8 +124,8 @@ pub(super) fn data(value: &Value) -> Value {
 
 /// Returns terms in one form: all their lists are sets, and what is not given is left out.
 pub(super) fn terms(terms: &Value) -> Value {
-    let known = serde_json::from_value::<Terms>(terms.clone());
-    in_order(known.map_or_else(|_| terms.clone(), |terms| json!(terms)))
+    let known = TermsDocument::read(terms);
+    in_order(known.map_or_else(|| terms.clone(), |document| document.normalize().into()))
 }
 
 /// Returns the claims of a policy with sorted lists of values. One value is a list of one.

@@ -467,7 +467,9 @@ impl Agreed {
             true => room::with_usual_budget(&args.budget),
             false => args.budget.clone(),
         };
-        let budgets = budgets.iter().map(|budget| terms::parse_budget(budget, &people));
+        let budgets = budgets
+            .iter()
+            .map(|budget| terms::parse_budget(budget, &people).map(|budget| budget.to_json()));
         let budgets = budgets.collect::<Result<Vec<_>, _>>()?;
         let ids: Vec<&str> = files.iter().map(|files| files.id.as_str()).collect();
         let recipients: Vec<Value> = ids.iter().map(|id| json!({ "id": id, "idType": "member" })).collect();

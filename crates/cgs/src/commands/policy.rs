@@ -334,6 +334,7 @@ async fn run_keep(contract: &str, session: &Session, context: &Context) -> Resul
 async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -> Result {
     let mut action = whole(&args.claims, &args.kind, Operation::Replace, context.output)?.action(&args.contract);
     let from = args.from.as_deref().map(terms::parse_moment).transpose()?;
+    let from = from.map(|from| from.to_string());
     session.require_accepted(&args.contract).await?;
     let policy = session.policy_status(&args.contract).await?;
     if let Some(next) = policy.next.as_ref().filter(|_| from.is_some()) {

@@ -7,6 +7,7 @@ mod output_file;
 mod versions;
 
 use client::{Action, ContractState, MemberDocument, TxId};
+use protocol::terms::key;
 use serde_json::{Value, json};
 use workflows::{CurrentText, DraftDetails, Seal, TextKind, terms::is_sealed};
 
@@ -164,7 +165,7 @@ impl<'a> TextTarget<'a> {
             && !is_sealed(Some(&terms))
             && let Some(terms) = terms.as_object_mut()
         {
-            terms.insert("sealed".into(), true.into());
+            terms.insert(key::SEALED.into(), true.into());
             self.context.note(format!(
                 "note: the text of {} remains sealed. To make it readable by all members, create a new contract with \
                  the same text",

@@ -2,7 +2,8 @@
 
 mod args;
 
-use client::{Budget, ClientError, Limit, Terms, TermsStatus};
+use client::{ClientError, TermsStatus};
+use protocol::terms::{Budget, Limit, LimitedKind, Moment, Terms, TermsDocument, key};
 use serde_json::Value;
 use strict_input::amount::Amount;
 pub(crate) use workflows::moment;
@@ -16,11 +17,6 @@ use crate::{
 };
 pub(crate) use args::{Ends, TermsArgs};
 
-const FORM: &[time::format_description::BorrowedFormatItem<'_>] =
-    time::macros::format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
-
-const KINDS: [&str; 4] = ["secret", "token", "certificate", "signature"];
-
 /// Returns the terms in a contract as the service shows it, unless it has none.
 pub(crate) fn of_contract(contract: &Value) -> Option<&Value> {
     contract
@@ -30,27 +26,36 @@ pub(crate) fn of_contract(contract: &Value) -> Option<&Value> {
 
 /// Adds the terms to a table of names and values. `status` is that of an accepted contract.
 pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsStatus>, people: &People) {
-    let in_force = status.and_then(|status| status.terms.clone());
-    let Some(terms) = in_force.or_else(|| serde_json::from_value::<Terms>(terms.clone()).ok()) else {
+    let in_force = status.and_then(|status| status.terms.as_ref().map(TermsDocument::from));
+    let Some(document) = in_force.or_else(|| TermsDocument::read(terms)) else {
         // Terms of a later version are shown as they are, not left out.
         table.pair("terms", terms);
         return;
     };
-    if let Some(parties) = &terms.parties {
+    let Terms {
+        parties,
+        sealed,
+        valid_until: _,
+        limits,
+        budgets,
+        results,
+        replaces,
+    } = &document.known;
+    if let Some(parties) = parties {
         table.pair("parties", workflows::terms::parties(parties, people.names()));
     }
-    if let Some(end) = &terms.valid_until {
+    if let Some(end) = document.expiry_text() {
         table.pair("expires", format!("{}; key releases stop at that time", moment(end)));
     }
-    for (at, limit) in terms.limits.iter().enumerate() {
+    for (at, limit) in limits.iter().enumerate() {
         let left = status.and_then(|status| status.left.get(at)).copied();
         table.pair("limit", workflows::terms::limit(limit, left, people.names()));
     }
-    for budget in &terms.budgets {
+    for budget in budgets {
         let left = status.and_then(|status| status.budgets.iter().find(|one| one.name == budget.name));
         table.pair("budget", workflows::terms::budget(budget, left, people.names()));
     }
-    if let Some(replaced) = &terms.replaces {
+    if let Some(replaced) = replaces {
         let consequence = match status {
             Some(_) => {
                 ", which ended when this contract was accepted. Its secrets and keys carried over, as did the \
@@ -60,14 +65,19 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
         };
         table.pair("replaces", format!("{replaced}{consequence}"));
     }
-    for (name, value) in &terms.other {
-        match (name.as_str(), workflows::terms::results(value, people.names())) {
-            ("sealed", _) if *value == Value::Bool(true) => {
-                table.pair("text", workflows::terms::SEALED);
-            }
-            ("results", Some(text)) => table.pair("results", text),
-            _ => table.pair(name, value),
-        }
+    let unknown = document
+        .unknown()
+        .map(|(name, value)| (name, (name, value.to_string())));
+    let mut additional: Vec<_> = unknown.collect();
+    if *sealed {
+        additional.push((key::SEALED, ("text", workflows::terms::SEALED.to_owned())));
+    }
+    if let Some(results) = results {
+        let text = workflows::terms::results(results, people.names()).to_string();
+        additional.push((key::RESULTS, ("results", text)));
+    }
+    for (label, text) in document.in_original_order(additional) {
+        table.pair(label, text);
     }
     if let Some(status) = status {
         describe_obstacle(table, status, people);
@@ -76,13 +86,7 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
 
 /// Says for each budget of a contract that replaces another one whether it goes on or begins anew.
 pub(crate) async fn renewed_budgets(terms: &Value, session: &Session) -> Result<Vec<Phrase>> {
-    let Ok(terms) = serde_json::from_value::<Terms>(terms.clone()) else {
-        return Ok(Vec::new());
-    };
-    let spent = session.spending_before(&terms).await?;
-    Ok(spent
-        .map(|spent| workflows::terms::renewed_budgets(&terms, &spent))
-        .unwrap_or_default())
+    Ok(workflows::terms::fetch_renewed_budgets(session, terms).await?)
 }
 
 /// Says why the clean rooms of a contract get nothing, if they do not.
@@ -120,7 +124,7 @@ pub(crate) async fn status(contract: &str, session: &Session) -> Result<Option<T
 
 /// Returns the parties that terms name.
 pub(crate) fn parties(terms: &Value) -> Option<Vec<String>> {
-    serde_json::from_value::<Terms>(terms.clone()).ok()?.parties
+    TermsDocument::read(terms)?.known.parties
 }
 
 /// Parses `privacy of vitals-2025: 8.000; warning at 80%; protects ada and birch; only approved analyses`.
@@ -136,8 +140,7 @@ pub(crate) fn parse_budget(text: &str, people: &People) -> Result<Budget> {
     let first = parts.next().and_then(|first| first.rsplit_once(':'));
     let (name, most) = first.ok_or_else(wrong)?;
     let most = Amount::parse(most.trim()).ok_or_else(wrong)?;
-    let mut budget = Budget::new(name.trim(), most.thousandths_up());
-    budget.exact_most = most.finer().map(|exact| exact.to_string());
+    let mut budget = Budget::new(name.trim(), most);
     for part in parts {
         let share = part
             .strip_prefix("warning at ")
@@ -160,32 +163,30 @@ pub(crate) fn parse_budget(text: &str, people: &People) -> Result<Budget> {
 // Ends, limits and budgets as they are typed. `member` formats them.
 
 /// Converts a date or time to the form in terms. A date is its beginning.
-pub(crate) fn parse_moment(text: &str) -> Result<String> {
+pub(crate) fn parse_moment(text: &str) -> Result<Moment> {
     let full = match text.len() {
         10 => format!("{text}T00:00:00Z"),
         17 => text.replace('Z', ":00Z").replace(' ', "T"),
         _ => text.to_owned(),
     };
-    match time::PrimitiveDateTime::parse(&full, FORM) {
-        Ok(_) => Ok(full),
-        Err(_) => Err(argument!(
+    Moment::try_from(full).map_err(|_| {
+        argument!(
             "invalid date {text:?}: expected a date such as 2027-06-30, or a UTC time such as 2027-06-30T12:00:00Z"
-        )),
-    }
+        )
+    })
 }
 
 /// Returns an error unless the end of a contract is valid and in the future.
 fn check_end(text: &str) -> Result {
     let end = parse_moment(text)?;
     let now = time::OffsetDateTime::from_unix_timestamp(client::now()).unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
-    let is_past = time::PrimitiveDateTime::parse(&end, FORM).is_ok_and(|end| end.assume_utc() <= now);
-    if !is_past {
+    if end.0 > now.unix_timestamp() {
         return Ok(());
     }
     let today = now.date();
     Err(argument!(
         "--until {text} is in the past: the contract would expire at {}, and today is {today}",
-        workflows::moment(&end)
+        workflows::moment(&end.to_string())
     ))
 }
 
@@ -209,20 +210,22 @@ fn parse_limit(text: &str, me: Option<&str>, people: &People) -> Result<Limit> {
     let (word, name) = item.split_once(char::is_whitespace).unwrap_or((item, ""));
     let one = word.to_ascii_lowercase();
     let one = one.strip_suffix('s').unwrap_or(&one);
-    let kind = KINDS.into_iter().find(|kind| one == *kind).ok_or_else(wrong)?;
+    let kind = LimitedKind::from_name(one).ok_or_else(wrong)?;
     let name = Some(name.trim()).filter(|name| !name.is_empty());
     let secret = name.map(|name| name.rsplit_once('/').map_or(name, |(_, secret)| secret));
     let is_name = |secret: &str| !secret.is_empty() && !secret.contains(char::is_whitespace);
-    if secret.is_some_and(|secret| kind != "secret" || !is_name(secret)) {
+    if secret.is_some_and(|secret| kind != LimitedKind::Secret || !is_name(secret)) {
         return Err(wrong());
     }
     let mut words: Vec<&str> = amount.split_whitespace().collect();
     words.retain(|word| !matches!(*word, "release" | "releases"));
     let (most, window) = words.split_first().ok_or_else(wrong)?;
-    let mut limit = Limit::new(kind, most.parse().map_err(|_| wrong())?);
-    limit.per_seconds = window_seconds(window).ok_or_else(wrong)?;
-    limit.item = name.map(|name| secret_id(name, me, people)).transpose()?;
-    Ok(limit)
+    Ok(Limit {
+        kind,
+        most: most.parse().map_err(|_| wrong())?,
+        per_seconds: window_seconds(window).ok_or_else(wrong)?,
+        item: name.map(|name| secret_id(name, me, people)).transpose()?,
+    })
 }
 
 /// Parses the words for a window; without words there is none.
@@ -306,9 +309,8 @@ mod tests {
                 item,
                 most,
                 per_seconds,
-                ..
             } = parse(text);
-            (kind, item.unwrap_or_default(), most, per_seconds)
+            (kind.name().to_owned(), item.unwrap_or_default(), most, per_seconds)
         };
         assert_eq!(
             of("secret key: 20 releases"),
@@ -379,9 +381,15 @@ mod tests {
 
     #[test]
     fn a_date_is_its_beginning() {
-        assert_eq!(parse_moment("2027-06-30").unwrap(), "2027-06-30T00:00:00Z");
-        assert_eq!(parse_moment("2027-06-30 12:30Z").unwrap(), "2027-06-30T12:30:00Z");
-        assert_eq!(parse_moment("2027-06-30T12:30:15Z").unwrap(), "2027-06-30T12:30:15Z");
+        assert_eq!(parse_moment("2027-06-30").unwrap().to_string(), "2027-06-30T00:00:00Z");
+        assert_eq!(
+            parse_moment("2027-06-30 12:30Z").unwrap().to_string(),
+            "2027-06-30T12:30:00Z"
+        );
+        assert_eq!(
+            parse_moment("2027-06-30T12:30:15Z").unwrap().to_string(),
+            "2027-06-30T12:30:15Z"
+        );
         for text in ["30.6.2027", "2027-02-30", "tomorrow", "2027-06-30T12:30:15+02:00"] {
             assert!(parse_moment(text).is_err(), "{text}");
         }

@@ -5,6 +5,7 @@ mod proposing;
 use std::collections::BTreeSet;
 
 use client::{Action, Ballot, ClientError, sealed_commitment};
+use protocol::terms::Terms;
 use serde_json::{Map, Value, json};
 use workflows::Phrase;
 
@@ -234,7 +235,7 @@ fn terms_in_words(action: &Action, renewed: &[Phrase], people: &People) -> Optio
         "The service will enforce these terms for {}:\n{table}",
         one_line(contract)
     );
-    let replaces = terms.get("replaces").and_then(Value::as_str).map(str::to_owned);
+    let replaces = Terms::from_json_lossy(terms).replaces;
     Some(WrittenTerms {
         contract: contract.to_owned(),
         replaces,

@@ -2,7 +2,7 @@
 
 use askama::filters::Safe;
 use client::{Action, ClientError, DraftId, Names, Service, Write, sealed_commitment};
-use protocol::{JsonFields as _, tables::CONTRACT_TERMS};
+use protocol::{JsonFields as _, tables::CONTRACT_TERMS, terms::key::REPLACES};
 use serde_json::Value;
 use workflows::TextKind;
 
@@ -156,7 +156,7 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
         "set_contract" => {
             let id = id("contractId").unwrap_or_default();
             let terms = args.get("contract").and_then(|contract| contract.get("terms"));
-            let replaces = terms.and_then(|terms| terms.text("replaces"));
+            let replaces = terms.and_then(|terms| terms.text(REPLACES));
             let before = match replaces {
                 Some(earlier) => open(earlier, service.contract(earlier).await?.data, service).await?,
                 None => None,

@@ -1,9 +1,11 @@
 //! The part of a plan about contracts and what belongs to them.
 
-use client::{Action, ContractState, Terms};
-use protocol::add_some;
+use client::{Action, ContractState};
+use protocol::{
+    add_some,
+    terms::{ExactAmount, Limit, Terms, TermsDocument, key},
+};
 use serde_json::{Map, Value, json};
-use strict_input::amount::Amount;
 
 use super::{DraftBelow, EntryKind, Missing, Obstacle, PlannedEntry, Step, same};
 use crate::{
@@ -117,7 +119,7 @@ fn of_draft(
     }
     let others = present.contracts.iter().filter(|(_, other)| other.is_accepted());
     let mut same_text = others.filter(|(_, other)| same::data(&other.text.data) == same::data(&wanted.data));
-    let terms = serde_json::from_value::<Terms>(terms).unwrap_or_default();
+    let terms = TermsDocument::read(&terms).unwrap_or_default().known;
     let replaced = terms.replaces.as_ref();
     entry.same_text = same_text
         .find(|(id, _)| Some(*id) != replaced)
@@ -148,14 +150,14 @@ fn of_accepted(entry: &mut PlannedEntry, wanted: &WantedContract, known: &Presen
     let in_force = known
         .status
         .as_ref()
-        .and_then(|status| status.terms.clone())
+        .and_then(|status| status.terms.as_ref().map(TermsDocument::from))
         .unwrap_or_default();
     let terms = wanted.terms.clone().unwrap_or_else(|| json!({}));
-    let [before, after] = [&json!(in_force), &terms].map(same::terms);
+    let [before, after] = [&in_force.normalize().into(), &terms].map(same::terms);
     if before != after {
         entry.replaced.push(before.clone());
         entry.differ("terms", before, after);
-        let wanted_terms = serde_json::from_value::<Terms>(terms).unwrap_or_default();
+        let wanted_terms = TermsDocument::read(&terms).unwrap_or_default();
         match extension(&wanted.id, &in_force, &wanted_terms) {
             Some(extension) => entry.actions.push(extension),
             None if entry.step == Step::Nothing => entry.step = Step::Blocked(Obstacle::Terms),
@@ -199,48 +201,66 @@ fn with(part: &PolicyChange, operation: Operation) -> PolicyChange {
 
 /// Returns the extension that leads from the terms in force to the wanted ones: a later end, more releases, larger budgets. `None` if
 /// there is none.
-fn extension(contract: &str, in_force: &Terms, wanted: &Terms) -> Option<Action> {
-    let mut extended = in_force.clone();
+fn extension(contract: &str, in_force: &TermsDocument, wanted: &TermsDocument) -> Option<Action> {
+    let Terms {
+        valid_until,
+        limits: wanted_limits,
+        budgets: wanted_budgets,
+        // A plan never extends these terms. If they differ, the comparison at the end fails.
+        parties: _,
+        sealed: _,
+        results: _,
+        replaces: _,
+    } = &wanted.known;
+    let mut extended = in_force.known.clone();
     let mut arguments = Map::from_iter([("contractId".to_owned(), json!(contract))]);
-    if in_force.valid_until.is_some() && wanted.valid_until > in_force.valid_until {
-        extended.valid_until.clone_from(&wanted.valid_until);
-        arguments.insert("validUntil".into(), json!(wanted.valid_until));
+    if extended.valid_until.is_some() && *valid_until > extended.valid_until {
+        extended.valid_until = *valid_until;
+        arguments.insert(key::VALID_UNTIL.into(), json!(valid_until));
     }
     let mut limits = Vec::new();
     for limit in &mut extended.limits {
-        let counts_same = |other: &&client::Limit| {
-            (&other.kind, &other.item, other.per_seconds) == (&limit.kind, &limit.item, limit.per_seconds)
-        };
-        if let Some(more) = wanted
-            .limits
+        let counts_same = |other: &&Limit| other.identity() == limit.identity();
+        if let Some(more) = wanted_limits
             .iter()
             .find(counts_same)
             .filter(|more| more.most > limit.most)
         {
             *limit = more.clone();
-            limits.push(json!(more));
+            limits.push(more.to_json());
         }
     }
     let mut budgets = Vec::new();
     for budget in &mut extended.budgets {
-        let amount = |budget: &client::Budget| Amount::of_record(budget.most, budget.exact_most.as_deref());
-        let same_name = wanted.budgets.iter().find(|other| other.name == budget.name);
-        if let Some(larger) = same_name.filter(|other| amount(other) > amount(budget)) {
+        let same_name = wanted_budgets.iter().find(|other| other.name == budget.name);
+        if let Some(larger) = same_name.filter(|other| other.total() > budget.total()) {
             budget.most = larger.most;
             budget.exact_most.clone_from(&larger.exact_most);
             let mut change = Map::from_iter([
                 ("name".to_owned(), json!(larger.name)),
                 ("most".to_owned(), json!(larger.most)),
             ]);
-            add_some(&mut change, "exactMost", larger.exact_most.clone());
+            add_some(
+                &mut change,
+                key::EXACT_MOST,
+                larger.exact_most.as_ref().map(ExactAmount::as_str),
+            );
             budgets.push(Value::from(change));
         }
     }
-    for (name, changes) in [("limits", limits), ("budgets", budgets)] {
+    for (name, changes) in [(key::LIMITS, limits), (key::BUDGETS, budgets)] {
         if !changes.is_empty() {
             arguments.insert(name.to_owned(), changes.into());
         }
     }
-    let [extended, wanted] = [extended, wanted.clone()].map(|terms| same::terms(&json!(terms)));
-    (extended == wanted).then(|| Action::new("extend_contract", arguments.into()))
+    // Start from the whole document, so that terms unknown to this version are compared too.
+    let mut outcome = in_force.normalize();
+    outcome.extend(
+        extended
+            .to_json()
+            .into_iter()
+            .filter(|(name, _)| arguments.contains_key(name)),
+    );
+    let [outcome, wanted] = [outcome, wanted.normalize()].map(|terms| same::terms(&terms.into()));
+    (outcome == wanted).then(|| Action::new("extend_contract", arguments.into()))
 }

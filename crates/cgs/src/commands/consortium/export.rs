@@ -10,7 +10,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::{ContractState, Names, Principal, ResultTerms, Terms, TokenIssuers};
+use client::{ContractState, Names, TokenIssuers};
+use protocol::{
+    Principal, ResultTerms,
+    terms::{Terms, TermsDocument},
+};
 use serde_json::{Map, Value, json};
 use workflows::{
     Seal,
@@ -306,9 +310,13 @@ fn wanted(people: &People) -> Vec<WantedMember> {
 /// Returns the keys for terms, if they mean the same once they are read: with the names of members, or else with their ids.
 fn in_words(terms: &Value, people: &People) -> Option<Value> {
     let parse = |terms: Value| {
-        let mut terms: Terms = serde_json::from_value(terms).ok()?;
+        let mut terms = TermsDocument::read(&terms)?;
         // Words have them in the order of names.
-        let owners = terms.budgets.iter_mut().filter_map(|budget| budget.owners.as_mut());
+        let owners = terms
+            .known
+            .budgets
+            .iter_mut()
+            .filter_map(|budget| budget.owners.as_mut());
         owners.for_each(|owners| owners.sort());
         Some(terms)
     };
@@ -316,33 +324,44 @@ fn in_words(terms: &Value, people: &People) -> Option<Value> {
     let ids = people.iter().map(|member| (member.id.clone(), member.id.clone()));
     let ids = Names::chosen(ids.collect());
     let names = [people.names(), &ids];
-    names.into_iter().map(|names| keys(&wanted, names)).find(|entry| {
+    names.into_iter().map(|names| keys(&wanted.known, names)).find(|entry| {
         let read = text::read_terms(entry, people).ok().flatten();
-        read.and_then(parse).as_ref() == Some(&wanted)
+        read.and_then(parse)
+            .is_some_and(|read| read.normalize() == wanted.normalize())
     })
 }
 
 /// Returns the keys for terms, whose values are those of the options of `contract create`.
 fn keys(terms: &Terms, names: &Names) -> Value {
+    let Terms {
+        parties,
+        // A consortium file cannot contain a sealed contract.
+        sealed: _,
+        valid_until,
+        limits,
+        budgets,
+        results,
+        replaces,
+    } = terms;
     let all = |ids: &[String]| ids.iter().map(|id| names.of(id).to_owned()).collect::<Vec<_>>();
     let some = |texts: Vec<String>| Some(texts).filter(|texts| !texts.is_empty());
-    let limits = terms.limits.iter().map(|limit| limit_option(limit, names));
-    let budgets = terms.budgets.iter().map(|one| budget(one, None, names).to_string());
-    let until = terms.valid_until.as_deref();
+    let limits = limits.iter().map(|limit| limit_option(limit, names));
+    let budgets = budgets.iter().map(|one| budget(one, None, names).to_string());
+    let until = valid_until.map(|end| end.to_string());
     let mut entry = json!({
-        "party": terms.parties.as_deref().map(all),
-        "until": until.map(|until| until.strip_suffix("T00:00:00Z").unwrap_or(until)),
+        "party": parties.as_deref().map(all),
+        "until": until.as_deref().map(|until| until.strip_suffix("T00:00:00Z").unwrap_or(until)),
         "limit": some(limits.collect()),
         "budget": some(budgets.collect()),
-        "replaces": terms.replaces,
+        "replaces": replaces,
     });
-    if let Some(results) = terms.results() {
+    if let Some(results) = results {
         let needed = Some(results.needed()).filter(|needed| *needed != results.reviewers.len());
         let ResultTerms {
             reviewers,
             recipients,
             first_reviewers,
-            ..
+            needs: _,
         } = results;
         let recipient = |one: &Principal| {
             if *one == Principal::member(&one.id) {
@@ -352,7 +371,7 @@ fn keys(terms: &Terms, names: &Names) -> Value {
             }
         };
         let results = json!({
-            "reviewer": all(&reviewers),
+            "reviewer": all(reviewers),
             "recipient": recipients.iter().map(recipient).collect::<Vec<_>>(),
             "first-reviewer": first_reviewers.as_deref().map(all),
             "approvals": needed.map(|needed| needed.to_string()),

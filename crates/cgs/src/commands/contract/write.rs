@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use client::{Action, Budget, Limit, Member, SealedText, Terms};
+use client::{Action, Member, SealedText};
+use protocol::terms::{Budget, Limit, Moment, Terms, key};
 use serde::Serialize;
 use serde_json::{Value, json};
 use workflows::{DraftDetails, TextKind};
@@ -50,9 +51,9 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
 struct ContractExtension<'a> {
     contract_id: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
-    valid_until: Option<String>,
+    valid_until: Option<Moment>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    limits: Vec<Limit>,
+    limits: Vec<Value>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     budgets: Vec<LargerBudget>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -86,14 +87,16 @@ pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Conte
     let mut more = Terms::default();
     args.ends.add_to(&mut more, &people, session.me())?;
     args.ends.remark().into_iter().for_each(|remark| context.note(remark));
-    let larger = |Budget {
-                      name, most, exact_most, ..
-                  }| LargerBudget { name, most, exact_most };
+    let larger = |budget: Budget| LargerBudget {
+        name: budget.name,
+        most: budget.most,
+        exact_most: budget.exact_most.map(|exact| exact.as_str().to_owned()),
+    };
     let parties = args.parties.iter().map(|change| successor(change, &people));
     let extension = ContractExtension {
         contract_id: &args.id,
         valid_until: more.valid_until,
-        limits: more.limits,
+        limits: more.limits.iter().map(Limit::to_json).collect(),
         budgets: more.budgets.into_iter().map(larger).collect(),
         parties: parties.collect::<Result<_, _>>()?,
         first_reviewers: people.ids(&args.first)?,
@@ -105,7 +108,7 @@ pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Conte
              (--budget), a party's new ID (--new-id) or a first reviewer (--first-reviewer)",
         ));
     }
-    if !args.first.is_empty() && !session.constitution().await?.contains("firstReviewers") {
+    if !args.first.is_empty() && !session.constitution().await?.contains(key::FIRST_REVIEWERS) {
         bail!(
             "this service's constitution does not support first reviewers. To propose the constitution from this cgs \
              version, run: {}",

@@ -7,12 +7,16 @@ use deployment::{
     INFRASTRUCTURE_VERSION, Level, Order,
     standalone::{self, Images},
 };
+use protocol::{
+    Principal, ResultTerms,
+    terms::{Moment, Terms},
+};
 use serde_json::{Value, json};
 
 use super::{environment::expect, scenario::Scenario};
 use crate::{
     error::{CliError, Result},
-    output::{date, short},
+    output::short,
     support::{
         files::extend,
         local_service::{self, ISSUER},
@@ -102,20 +106,27 @@ pub(super) fn with_next_version(mut template: Value) -> Value {
 }
 
 /// Returns the time in so many years, from 00:00 UTC on.
-pub(super) fn in_years(years: i64) -> String {
-    format!("{}T00:00:00Z", date(now() + years * 365 * 86_400))
+pub(super) fn in_years(years: i64) -> Moment {
+    const DAY: i64 = 86_400;
+    Moment((now().div_euclid(DAY) + years * 365) * DAY)
 }
 
 impl Scenario<'_> {
     /// The terms that the service enforces: an end, and the approval of results by the owners of data and model.
-    pub(super) fn terms(&self) -> Value {
+    pub(super) fn terms(&self) -> Terms {
         let [helio, ada, birch] = self.parties().map(|party| &party.id);
-        let recipients = [helio, ada].map(|id| json!({ "id": id, "idType": "member" }));
-        json!({
-            "parties": [helio, ada, birch],
-            "validUntil": in_years(1),
-            "results": { "reviewers": [ada, birch], "needs": 2, "recipients": recipients },
-        })
+        let results = ResultTerms {
+            reviewers: vec![ada.clone(), birch.clone()],
+            needs: 2,
+            recipients: [helio, ada].map(Principal::member).into(),
+            ..ResultTerms::default()
+        };
+        Terms {
+            parties: Some([helio, ada, birch].map(String::clone).into()),
+            valid_until: Some(in_years(1)),
+            results: Some(results),
+            ..Terms::default()
+        }
     }
 
     /// Has the parties vote for the deployment with what a clean room must prove, and the service make its keys.

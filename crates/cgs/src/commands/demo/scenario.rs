@@ -6,6 +6,7 @@ use client::{
     Action, Ballot, ClientError, Contract, ContractState, Invitation, Proposal, Service, Switch, TxId,
     assessment::{Assessment, Expectations, Level, Verdict, assess},
 };
+use protocol::terms::key;
 use serde_json::{Value, json};
 
 use super::{
@@ -158,6 +159,8 @@ impl<'a> Scenario<'a> {
     async fn write_contract(&self) -> Result {
         let Self { helio, ada, birch, .. } = self;
         let terms = self.terms();
+        let expiry = terms.valid_until.unwrap_or_default();
+        let terms = Value::from(terms.to_json());
         let put = async |party: &Party, data: &Value, base: Option<&str>| {
             party.put_contract_with_terms(CONTRACT, data, Some(&terms), base).await
         };
@@ -166,9 +169,7 @@ impl<'a> Scenario<'a> {
             .tell(format!(
                 "drafts contract {CONTRACT} (version {first}) with terms that the service enforces:\nexpiry       \
                  {}\nresults      must be approved by {} and {}",
-                terms.get("validUntil").and_then(Value::as_str).unwrap_or_default(),
-                ada.name,
-                birch.name
+                expiry, ada.name, birch.name
             ))
             .await?;
         let seen_by_ada = ada.contract(CONTRACT).await?;
@@ -362,7 +363,7 @@ impl<'a> Scenario<'a> {
         tokio::time::sleep(Duration::from_millis(1100)).await;
         ask(
             "extend_contract",
-            json!({ "contractId": CONTRACT, "validUntil": in_years(2) }),
+            json!({ "contractId": CONTRACT, key::VALID_UNTIL: in_years(2) }),
             "The study is funded for a second year.",
             "to extend the contract by a year",
         )

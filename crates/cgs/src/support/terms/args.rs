@@ -1,11 +1,14 @@
 use std::path::PathBuf;
 
-use client::Terms;
-use serde_json::{Value, json};
+use protocol::{
+    Principal, PrincipalKind, ResultTerms,
+    terms::{Terms, member_list_pointers},
+};
+use serde_json::Value;
 
 use crate::{
     context::Session,
-    error::{CliError, Result, argument},
+    error::{Result, argument},
     support::{files, members::People, terms},
 };
 
@@ -53,23 +56,27 @@ struct ResultArgs {
 
 impl ResultArgs {
     /// Returns the term; `None` without reviewers.
-    fn read(&self, people: &People) -> Result<Option<Value>> {
+    fn read(&self, people: &People) -> Result<Option<ResultTerms>> {
         if self.reviewers.is_empty() {
             return Ok(None);
         }
         let reviewers = people.ids(&self.reviewers)?;
         let recipient = |who: &String| match who.strip_prefix("user:") {
-            Some(user) => Ok(json!({ "id": user, "idType": "user" })),
-            None => people.id(who).map(|id| json!({ "id": id, "idType": "member" })),
+            Some(user) => Ok(Principal {
+                id: user.to_owned(),
+                kind: PrincipalKind::User,
+            }),
+            None => people.id(who).map(Principal::member),
         };
         let recipients = self.recipients.iter().map(recipient).collect::<Result<Vec<_>>>()?;
         let first = people.ids(&self.first)?;
-        let needs = self.approvals.unwrap_or(reviewers.len());
-        let mut terms = json!({ "reviewers": reviewers, "needs": needs, "recipients": recipients });
-        if let Some(terms) = terms.as_object_mut().filter(|_| !first.is_empty()) {
-            terms.insert("firstReviewers".into(), first.into());
-        }
-        if workflows::terms::is_reviewable(&terms) {
+        let terms = ResultTerms {
+            needs: self.approvals.unwrap_or(reviewers.len()) as u64,
+            reviewers,
+            recipients,
+            first_reviewers: Some(first).filter(|first| !first.is_empty()),
+        };
+        if terms.is_reviewable() {
             return Ok(Some(terms));
         }
         let candidate = self.reviewers.first().map(String::as_str).unwrap_or_default();
@@ -113,8 +120,11 @@ impl Ends {
 
     /// Returns an error for a limit per period without an expiry date, which the service would refuse.
     fn check_windows(&self, people: &People, me: Option<&str>) -> Result {
+        if self.until.is_some() {
+            return Ok(());
+        }
         for limit in &self.limits {
-            if self.until.is_none() && terms::parse_limit(limit, me, people)?.per_seconds.is_some() {
+            if terms::parse_limit(limit, me, people)?.requires_expiry() {
                 return Err(argument!(
                     "the limit {limit:?} renews periodically, so the contract needs an expiry date. Add --until DATE"
                 ));
@@ -169,36 +179,25 @@ impl TermsArgs {
         if let Some(file) = &self.terms {
             return with_ids(files::object(file)?.into(), people).map(Some);
         }
-        let mut terms = Terms::default();
-        self.ends.add_to(&mut terms, people, me)?;
-        terms.replaces.clone_from(&self.replaces);
-        terms.parties = Some(people.ids(&self.parties)?).filter(|parties| !parties.is_empty());
-        if self.sealed {
-            terms.other.insert("sealed".into(), true.into());
-        }
-        terms.other.extend(
-            self.results
-                .read(people)?
-                .map(|results| ("results".to_owned(), results)),
-        );
-        let terms = serde_json::to_value(terms).map_err(|why| CliError::usage(why.to_string()))?;
-        Ok(Some(terms))
+        let mut ends = Terms::default();
+        self.ends.add_to(&mut ends, people, me)?;
+        let terms = Terms {
+            parties: Some(people.ids(&self.parties)?).filter(|parties| !parties.is_empty()),
+            sealed: self.sealed,
+            valid_until: ends.valid_until,
+            limits: ends.limits,
+            budgets: ends.budgets,
+            results: self.results.read(people)?,
+            replaces: self.replaces.clone(),
+        };
+        Ok(Some(terms.to_json().into()))
     }
 }
 
 /// Replaces the names of parties, owners, reviewers and recipients in terms by their ids. What is neither stays for the service to
 /// judge.
 fn with_ids(mut terms: Value, people: &People) -> Result<Value> {
-    let budgets = terms.get("budgets").and_then(Value::as_array).map_or(0, Vec::len);
-    let owners = (0..budgets).map(|at| format!("/budgets/{at}/owners"));
-    let places = [
-        "/parties",
-        "/results/reviewers",
-        "/results/firstReviewers",
-        "/results/recipients",
-    ]
-    .map(str::to_owned);
-    for place in places.into_iter().chain(owners) {
+    for place in member_list_pointers(&terms) {
         let members = terms.pointer_mut(&place).and_then(Value::as_array_mut);
         for member in members.into_iter().flatten() {
             let is_user = member.get("idType").is_some_and(|kind| kind != "member");
@@ -219,6 +218,8 @@ fn with_ids(mut terms: Value, people: &People) -> Result<Value> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::support::members::tests::people;
 
