@@ -1,5 +1,7 @@
 //! Terms of contracts in words.
 
+pub mod extension;
+
 use std::collections::BTreeMap;
 
 use client::{BudgetStatus, Charge, Names, Service, TermsStatus};

@@ -15,7 +15,7 @@ use crate::{
     output::Table,
     support::members::People,
 };
-pub(crate) use args::{Ends, TermsArgs};
+pub(crate) use args::{Ends, TermsArgs, keys};
 
 /// Returns the terms in a contract as the service shows it, unless it has none.
 pub(crate) fn of_contract(contract: &Value) -> Option<&Value> {

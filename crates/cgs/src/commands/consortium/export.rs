@@ -11,15 +11,11 @@ use std::{
 };
 
 use client::{ContractState, Names, TokenIssuers};
-use protocol::{
-    Principal, ResultTerms,
-    terms::{Terms, TermsDocument},
-};
+use protocol::terms::TermsDocument;
 use serde_json::{Map, Value, json};
 use workflows::{
     Seal,
     consortium::{Present, PresentContract, WantedMember},
-    terms::{budget, limit_option},
 };
 
 use super::text::{self, FORM, NAME};
@@ -33,6 +29,7 @@ use crate::{
         key_set,
         members::People,
         new_file::make_directory,
+        terms::keys,
     },
 };
 
@@ -329,54 +326,4 @@ fn in_words(terms: &Value, people: &People) -> Option<Value> {
         read.and_then(parse)
             .is_some_and(|read| read.normalize() == wanted.normalize())
     })
-}
-
-/// Returns the keys for terms, whose values are those of the options of `contract create`.
-fn keys(terms: &Terms, names: &Names) -> Value {
-    let Terms {
-        parties,
-        // A consortium file cannot contain a sealed contract.
-        sealed: _,
-        valid_until,
-        limits,
-        budgets,
-        results,
-        replaces,
-    } = terms;
-    let all = |ids: &[String]| ids.iter().map(|id| names.of(id).to_owned()).collect::<Vec<_>>();
-    let some = |texts: Vec<String>| Some(texts).filter(|texts| !texts.is_empty());
-    let limits = limits.iter().map(|limit| limit_option(limit, names));
-    let budgets = budgets.iter().map(|one| budget(one, None, names).to_string());
-    let until = valid_until.map(|end| end.to_string());
-    let mut entry = json!({
-        "party": parties.as_deref().map(all),
-        "until": until.as_deref().map(|until| until.strip_suffix("T00:00:00Z").unwrap_or(until)),
-        "limit": some(limits.collect()),
-        "budget": some(budgets.collect()),
-        "replaces": replaces,
-    });
-    if let Some(results) = results {
-        let needed = Some(results.needed()).filter(|needed| *needed != results.reviewers.len());
-        let ResultTerms {
-            reviewers,
-            recipients,
-            first_reviewers,
-            needs: _,
-        } = results;
-        let recipient = |one: &Principal| {
-            if *one == Principal::member(&one.id) {
-                names.of(&one.id).to_owned()
-            } else {
-                format!("user:{}", one.id)
-            }
-        };
-        let results = json!({
-            "reviewer": all(reviewers),
-            "recipient": recipients.iter().map(recipient).collect::<Vec<_>>(),
-            "first-reviewer": first_reviewers.as_deref().map(all),
-            "approvals": needed.map(|needed| needed.to_string()),
-        });
-        files::extend(&mut entry, "", results);
-    }
-    files::given(entry)
 }

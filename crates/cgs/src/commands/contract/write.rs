@@ -3,10 +3,12 @@
 use std::path::Path;
 
 use client::{Action, Member, SealedText};
-use protocol::terms::{Budget, Limit, Moment, Terms, key};
-use serde::Serialize;
-use serde_json::{Value, json};
-use workflows::{DraftDetails, TextKind};
+use protocol::terms::{Budget, Limit, Terms, key};
+use serde_json::json;
+use workflows::{
+    DraftDetails, TextKind,
+    terms::extension::{ContractExtension, LargerBudget, NewPartyId},
+};
 
 use super::{ExtendArgs, ProposeArgs};
 use crate::{
@@ -43,41 +45,6 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
     }
     let actions: Vec<Action> = contract.action().into_iter().chain(policy).collect();
     voting::propose(session, context, &actions, args.proposing).await
-}
-
-/// Arguments of the action `extend_contract`.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct ContractExtension<'a> {
-    contract_id: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    valid_until: Option<Moment>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    limits: Vec<Value>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    budgets: Vec<LargerBudget>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    parties: Vec<NewPartyId>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    first_reviewers: Vec<String>,
-}
-
-/// An extension raises the amount of a budget, and nothing else.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct LargerBudget {
-    name: String,
-    most: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    exact_most: Option<String>,
-}
-
-/// A party that goes on as another member.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct NewPartyId {
-    id: String,
-    new_id: String,
 }
 
 pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Context) -> Result {

@@ -1,10 +1,12 @@
 use std::path::PathBuf;
 
+use client::Names;
 use protocol::{
     Principal, PrincipalKind, ResultTerms,
     terms::{Terms, member_list_pointers},
 };
-use serde_json::Value;
+use serde_json::{Value, json};
+use workflows::terms::{budget, limit_option};
 
 use crate::{
     context::Session,
@@ -216,10 +218,58 @@ fn with_ids(mut terms: Value, people: &People) -> Result<Value> {
     Ok(terms)
 }
 
+/// Returns the keys for terms, whose values are those of the options of `contract create`.
+pub(crate) fn keys(terms: &Terms, names: &Names) -> Value {
+    let Terms {
+        parties,
+        // A consortium file cannot contain a sealed contract.
+        sealed: _,
+        valid_until,
+        limits,
+        budgets,
+        results,
+        replaces,
+    } = terms;
+    let all = |ids: &[String]| ids.iter().map(|id| names.of(id).to_owned()).collect::<Vec<_>>();
+    let some = |texts: Vec<String>| Some(texts).filter(|texts| !texts.is_empty());
+    let limits = limits.iter().map(|limit| limit_option(limit, names));
+    let budgets = budgets.iter().map(|one| budget(one, None, names).to_string());
+    let until = valid_until.map(|end| end.to_string());
+    let mut entry = json!({
+        "party": parties.as_deref().map(all),
+        "until": until.as_deref().map(|until| until.strip_suffix("T00:00:00Z").unwrap_or(until)),
+        "limit": some(limits.collect()),
+        "budget": some(budgets.collect()),
+        "replaces": replaces,
+    });
+    if let Some(results) = results {
+        let needed = Some(results.needed()).filter(|needed| *needed != results.reviewers.len());
+        let ResultTerms {
+            reviewers,
+            recipients,
+            first_reviewers,
+            needs: _,
+        } = results;
+        let recipient = |one: &Principal| {
+            if *one == Principal::member(&one.id) {
+                names.of(&one.id).to_owned()
+            } else {
+                format!("user:{}", one.id)
+            }
+        };
+        let results = json!({
+            "reviewer": all(reviewers),
+            "recipient": recipients.iter().map(recipient).collect::<Vec<_>>(),
+            "first-reviewer": first_reviewers.as_deref().map(all),
+            "approvals": needed.map(|needed| needed.to_string()),
+        });
+        files::extend(&mut entry, "", results);
+    }
+    files::given(entry)
+}
+
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::support::members::tests::people;
 
