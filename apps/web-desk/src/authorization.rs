@@ -10,7 +10,7 @@ use agent::{Failure, SigningGuard};
 use client::{ClientError, RequestFilter, TxId};
 use http::Method;
 use supervisor::Mutex;
-use web_ui::Act;
+use web_ui::{Act, ApprovalView};
 
 use crate::{
     audit_log::{Entry, Event},
@@ -36,7 +36,7 @@ pub(crate) enum Progress {
     Done,
     /// The service has refused it.
     Failed,
-    /// The provider, the record or the service was out of reach: it can be tried again.
+    /// The provider, the record, the service or the approval view was out of reach: it can be tried again.
     Delayed,
 }
 
@@ -54,6 +54,8 @@ pub(crate) struct FormAuthorization {
     noted: Entry,
     /// Whether it only stops something. That never waits for a second person.
     only_stops: bool,
+    /// Whether an approval view lists the action. A second approver cannot sign otherwise.
+    is_reviewable: bool,
     began: Instant,
     progress: Mutex<Progress>,
     /// The roles that the provider confirmed when a signature was admitted and recorded. There are none before that.
@@ -68,6 +70,7 @@ impl FormAuthorization {
             noted: Entry::new(Event::Signing, Some(&session.who)),
             session: session.clone(),
             only_stops: false,
+            is_reviewable: false,
             began: Instant::now(),
             progress: Mutex::new(Progress::Begun),
             signer: Mutex::new(Roles::default()),
@@ -97,6 +100,14 @@ impl FormAuthorization {
         answer.noted.asked_by = Some(one.by.clone());
         answer.noted.request = Some(one.id.clone());
         answer
+    }
+
+    /// Like [`Self::answering`], for a confirmation. It is admitted only if `view` lists the requested action.
+    pub(crate) fn confirming(self, request: &Waiting, view: Option<&ApprovalView>) -> Self {
+        Self {
+            is_reviewable: view.is_some_and(|view| view.intent(&request.form, &request.fields).is_some()),
+            ..self.answering(request)
+        }
     }
 
     /// Says what it signs, in the words of its page.
@@ -182,6 +193,11 @@ impl FormAuthorization {
                 "SecondPersonNeeded",
                 "A second person must confirm this action before it is signed.",
             ));
+        }
+        if self.noted.asked_by.is_some() && !self.is_reviewable {
+            self.set(Progress::Delayed);
+            let why = "This request cannot be confirmed, because its content cannot be shown for review right now.";
+            return Err(Failure::new(409, "NotReviewable", why));
         }
         let beginning = match act {
             Act::Prepare => Some(Event::Opening),

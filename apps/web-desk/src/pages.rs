@@ -199,6 +199,8 @@ pub(crate) struct RequestPage<'a> {
     pub(crate) has_changed: bool,
     /// Whether `reading` is that page. Otherwise it says why that cannot be shown.
     pub(crate) is_readable: bool,
+    /// Whether the approval view of the page lists the requested action.
+    pub(crate) is_offered: bool,
     /// Whether the reader has to open a file before.
     pub(crate) must_open: bool,
     /// The page that the first person has read, without the forms that sign.

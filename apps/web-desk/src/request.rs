@@ -14,7 +14,7 @@ use futures_util::stream;
 use http::{Method, Request, StatusCode, Uri, header};
 use tokio::sync::mpsc;
 use tower::ServiceExt as _;
-use web_ui::{Act, Errand, Person, Reading, Stage};
+use web_ui::{Act, ApprovalView, Errand, Person, Stage};
 
 use crate::{
     audit_log::{Entry, Event, write_csv, write_lines},
@@ -30,8 +30,6 @@ use crate::{
 
 /// Longest form without files, in bytes. Long proposals are sent back by their page.
 const MAX_FORM_BYTES: usize = 9 << 20;
-/// Longest page of the member, in bytes.
-const MAX_PAGE_BYTES: usize = 16 << 20;
 /// Refusals of a session that the record has. Further ones are in the log.
 const MAX_REFUSALS: usize = 50;
 /// Rows of a download that wait for the browser.
@@ -129,6 +127,7 @@ impl<'a> Visitor<'a> {
             errands: Vec::new(),
             here: None,
             notice: None,
+            is_approval: false,
             guard,
         }
     }
@@ -254,19 +253,21 @@ impl<'a> Visitor<'a> {
 
     /// Returns what a form says about itself, on its page.
     async fn about(&self, path: &str, fields: &[Field]) -> About {
-        let reading = tokio::time::timeout(READING_TIME, self.read(path, fields)).await;
-        let Ok((StatusCode::OK, reading)) = reading else {
+        let page = tokio::time::timeout(READING_TIME, self.read(path, fields)).await;
+        let Ok((StatusCode::OK, view)) = page else {
             return About::default();
         };
-        let intent = reading.intent(path, fields);
+        let intent = view.intent(path, fields);
         About {
             wants: intent.map_or_else(String::new, |intent| intent.wants.clone()),
-            headline: reading.headline,
+            headline: view.headline,
         }
     }
 
     /// Returns the page on which a form stands, as it is now, and its status. Other pages than 200 say why it cannot be shown.
-    async fn read(&self, form: &str, fields: &[Field]) -> (StatusCode, Reading) {
+    ///
+    /// A page that supplies no view yields an empty one, which allows no confirmation.
+    async fn read(&self, form: &str, fields: &[Field]) -> (StatusCode, ApprovalView) {
         // What these two forms sign is in their fields, so their pages are rendered from the fields.
         let request = if form == PROPOSE_FORM {
             post("/ui/propose/shown", &self.with_token(fields))
@@ -279,11 +280,15 @@ impl<'a> Visitor<'a> {
         };
         // Everybody sees the digests of what would be signed, whose forms are left out.
         let reading = self.reading();
-        let person = self.person_with(Roles::all(), reading.clone());
-        let response = run(self.desk, request, Arc::new(person), reading).await;
-        let status = response.status();
-        let body = to_bytes(response.into_body(), MAX_PAGE_BYTES).await.unwrap_or_default();
-        (status, Reading::of(&String::from_utf8_lossy(&body)))
+        let person = Person {
+            is_approval: true,
+            ..self.person_with(Roles::all(), reading.clone())
+        };
+        let mut response = run(self.desk, request, Arc::new(person), reading).await;
+        (
+            response.status(),
+            response.extensions_mut().remove().unwrap_or_default(),
+        )
     }
 
     fn with_token(&self, fields: &[Field]) -> Fields {
@@ -369,9 +374,8 @@ impl<'a> Visitor<'a> {
 }
 
 /// Returns whether the page of a form does not have what somebody has read on it, by the digest in the form.
-fn has_changed(seen: Option<&str>, status: StatusCode, reading: &Reading) -> bool {
-    let is_other = |seen: &str| !reading.seen.iter().any(|now| now == seen);
-    status == StatusCode::NOT_FOUND || status == StatusCode::OK && seen.is_some_and(is_other)
+fn has_changed(seen: Option<&str>, status: StatusCode, view: &ApprovalView) -> bool {
+    status == StatusCode::NOT_FOUND || status == StatusCode::OK && seen.is_some_and(|seen| !view.has_digest(seen))
 }
 
 /// Has the pages of the member answer. `authorization` checks each request that they send to the service. A panic ends the

@@ -22,6 +22,7 @@ use crate::{
     questions, results,
     routes::Routes,
     state::Site,
+    user::FormSection,
 };
 use phrase::Phrase;
 
@@ -45,7 +46,7 @@ pub(crate) fn routes() -> Routes {
 /// Parts of the page of a contract, each with its `<section class="part">`; empty for a contract that is not accepted.
 pub(crate) struct Parts {
     /// Consent as one switch.
-    pub(crate) consent: Safe<String>,
+    pub(crate) consent: FormSection,
     /// Those who have withdrawn their consent, as HTML.
     pub(crate) withdrawn: Vec<String>,
     /// What can be asked about the tables, and what was.
@@ -74,7 +75,7 @@ pub(crate) async fn parts(visit: &PageContext, contract: &str) -> Result<Parts> 
     let Some((consent, withdrawn)) = consent? else {
         let none = || Safe(String::new());
         return Ok(Parts {
-            consent: none(),
+            consent: FormSection::default(),
             withdrawn: Vec::new(),
             questions: none(),
             results: none(),

@@ -1,9 +1,10 @@
 //! Documents that belong to contracts: the list, and the page of each.
 
-use askama::{Template, filters::Safe};
+use askama::Template;
 use axum::extract::{Path, Query};
 use client::{Approver, ApproverKind, ContractState, EarlierDraft, Names, Service, UserBallot, UserProposal};
 use futures_util::future::join_all;
+use http::StatusCode;
 use serde::Deserialize;
 use workflows::{CurrentText, TextKind};
 
@@ -18,10 +19,12 @@ use crate::{
     form::{Form, check_seen, seen},
     page::{Frame, Section, lead_to, page},
     questions::{self, DocumentPart},
+    rich_text::RichText,
     routes::Routes,
     search::{Search, Selected},
     signatures::Signature,
     text::short,
+    user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 
 pub(crate) fn routes() -> Routes {
@@ -101,7 +104,7 @@ struct DocumentPage<'a> {
     ended: Option<Ended>,
     /// Digest of the text, if the reader decides on it here.
     decides: Option<String>,
-    next: Safe<String>,
+    next: FormSection,
 }
 
 impl DocumentPage<'_> {
@@ -112,6 +115,46 @@ impl DocumentPage<'_> {
         } else {
             "document"
         }
+    }
+
+    fn headline(&self) -> RichText {
+        match &self.analysis {
+            Some(analysis) => analysis.sentence.clone().add_text("."),
+            None => drafts::headline(self.now),
+        }
+    }
+
+    fn approval_consequence(&self) -> String {
+        let noun = self.noun();
+        format!("The {noun} is approved once all its approvers have signed. You cannot undo your signature.")
+    }
+
+    fn rejection_consequence(&self) -> String {
+        format!("This ends the vote and returns the {} to draft.", self.noun())
+    }
+}
+
+impl ApprovalPage for DocumentPage<'_> {
+    fn plain_headline(&self) -> String {
+        self.headline().plain().to_owned()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        let mut actions = self.next.actions.clone();
+        if let Some(digest) = &self.decides {
+            let vote = |verb: &str, value, consequence: &str| {
+                FormAction::new(
+                    format!("{}/vote", self.now.address()),
+                    &format!("{verb} {}", self.now.id),
+                )
+                .with_button("vote", value)
+                .with_digest(digest)
+                .with_consequence(consequence)
+            };
+            actions.push(vote("approve", "yes", &self.approval_consequence()));
+            actions.push(vote("reject", "no", &self.rejection_consequence()));
+        }
+        actions
     }
 }
 
@@ -144,17 +187,20 @@ async fn show_document(kind: TextKind, visit: PageContext, id: String) -> Result
         .any(|signature| signature.is_me && signature.vote.is_none());
     let author = Authors::of_draft(&visit, draft.as_ref()).await;
     let next = drafts::next(&now, &visit, None).await?;
-    Ok(page(&DocumentPage {
-        frame: visit.frame(Section::Contracts),
-        draft: draft.as_ref(),
-        author,
-        analysis: questions::document(&visit, &now).await?,
-        whole: read.text(&now, &Beside::default(), &signatures),
-        ended: read.ended,
-        decides: (now.state == ContractState::Proposed && awaits_me).then(|| seen(&now.signed())),
-        next,
-        now: &now,
-    }))
+    Ok(approval_page(
+        StatusCode::OK,
+        &DocumentPage {
+            frame: visit.frame(Section::Contracts),
+            draft: draft.as_ref(),
+            author,
+            analysis: questions::document(&visit, &now).await?,
+            whole: read.text(&now, &Beside::default(), &signatures),
+            ended: read.ended,
+            decides: (now.state == ContractState::Proposed && awaits_me).then(|| seen(&now.signed())),
+            next,
+            now: &now,
+        },
+    ))
 }
 
 fn of_approvers(now: &CurrentText, proposal: &UserProposal, visit: &PageContext) -> Vec<Signature> {

@@ -20,7 +20,7 @@ mod terms;
 use std::collections::HashMap;
 
 use agent::Failure;
-use askama::{Template, filters::Safe};
+use askama::Template;
 use axum::{
     extract::{Path, Query},
     response::Response,
@@ -38,8 +38,10 @@ use crate::{
     form::{Files, Form, seen},
     page::{lead_to, page_with},
     proposals::deciders,
+    rich_text::RichText,
     routes::Routes,
     text::{self, segment},
+    user::{FormAction, FormSection},
 };
 pub(crate) use comments::is_comment;
 pub(crate) use discussion::Discussions;
@@ -162,6 +164,18 @@ impl TextPage for CurrentText {
     }
 }
 
+/// Returns the id of a contract or document, followed by its title if it has one.
+pub(crate) fn headline(text: &CurrentText) -> RichText {
+    let id = RichText::from_name(&text.id);
+    match text.title() {
+        Some(title) => {
+            let title = RichText::from_text(title).enclose(r#"<span class="titled" dir="auto">"#, "</span>");
+            id.add_text(" ").append(&title)
+        }
+        None => id,
+    }
+}
+
 /// Renders a page with fields, and with the reason why they were not accepted if there is one.
 fn form_page(template: &impl Template, problem: Option<&str>) -> Response {
     let status = if problem.is_some() {
@@ -181,7 +195,7 @@ struct NextSteps<'a> {
     me: &'a str,
     seen: String,
     /// Says who decides.
-    deciders: Safe<String>,
+    deciders: RichText,
     may_have_reason: bool,
     /// What keeps the clean room that the contract describes from being deployed.
     mistake: Option<String>,
@@ -192,6 +206,21 @@ impl NextSteps<'_> {
     /// Returns whether the reader could propose the draft, perhaps after a change of its terms.
     fn may_propose(&self) -> bool {
         self.obstacle.is_none_or(|obstacle| obstacle.is_in_terms)
+    }
+
+    fn consequence(&self) -> RichText {
+        self.deciders.clone().add_text(" The text is locked during the vote.")
+    }
+
+    fn action(&self) -> Option<FormAction> {
+        self.may_propose().then(|| {
+            FormAction::new(
+                format!("{}/propose", self.now.address()),
+                &format!("propose {}", self.now.id),
+            )
+            .with_digest(&self.seen)
+            .with_consequence(self.consequence().plain())
+        })
     }
 }
 
@@ -246,11 +275,13 @@ pub(crate) async fn votes(now: &CurrentText, service: &Service) -> Vec<LogEntry>
     service.proposal_log(&now.proposal).await.unwrap_or_default()
 }
 
-/// Says who decides on a draft once it is proposed, in HTML.
-async fn who_decides(now: &CurrentText, visit: &PageContext) -> client::Result<Safe<String>> {
+/// Says who decides on a draft once it is proposed.
+async fn who_decides(now: &CurrentText, visit: &PageContext) -> client::Result<RichText> {
     let ids: Vec<String> = match now.action() {
         Some(_) if !visit.has_shipped_rules => {
-            return Ok(Safe("This service's custom rules determine who must vote.".to_owned()));
+            return Ok(RichText::from_text(
+                "This service's custom rules determine who must vote.",
+            ));
         }
         Some(action) => deciders::of(&[action], &visit.electorate()).await?,
         None => approvers(now, visit)
@@ -261,18 +292,17 @@ async fn who_decides(now: &CurrentText, visit: &PageContext) -> client::Result<S
     };
     let mut names: Vec<String> = ids.iter().map(|id| visit.names.of(id).to_owned()).collect();
     names.sort_unstable();
-    let names = text::first_names(&names, "/ui/members").0;
-    Ok(Safe(format!("{names} will vote on this draft.")))
+    Ok(RichText::from_names(&names, "/ui/members").add_text(" will vote on this draft."))
 }
 
 /// Renders the steps that follow a draft; an empty text in other states, and for a user who cannot propose.
 ///
 /// # Errors
 /// Those of the service.
-pub(crate) async fn next(now: &CurrentText, visit: &PageContext, obstacle: Option<&Obstacle>) -> Result<Safe<String>> {
+pub(crate) async fn next(now: &CurrentText, visit: &PageContext, obstacle: Option<&Obstacle>) -> Result<FormSection> {
     if now.state != ContractState::Draft || (visit.session.member_id().is_none() && now.kind != TextKind::UserDocument)
     {
-        return Ok(Safe(String::new()));
+        return Ok(FormSection::default());
     }
     let next = NextSteps {
         now,
@@ -284,7 +314,7 @@ pub(crate) async fn next(now: &CurrentText, visit: &PageContext, obstacle: Optio
         mistake: deployment::mistake(&now.data).filter(|_| now.kind == TextKind::Contract),
         obstacle,
     };
-    Ok(Safe(next.render()?))
+    Ok(FormSection::new(next.render()?, next.action()))
 }
 
 /// Returns the reason why the draft of a contract cannot be proposed now. The page says it before somebody signs, and the service would

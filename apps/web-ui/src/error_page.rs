@@ -7,8 +7,9 @@ use client::ClientError;
 use http::StatusCode;
 
 use crate::{
-    page::{Frame, lead_to, page_with},
+    page::{Frame, lead_to},
     saved_input,
+    user::{ApprovalPage, FormAction, approval_page},
 };
 
 /// The outcome of a request for a page, or of making a part of one.
@@ -37,6 +38,16 @@ struct RefusalPage<'a> {
     refusal: &'a Refusal,
     /// What the reader has written, so that it is not lost.
     typed: Vec<String>,
+}
+
+impl ApprovalPage for RefusalPage<'_> {
+    fn plain_headline(&self) -> String {
+        self.refusal.headline.clone()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        Vec::new()
+    }
 }
 
 impl Refusal {
@@ -233,7 +244,9 @@ impl Refusal {
             Some("ServiceNotReady") => "The service is not ready yet.",
             Some("ServiceResuming") => "The service has restarted and is waiting for its members to confirm.",
             // A desk refuses its people.
-            Some("SignedOut" | "RoleMissing" | "ProviderUnanswered" | "NotRecorded") => "No changes were made.",
+            Some("SignedOut" | "RoleMissing" | "ProviderUnanswered" | "NotRecorded" | "NotReviewable") => {
+                "No changes were made."
+            }
             Some("NothingSeen") => {
                 "Not signed. This profile has no pinned receipt, so it cannot detect missing transactions."
             }
@@ -273,7 +286,7 @@ impl IntoResponse for Refusal {
             refusal: &self,
             typed: saved_input::of_request(),
         };
-        page_with(self.status, &page)
+        approval_page(self.status, &page)
     }
 }
 

@@ -265,7 +265,7 @@ async fn rows(items: &[&InboxItem], context: &PartContext) -> Vec<InboxRow> {
     let rows = items.iter().zip(requests.into_iter().zip(sentences));
     rows.map(|(item, (request, sentence))| InboxRow {
         answer_by: context.site.agent().answer_by(item),
-        ..waiting_row(item, request.or(sentence), names)
+        ..waiting_row(item, request.or(sentence.map(|sentence| sentence.html().0)), names)
     })
     .collect()
 }
@@ -458,7 +458,7 @@ impl FirstRequest {
             .and_then(|me| AnswerForm::new(&details, visit, me, &Draft::default()));
         Ok(Some(Self {
             address: address(&details.proposal.id),
-            headline: headline(&details, visit),
+            headline: headline(&details, visit).html(),
             lead: Safe(lead(&details, visit.into())),
             answer_by: visit.site.agent().answer_by(item),
             parts,

@@ -42,6 +42,7 @@ mod questions;
 mod read_marks;
 mod restart;
 mod results;
+mod rich_text;
 mod rollback;
 mod routes;
 mod saved_input;
@@ -70,12 +71,12 @@ pub use crate::page::framed;
 pub use crate::polling::ended;
 pub use crate::questions::ask_page;
 pub use crate::saved_input::{is_long_text, long_texts, long_texts_of, text_fields};
-pub use crate::text::{Html, csv_field, exact, moment, unescape};
-pub use crate::user::{Act, Errand, Forms, Intent, Person, Reading, Stage};
+pub use crate::text::{Html, csv_field, exact, moment};
+pub use crate::user::{Act, ApprovalView, Errand, FormAction, Forms, Intent, Person, Stage};
 use crate::{
     routes::Routes,
     state::Site,
-    user::{may, who_may},
+    user::{headline_end, headline_start, is_approval, may, permission_note, who_may},
 };
 
 /// Returns the pages, for [`agent::serve_with_pages`]. They make no audit reports.

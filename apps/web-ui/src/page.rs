@@ -18,16 +18,19 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; c
 /// Renders a page.
 pub(crate) fn page(template: &impl Template) -> Response {
     render(template).map_or_else(
-        |why| {
-            tracing::error!(%why, "failed to render a page");
-            (
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "internal error: the page could not be rendered (see log)",
-            )
-                .into_response()
-        },
+        |err| render_failure(&err),
         |html| Html(with_notes(&html)).into_response(),
     )
+}
+
+/// Logs a template error and responds with status 500.
+pub(crate) fn render_failure(why: &askama::Error) -> Response {
+    tracing::error!(%why, "failed to render a page");
+    (
+        StatusCode::INTERNAL_SERVER_ERROR,
+        "internal error: the page could not be rendered (see log)",
+    )
+        .into_response()
 }
 
 /// As [`page`], with another status than 200.

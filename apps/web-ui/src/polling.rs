@@ -10,7 +10,7 @@ use crate::{
     error_page::Result,
     page::render,
     text::{escape, segment},
-    user::with_notes,
+    user::{is_approval, with_notes},
 };
 
 /// Time between two requests.
@@ -139,6 +139,10 @@ impl Part {
 
     /// Returns the element that is replaced when the content changes.
     fn replaceable(&self) -> String {
+        if is_approval() {
+            // The content must not change while the second approver reviews it.
+            return format!(r#"<div class="live">{}</div>"#, self.content);
+        }
         let joint = if self.address.contains('?') { '&' } else { '?' };
         let mut address = format!("{}{joint}known={}", escape(&self.address), self.digest);
         if let Some(last) = self.announcer.as_ref().and_then(|announcer| announcer.news.last()) {

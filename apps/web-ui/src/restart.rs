@@ -2,6 +2,7 @@
 
 use askama::Template;
 use client::{PinPolicy, resume::Status};
+use http::StatusCode;
 use serde::Deserialize;
 
 use crate::{
@@ -9,10 +10,11 @@ use crate::{
     context::PageContext,
     error_page::Result,
     form::{Form, check_seen, seen},
-    page::{Frame, Section, lead_to, page},
+    page::{Frame, Section, lead_to},
     proposals::people,
     routes::Routes,
     text::list,
+    user::{ApprovalPage, FormAction, approval_page},
 };
 
 pub(crate) const ADDRESS: &str = "/ui/restart";
@@ -28,6 +30,27 @@ pub(crate) fn routes() -> Routes {
 struct RestartPage {
     frame: Frame,
     restart: Option<Restart>,
+}
+
+impl ApprovalPage for RestartPage {
+    fn plain_headline(&self) -> String {
+        let headline = match &self.restart {
+            None => "There is no restart to confirm.",
+            Some(Restart { request: Some(_), .. }) => {
+                "The service has restarted. Its ledger still contains everything that you have seen."
+            }
+            Some(Restart { awaited: Some(_), .. }) => "The service is waiting for the other members.",
+            Some(_) => "All members have confirmed the restart.",
+        };
+        headline.to_owned()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        let Some(request) = self.restart.as_ref().and_then(|restart| restart.request.as_ref()) else {
+            return Vec::new();
+        };
+        vec![FormAction::new(ADDRESS, "confirm the restart of the service").with_digest(&request.seen)]
+    }
 }
 
 /// A restart with its signatures. Lists of members are HTML.
@@ -62,10 +85,13 @@ async fn restart(visit: PageContext) -> Result {
         None => service.resume_status().await?,
     };
     let restart = status.map(|status| Restart::new(status, request, &visit));
-    Ok(page(&RestartPage {
-        frame: visit.frame(Section::Inbox),
-        restart,
-    }))
+    Ok(approval_page(
+        StatusCode::OK,
+        &RestartPage {
+            frame: visit.frame(Section::Inbox),
+            restart,
+        },
+    ))
 }
 
 impl Restart {

@@ -7,6 +7,7 @@ use client::{
     ClientError,
     recovery::{Permission, PermissionKind},
 };
+use http::StatusCode;
 use serde::Deserialize;
 
 use crate::{
@@ -14,17 +15,19 @@ use crate::{
     context::PageContext,
     error_page::Result,
     form::{Form, check_seen, seen},
-    page::{Frame, Section, lead_to, page},
+    page::{Frame, Section, lead_to},
     routes::Routes,
     text::segment,
+    user::{ApprovalPage, FormAction, approval_page},
 };
 
 const ADDRESS: &str = "/ui/rollback";
+const FORM_URL: &str = "/ui/rollback/confirmation";
 
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page(ADDRESS, review)
-        .form("/ui/rollback/confirmation", Act::Consent, confirm)
+        .form(FORM_URL, Act::Consent, confirm)
 }
 
 #[derive(Template)]
@@ -36,6 +39,24 @@ struct RollbackPage {
     rows: Vec<PermissionRow>,
     /// Digest of the permissions on the page.
     seen: String,
+}
+
+impl ApprovalPage for RollbackPage {
+    fn plain_headline(&self) -> String {
+        let headline = if self.is_held {
+            "Review your consents."
+        } else {
+            "There is no rollback to confirm."
+        };
+        headline.to_owned()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        if !self.is_held {
+            return Vec::new();
+        }
+        vec![FormAction::new(FORM_URL, "confirm the consents after the rollback").with_digest(&self.seen)]
+    }
 }
 
 struct PermissionRow {
@@ -74,12 +95,15 @@ async fn review(visit: PageContext) -> Result {
     } else {
         BTreeSet::new()
     };
-    Ok(page(&RollbackPage {
-        frame: visit.frame(Section::Inbox),
-        is_held,
-        rows: permissions.iter().map(PermissionRow::new).collect(),
-        seen: seen(&permissions),
-    }))
+    Ok(approval_page(
+        StatusCode::OK,
+        &RollbackPage {
+            frame: visit.frame(Section::Inbox),
+            is_held,
+            rows: permissions.iter().map(PermissionRow::new).collect(),
+            seen: seen(&permissions),
+        },
+    ))
 }
 
 #[derive(Debug, Deserialize)]

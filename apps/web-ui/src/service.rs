@@ -15,6 +15,7 @@ use client::{
 };
 use crypto::Certificate;
 use futures_util::future::join_all;
+use http::StatusCode;
 use serde::Deserialize;
 
 use crate::{
@@ -24,21 +25,24 @@ use crate::{
     document_view,
     error_page::{Refusal, Result},
     form::{Form, check_seen, seen},
-    page::{self, Frame, Section, lead_to, page},
+    page::{self, Frame, Section, lead_to},
     proposals::create::{self, Fields},
     read_marks::shown,
     routes::Routes,
     text::short,
+    user::{ApprovalPage, FormAction, approval_page},
 };
 use machines::{Admitted, Issuers, Machine, MachineState};
 use rules::Rules;
 use verifiers::Verifiers;
 
+const CONFIRMATION_URL: &str = "/ui/service/confirmation";
+
 pub(crate) fn routes() -> Routes {
     Routes::new()
         .page("/ui/service", service)
         .page("/ui/service/rules", text_of_rules)
-        .form("/ui/service/confirmation", Act::Confirmations, sign)
+        .form(CONFIRMATION_URL, Act::Confirmations, sign)
         .sharing(Verifiers::default())
 }
 
@@ -72,6 +76,20 @@ struct ServicePage {
     confirmation: Confirmation,
 }
 
+impl ApprovalPage for ServicePage {
+    fn plain_headline(&self) -> String {
+        format!("{} {}", self.judgement.begin, self.judgement.end)
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        if !self.confirmation.is_possible {
+            return Vec::new();
+        }
+        let confirm = FormAction::new(CONFIRMATION_URL, "confirm the state of the service");
+        vec![confirm.with_digest(&self.confirmation.seen)]
+    }
+}
+
 async fn service(visit: PageContext, Extension(verifiers): Extension<Verifiers>) -> Result {
     let service = visit.service();
     let (assessment, verifiers, machines, admitted, issuers, settings) = tokio::join!(
@@ -89,32 +107,35 @@ async fn service(visit: PageContext, Extension(verifiers): Extension<Verifiers>)
     let settings = settings?;
     let warnings = warnings::html(&visit, &assessment, &machines, &issuers, &settings)?;
     let present = present(&assessment, &machines, &issuers, &settings);
-    Ok(page(&ServicePage {
-        frame: visit.frame(Section::Service),
-        address: service.connection().url().trim_start_matches("https://").to_owned(),
-        ends: Certificate::from_pem(&settings.info.certificate)
-            .ok()
-            .map(|certificate| certificate.not_after()),
-        judgement: assessment::of_service(&assessment),
-        warnings,
-        changes: changes(&present, &visit),
-        checks: assessment::checks(&assessment),
-        alone: assessment::alone(&assessment.powers),
-        deciders: assessment::deciders(&visit.members),
-        holders: visit
-            .members
-            .iter()
-            .filter(|member| member.holds_share() || member.holds_recovery_secret())
-            .count(),
-        rules: Rules::new(&assessment.constitution),
-        may_propose: create::require_membership(&visit).is_ok(),
-        fields: Fields::default(),
-        confirmation: Confirmation::new(&visit, &assessment),
-        machines,
-        admitted: admitted?,
-        issuers,
-        settings,
-    }))
+    Ok(approval_page(
+        StatusCode::OK,
+        &ServicePage {
+            frame: visit.frame(Section::Service),
+            address: service.connection().url().trim_start_matches("https://").to_owned(),
+            ends: Certificate::from_pem(&settings.info.certificate)
+                .ok()
+                .map(|certificate| certificate.not_after()),
+            judgement: assessment::of_service(&assessment),
+            warnings,
+            changes: changes(&present, &visit),
+            checks: assessment::checks(&assessment),
+            alone: assessment::alone(&assessment.powers),
+            deciders: assessment::deciders(&visit.members),
+            holders: visit
+                .members
+                .iter()
+                .filter(|member| member.holds_share() || member.holds_recovery_secret())
+                .count(),
+            rules: Rules::new(&assessment.constitution),
+            may_propose: create::require_membership(&visit).is_ok(),
+            fields: Fields::default(),
+            confirmation: Confirmation::new(&visit, &assessment),
+            machines,
+            admitted: admitted?,
+            issuers,
+            settings,
+        },
+    ))
 }
 
 /// Returns what the members or operators can change, a sentence each. Nodes answer with their machines in different orders.

@@ -35,10 +35,11 @@ use crate::{
     drafts::TextPages as _,
     error_page::{Refusal, Result, words as words_of},
     form::{Form, Nothing},
-    page::{Frame, Section, download, lead_to, page, render},
+    page::{Frame, Section, download, lead_to, render},
     questions::catalog::{self, Described},
     routes::Routes,
     text::{attachment, segment},
+    user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 use problem::Problem;
 use sign::{TableName, VersionKey};
@@ -150,10 +151,10 @@ pub(crate) fn lack(terms: &Terms) -> Option<Option<&'static str>> {
 ///
 /// # Errors
 /// Those of the service.
-pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<Safe<String>> {
+pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<FormSection> {
     let terms = status.and_then(|status| status.terms.as_ref());
     let Some(missing) = terms.and_then(lack) else {
-        return Ok(Safe(String::new()));
+        return Ok(FormSection::default());
     };
     let tables = match missing {
         Some(_) => Vec::new(),
@@ -168,7 +169,8 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
         tables: tables.iter().map(|one| TableRow::new(contract, one, visit)).collect(),
         is_member: crate::proposals::create::require_membership(visit).is_ok(),
     };
-    Ok(Safe(render(&section)?))
+    let upload = (missing.is_none() && section.is_member).then(|| FormAction::new(&section.address, "upload"));
+    Ok(FormSection::new(render(&section)?, upload))
 }
 
 // The page of a table.
@@ -195,6 +197,36 @@ struct TablePage<'a> {
     /// Warnings about the file that has just replaced the previous one.
     warnings: &'a [Warning],
     read_at: Precondition,
+}
+
+impl TablePage<'_> {
+    /// Returns whether the owner has stored a new file for a withdrawn table, which then only lacks consent.
+    fn awaits_consent(&self) -> bool {
+        self.row.is_mine && !self.row.is_allowed && self.file.is_some()
+    }
+}
+
+impl ApprovalPage for TablePage<'_> {
+    fn plain_headline(&self) -> String {
+        self.row.name.clone()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        let TableRow { name, address, .. } = &self.row;
+        let action = |step: &str, label: &str| FormAction::from_label(format!("{address}/{step}"), label);
+        let mut actions = match (self.row.is_mine, self.row.is_allowed) {
+            (false, _) => Vec::new(),
+            (true, false) => vec![action("newer", "restore the table")],
+            (true, true) => vec![
+                action("newer", "replace the file"),
+                action("take-back", &format!("withdraw the table {name}")),
+            ],
+        };
+        if self.awaits_consent() {
+            actions.push(action("consent", &format!("allow questions about {name} again")));
+        }
+        actions
+    }
 }
 
 /// The encrypted file of a table, on the machine of its owner.
@@ -246,21 +278,24 @@ impl Found {
     }
 
     fn page(&self, visit: &PageContext, contract: &str, problem: Option<Problem>, warnings: &[Warning]) -> Response {
-        page(&TablePage {
-            frame: visit.frame(Section::Contracts),
-            contract,
-            back: workflows::TextKind::Contract.address(contract),
-            row: TableRow::new(contract, &self.0, visit),
-            people: summary::people(&self.0.table),
-            columns: summary::columns(&self.0.table),
-            made_up: summary::made_up(&self.0.table),
-            document: workflows::TextKind::UserDocument.address(&self.0.document),
-            file: self.file(visit, contract),
-            is_delivered: visit.site.agent().data_store().is_some(),
-            problem,
-            warnings,
-            read_at: self.1,
-        })
+        approval_page(
+            StatusCode::OK,
+            &TablePage {
+                frame: visit.frame(Section::Contracts),
+                contract,
+                back: workflows::TextKind::Contract.address(contract),
+                row: TableRow::new(contract, &self.0, visit),
+                people: summary::people(&self.0.table),
+                columns: summary::columns(&self.0.table),
+                made_up: summary::made_up(&self.0.table),
+                document: workflows::TextKind::UserDocument.address(&self.0.document),
+                file: self.file(visit, contract),
+                is_delivered: visit.site.agent().data_store().is_some(),
+                problem,
+                warnings,
+                read_at: self.1,
+            },
+        )
     }
 }
 

@@ -91,16 +91,6 @@ pub(crate) fn with_code(message: &str) -> Safe<String> {
     Safe(html + &escape(rest))
 }
 
-/// Returns the text that HTML without elements shows.
-#[must_use]
-pub fn unescape(html: &str) -> String {
-    let element = format!("<p>{html}</p>");
-    match roxmltree::Document::parse(&element) {
-        Ok(document) => document.root_element().text().unwrap_or_default().to_owned(),
-        Err(_) => html.to_owned(),
-    }
-}
-
 /// Returns a text for a `textarea`, character by character. Browsers drop a line break at its beginning.
 #[must_use]
 pub fn exact(text: &str) -> Safe<String> {
@@ -298,13 +288,6 @@ mod tests {
     #[test]
     fn a_field_has_the_exact_text() {
         assert_eq!(exact("\n</textarea>\u{202e}a").0, "\n\n&#60;/textarea&#62;\u{202e}a");
-    }
-
-    #[test]
-    fn escaped_texts_are_read_back() {
-        let text = "R&D <b> \"x\" 'y' &amp; é";
-        assert_eq!(unescape(&escape(text)), text);
-        assert_eq!(unescape("A &#38; B &lt;C&gt;"), "A & B <C>");
     }
 
     #[test]

@@ -4,7 +4,7 @@
 mod approval_view;
 mod pending_approval;
 
-use std::{pin::Pin, sync::Arc};
+use std::{borrow::Borrow, pin::Pin, sync::Arc};
 
 use agent::{Failure, SigningGuard};
 use askama::filters::Safe;
@@ -12,7 +12,10 @@ use axum::{extract::Request, middleware::Next, response::Response};
 use client::TxId;
 use serde::{Deserialize, Serialize};
 
-pub use approval_view::{Intent, Reading};
+#[cfg(test)]
+pub(crate) use approval_view::tests::request_view;
+pub(crate) use approval_view::{ApprovalPage, FormSection, approval_page, headline_end, headline_start, is_approval};
+pub use approval_view::{ApprovalView, FormAction, Intent};
 pub use pending_approval::{Errand, Stage};
 pub(crate) use pending_approval::{awaiting, errands, is_held};
 
@@ -68,6 +71,8 @@ pub struct Person {
     pub here: Option<Errand>,
     /// What keeps the person from signing for now.
     pub notice: Option<String>,
+    /// Requests approval mode: the page responds with an [`ApprovalView`] extension instead of a body.
+    pub is_approval: bool,
     /// Decides on each signature of the request.
     pub guard: Arc<dyn SigningGuard>,
 }
@@ -78,7 +83,14 @@ pub(crate) fn present() -> Option<Arc<Person>> {
 }
 
 /// Returns whether the reader may send forms that do this. Templates ask it for each form.
+///
+/// Always `false` in approval mode, where pages show no forms.
 pub(crate) fn may(act: Act) -> bool {
+    has_permission(act) && !is_approval()
+}
+
+/// Returns whether the user's roles allow `act`, regardless of approval mode.
+pub(crate) fn has_permission(act: Act) -> bool {
     present().is_none_or(|person| person.acts.contains(&act))
 }
 
@@ -148,9 +160,20 @@ fn is_like(pattern: &str, path: &str) -> bool {
 /// Begins the place of a form that was left out. Texts of members pass the escaper, so none of them has it.
 const LEFT_OUT: &str = "<!--left out: ";
 const END: &str = "-->";
+/// Follows [`LEFT_OUT`] if the form is inside a collapsed `details` element.
+const FOLDED: &str = "folded: ";
 
 /// Returns what a template has in the place of a form that the reader may not send. [`with_notes`] makes a note of it.
 pub(crate) fn who_may(act: Act) -> Safe<String> {
+    permission_note(act, false)
+}
+
+/// Like [`who_may`], for a form that can be inside a collapsed `details` element.
+pub(crate) fn permission_note(act: Act, is_folded: impl Borrow<bool>) -> Safe<String> {
+    if is_approval() {
+        return Safe(String::new());
+    }
+    let folded = if *is_folded.borrow() { FOLDED } else { "" };
     let who = match act {
         Act::Look => "You need a role to do this.",
         Act::Prepare => "You need permission to draft, ask questions or sign to do this.",
@@ -159,7 +182,7 @@ pub(crate) fn who_may(act: Act) -> Safe<String> {
         Act::MemberKey => "To do this, use the command line on the machine that holds the key.",
         _ => "You need signing permission to do this.",
     };
-    Safe(format!("{LEFT_OUT}{who}{END}"))
+    Safe(format!("{LEFT_OUT}{folded}{who}{END}"))
 }
 
 /// Says in a finished page who can send the forms that were left out: each sentence once, and in folded parts until then.
@@ -169,8 +192,8 @@ pub(crate) fn with_notes(page: &str) -> String {
     let mut html = pieces.next().unwrap_or_default().to_owned();
     for piece in pieces {
         let (who, rest) = piece.split_once(END).unwrap_or_default();
+        let (who, is_folded) = who.strip_prefix(FOLDED).map_or((who, false), |who| (who, true));
         if !told.contains(&who) {
-            let is_folded = html.matches("<details").count() > html.matches("</details>").count();
             told.extend((!is_folded).then_some(who));
             html += &format!(r#"<p class="note">{who}</p>"#);
         }
@@ -270,7 +293,8 @@ mod tests {
         );
         assert_eq!(shown.matches(who).count(), 1, "{shown}");
         // What is said in a folded part is said again where everybody sees it.
-        let shown = with_notes(&format!("<details>{left_out}</details>{left_out}{left_out}"));
+        let folded = permission_note(Act::Votes, true).0;
+        let shown = with_notes(&format!("<details>{folded}</details>{left_out}{left_out}"));
         assert_eq!(shown, format!("<details>{note}</details>{note}"));
         assert_eq!(with_notes("<p>a</p>"), "<p>a</p>");
     }

@@ -8,7 +8,7 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use http::StatusCode;
-use web_ui::{Act, Reading};
+use web_ui::{Act, ApprovalView};
 
 use super::{MAX_FORM_BYTES, READING_TIME, Visitor, has_changed, post, run};
 use crate::{
@@ -78,8 +78,8 @@ impl Visitor<'_> {
     /// Ends the requests whose text has changed, so that nobody waits for them. It looks once in a while.
     pub(super) async fn end_changed(&self) {
         for one in self.desk.requests().to_check(CHECK_PAUSE, MAX_CHECKED) {
-            let reading = tokio::time::timeout(READING_TIME, self.read(&one.form, &one.fields)).await;
-            if reading.is_ok_and(|(status, reading)| has_changed(one.field("seen"), status, &reading)) {
+            let page = tokio::time::timeout(READING_TIME, self.read(&one.form, &one.fields)).await;
+            if page.is_ok_and(|(status, view)| has_changed(one.field("seen"), status, &view)) {
                 self.end_as_changed(&one).await;
             }
         }
@@ -136,20 +136,19 @@ impl Visitor<'_> {
         let Some(one) = self.desk.requests().get(id) else {
             return self.answered(id).await;
         };
-        let (status, reading) = self.read(&one.form, &one.fields).await;
+        let (status, view) = self.read(&one.form, &one.fields).await;
         let is_readable = status == StatusCode::OK;
-        let has_changed = has_changed(one.field("seen"), status, &reading);
+        let has_changed = has_changed(one.field("seen"), status, &view);
         if has_changed && !self.end_as_changed(&one).await {
             // The signature itself has changed the page.
             return self.being_answered(id);
         }
-        let follows = reading
-            .intent(&one.form, &one.fields)
-            .map(|intent| intent.follows.clone());
+        let intent = view.intent(&one.form, &one.fields);
+        let follows = intent.map(|intent| intent.follows.clone());
         let page = RequestPage {
             wants: one.wants(),
             follows: follows.filter(|follows| !follows.is_empty()),
-            must_open: self.must_open(&one, &reading),
+            must_open: self.must_open(&one, &view),
             digest: one.digest(),
             is_absent: self.desk.session_of(&one.by).is_none(),
             is_own: self.session.is_of(&one.by, one.account()),
@@ -157,7 +156,8 @@ impl Visitor<'_> {
             may_confirm: self.may_confirm(&one),
             has_changed,
             is_readable,
-            reading: Safe(reading.main),
+            is_offered: intent.is_some(),
+            reading: Safe(view.content),
             one: &one,
         };
         show(Some(&self.framed()), StatusCode::OK, "Dual approval", &page)
@@ -182,8 +182,8 @@ impl Visitor<'_> {
     }
 
     /// Returns whether this person has to open something first, such as a result before it leaves.
-    fn must_open(&self, one: &Waiting, reading: &Reading) -> bool {
-        let opens = reading.opens.as_deref().filter(|_| lets_leave(one));
+    fn must_open(&self, one: &Waiting, view: &ApprovalView) -> bool {
+        let opens = view.open_form.as_deref().filter(|_| lets_leave(one));
         opens.is_some_and(|form| !self.session.has_opened(form))
     }
 
@@ -197,8 +197,8 @@ impl Visitor<'_> {
             let why = "This request is not the one that you reviewed. Open it again.";
             return self.refuse(StatusCode::CONFLICT, "Nothing was signed.", why);
         }
-        // Of other answers nothing has to be opened, so their page is not read again.
-        if lets_leave(one) && self.must_open(one, &self.read(&one.form, &one.fields).await.1) {
+        let (status, view) = self.read(&one.form, &one.fields).await;
+        if self.must_open(one, &view) {
             let address = format!("{REQUESTS}/{}", one.id);
             let why = "You must open the file before you can approve its release. Open it from the request page, then \
                  confirm.";
@@ -238,8 +238,8 @@ impl Visitor<'_> {
                  who is a signatory to confirm this request.";
             return self.refuse(StatusCode::FORBIDDEN, "Nothing was signed.", why);
         }
-        let authorization =
-            FormAuthorization::of_form(self.desk, &self.session, one.act, &one.form, &one.fields).answering(one);
+        let authorization = FormAuthorization::of_form(self.desk, &self.session, one.act, &one.form, &one.fields)
+            .confirming(one, (status == StatusCode::OK).then_some(&view));
         let authorization = Arc::new(match first {
             Some(_) => authorization,
             None => authorization.with_note(format!(
@@ -338,7 +338,7 @@ fn lets_leave(one: &Waiting) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use web_ui::Reading;
+    use web_ui::FormAction;
 
     use super::*;
 
@@ -351,7 +351,10 @@ mod tests {
             });
             serde_json::from_value(one).unwrap()
         };
-        let page = Reading::of(r#"<main id="main"><form action="/a"><input name="seen" value="ab"></form></main>"#);
+        let page = ApprovalView {
+            actions: vec![FormAction::new("/a", "sign").with_digest("ab")],
+            ..ApprovalView::default()
+        };
         for (seen, status, expected) in [
             ("ab", StatusCode::OK, false),
             ("cd", StatusCode::OK, true),

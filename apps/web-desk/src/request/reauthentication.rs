@@ -61,9 +61,9 @@ impl Visitor<'_> {
             let why = "Only the colleague who started this action can finish signing it.";
             return self.refuse(StatusCode::FORBIDDEN, "You cannot sign this.", why);
         }
-        let (status, reading) = self.read(&written.form, &written.fields).await;
-        let intent = reading.intent(&written.form, &written.fields);
-        let is_same = status == StatusCode::OK && !has_changed(field(&written.fields, "seen"), status, &reading);
+        let (status, view) = self.read(&written.form, &written.fields).await;
+        let intent = view.intent(&written.form, &written.fields);
+        let is_same = status == StatusCode::OK && !has_changed(field(&written.fields, "seen"), status, &view);
         let page = AgainPage {
             intent: intent.filter(|_| is_same),
             is_readable: status == StatusCode::OK || status == StatusCode::NOT_FOUND,
@@ -72,7 +72,7 @@ impl Visitor<'_> {
             form_token: self.desk.pages().form_token(),
             fields: &written.fields,
             texts: web_ui::long_texts_of(&written.fields),
-            reading: Safe(reading.main.as_str()),
+            reading: Safe(view.content.as_str()),
         };
         show(Some(&self.framed()), StatusCode::OK, "Not signed yet", &page)
     }

@@ -6,10 +6,10 @@ use agent::SigningGuard as _;
 use client::{Body, ClientError, Connection, RequestFilter as _};
 use crypto::{Curve, SigningKey, issue};
 use http::Method;
-use web_ui::Act;
+use web_ui::{Act, ApprovalView, FormAction};
 
 use super::{Browser, Stage};
-use crate::authorization::{FormAuthorization, ROLLBACK_FORM};
+use crate::authorization::{FormAuthorization, Progress, ROLLBACK_FORM};
 
 const CONSENT: &str = "/app/contracts/a/userdocuments/a.patients/runtimeoptions/execution/enable";
 /// Requests that give consent, vote or propose.
@@ -32,6 +32,13 @@ async fn stage(two_people: &[Act]) -> Stage {
         Browser::sign_in(&stage, person).await;
     }
     stage
+}
+
+fn view_listing(form: &str) -> ApprovalView {
+    ApprovalView {
+        actions: vec![FormAction::new(form, "sign")],
+        ..ApprovalView::default()
+    }
 }
 
 /// Asks for admission as a handler would, and counts the binding requests that would then be sent.
@@ -58,6 +65,27 @@ async fn no_form_consents_votes_or_proposes_without_the_role_sign() {
 }
 
 #[tokio::test]
+async fn confirmation_requires_approval_view_that_lists_the_form() {
+    let stage = stage(&[Act::Votes]).await;
+    let form = "/ui/proposals/1/vote";
+    let request = stage.ask(&stage.session("lea"), Act::Votes, form, &[]);
+    let confirm = |view: Option<ApprovalView>| {
+        FormAuthorization::of_form(&stage.desk, &stage.session("lou"), Act::Votes, form, &[])
+            .confirming(&request, view.as_ref())
+    };
+    for view in [
+        None,
+        Some(ApprovalView::default()),
+        Some(view_listing("/ui/proposals/2/vote")),
+    ] {
+        let authorization = confirm(view);
+        assert_eq!(binding_requests(&authorization).await, 0);
+        assert_eq!(authorization.progress(), Progress::Delayed);
+    }
+    confirm(Some(view_listing(form))).before().await.unwrap();
+}
+
+#[tokio::test]
 async fn no_form_lets_one_person_do_what_needs_two() {
     let stage = stage(&[Act::Votes, Act::Proposals, Act::Consent]).await;
     let lea = stage.session("lea");
@@ -69,7 +97,8 @@ async fn no_form_lets_one_person_do_what_needs_two() {
     }
     let asked = stage.ask(&lea, Act::Proposals, "/ui/propose", &[]);
     let confirmed = FormAuthorization::of_form(&stage.desk, &stage.session("lou"), asked.act, &asked.form, &[]);
-    assert_eq!(binding_requests(&confirmed.answering(&asked)).await, BINDING.len());
+    let confirmed = confirmed.confirming(&asked, Some(&view_listing(&asked.form)));
+    assert_eq!(binding_requests(&confirmed).await, BINDING.len());
 }
 
 #[tokio::test]

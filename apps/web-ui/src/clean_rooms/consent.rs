@@ -12,6 +12,7 @@ use crate::{
     page::{lead_to, render},
     polling::{self, Known},
     state::Site,
+    user::{FormAction, FormSection},
 };
 
 const NOT_ACCEPTED: &str = "ContractNotAccepted";
@@ -48,16 +49,16 @@ struct ConsentSwitch {
 }
 
 /// Renders the section, and names who has withdrawn consent; `None` for a contract that is not accepted.
-pub(super) async fn section(view: ContractContext<'_>) -> Result<Option<(Safe<String>, Vec<String>)>> {
+pub(super) async fn section(view: ContractContext<'_>) -> Result<Option<(FormSection, Vec<String>)>> {
     let Some(consent) = load(view).await? else {
         return Ok(None);
     };
     let consent = consent.with_current_precondition(view).await?;
     let switch = polling::part(&consent.address(view), &consent)?;
-    let html = Safe(render(&Section { switch })?);
+    let section = FormSection::new(render(&Section { switch })?, consent.form_action());
     let mut withdrawn: Vec<String> = consent.others.iter().map(|name| crate::text::name(name)).collect();
     withdrawn.extend((consent.mine == Some(false)).then(|| "you".to_owned()));
-    Ok(Some((html, withdrawn)))
+    Ok(Some((section, withdrawn)))
 }
 
 /// What the page around the switch shows.
@@ -92,6 +93,16 @@ pub(super) async fn follow(
 }
 
 impl ConsentSwitch {
+    /// Only giving consent is bound to a digest, because consent can be withdrawn whatever the terms are.
+    fn form_action(&self) -> Option<FormAction> {
+        let action = |verb: &str| FormAction::new(&self.action, &format!("{verb} consent for {}", self.contract));
+        Some(if self.mine? {
+            action("withdraw")
+        } else {
+            action("give").with_digest(&self.seen)
+        })
+    }
+
     /// Returns the address at which the page asks for changes.
     fn address(&self, view: ContractContext<'_>) -> String {
         let address = format!("{}?seen={}", view.address("consent"), crate::text::segment(&self.seen));

@@ -11,6 +11,7 @@ use client::{
     Service, TermsStatus, TxId, Vote,
 };
 use deployment::Plan;
+use http::StatusCode;
 use protocol::JsonFields as _;
 use serde::Deserialize;
 use serde_json::Value;
@@ -40,6 +41,7 @@ use crate::{
     state::Site,
     tables, terms,
     text::{list, name},
+    user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 
 /// Most secrets on the page of the contract. A page of their own has all.
@@ -86,7 +88,7 @@ struct ContractPage<'a> {
     /// The releases of software that its clean rooms run.
     software: Safe<String>,
     /// What questions can be about.
-    tables: Safe<String>,
+    tables: FormSection,
     whole: Whole,
     annexes: Vec<Annex>,
     /// The last proposal of the draft, which was not accepted.
@@ -107,7 +109,7 @@ struct ContractPage<'a> {
     /// What its owner has to know about pods.
     note_for_pods: Option<String>,
     discussions: Discussions,
-    next: Safe<String>,
+    next: FormSection,
     /// Why the draft cannot be proposed as it stands.
     obstacle: Option<&'a str>,
 }
@@ -207,7 +209,7 @@ pub(super) async fn show(
     let author = Authors::of_draft(&visit, draft.as_ref()).await;
     let discussions = discussions?;
     let signatures = signatures(&now, &log, signers.as_deref(), &visit);
-    Ok(page(&ContractPage {
+    let page = ContractPage {
         frame: visit.frame(Section::Contracts),
         since: log
             .iter()
@@ -247,7 +249,22 @@ pub(super) async fn show(
         now: &now,
         over: status.as_ref().and_then(|status| status.reason.as_ref()),
         later: status.as_ref().and_then(|status| status.replaced_by.as_ref()),
-    }))
+    };
+    Ok(approval_page(StatusCode::OK, &page))
+}
+
+impl ApprovalPage for ContractPage<'_> {
+    fn plain_headline(&self) -> String {
+        drafts::headline(self.now).plain().to_owned()
+    }
+
+    /// Decisions on results are listed by the page of each result.
+    fn actions(&self) -> Vec<FormAction> {
+        let store_key = FormAction::new(format!("{}/secrets", self.now.address()), "store key");
+        let sections = [&self.tables, &self.parts.consent, &self.next];
+        let actions = sections.into_iter().flat_map(|section| section.actions.clone());
+        actions.chain(self.is_member.then_some(store_key)).collect()
+    }
 }
 
 impl ContractPage<'_> {

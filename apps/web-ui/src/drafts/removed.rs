@@ -2,6 +2,7 @@
 
 use askama::{Template, filters::Safe};
 use client::{ClientError, EarlierDraft, LogEntry, LogFilter, Service, sealed_commitment};
+use http::StatusCode;
 use workflows::TextKind;
 
 use crate::{
@@ -10,8 +11,8 @@ use crate::{
     context::PageContext,
     document_view,
     error_page::Result,
-    page::{Frame, Section, page},
-    user,
+    page::{Frame, Section},
+    user::{self, ApprovalPage, FormAction, approval_page},
 };
 
 /// Most pages of the log that are read for the removal.
@@ -31,6 +32,16 @@ struct DraftsRemovedPage<'a> {
     /// The text; `None` if it was sealed, and went with the draft.
     text: Option<Safe<String>>,
     may_write: bool,
+}
+
+impl ApprovalPage for DraftsRemovedPage<'_> {
+    fn plain_headline(&self) -> String {
+        "This draft was removed.".into()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        Vec::new()
+    }
 }
 
 /// Returns the last version of a draft that is not there any more; `None` if there was none.
@@ -76,18 +87,21 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
     let both = removed.iter().chain(&written);
     let authors = Authors::of(visit, both.map(|(by, at)| (by.as_str(), at.as_str()))).await;
     let named = |one: &Option<(String, String)>| one.as_ref().map(|(by, at)| authors.get(by, at).to_owned());
-    Ok(page(&DraftsRemovedPage {
-        frame: visit.frame(Section::Contracts),
-        kind,
-        by: named(&removed),
-        time: removal.and_then(|entry| entry.time),
-        author: named(&written),
-        text: sealed_commitment(&last.data)
-            .is_none()
-            .then(|| document_view::document(&last.data)),
-        may_write: crate::proposals::create::require_membership(visit).is_ok() && user::may(Act::Draft),
-        last: &last,
-    }))
+    Ok(approval_page(
+        StatusCode::OK,
+        &DraftsRemovedPage {
+            frame: visit.frame(Section::Contracts),
+            kind,
+            by: named(&removed),
+            time: removal.and_then(|entry| entry.time),
+            author: named(&written),
+            text: sealed_commitment(&last.data)
+                .is_none()
+                .then(|| document_view::document(&last.data)),
+            may_write: crate::proposals::create::require_membership(visit).is_ok() && user::may(Act::Draft),
+            last: &last,
+        },
+    ))
 }
 
 /// Returns the removal in the log.

@@ -13,8 +13,9 @@ use crate::{
     error_page::Result,
     page::{Frame, Section, page as respond},
     questions,
+    rich_text::RichText,
     search::{Search, Selected},
-    text::{phrase, unescape},
+    text::phrase,
 };
 
 /// Items on a page.
@@ -87,8 +88,8 @@ pub(super) async fn page(
 }
 
 impl Item {
-    /// Describes an item. `sentence` is that of its analysis, as HTML.
-    async fn of(item: &InboxItem, sentence: Option<String>, visit: &PageContext) -> Self {
+    /// Describes an item. `sentence` is that of its analysis.
+    async fn of(item: &InboxItem, sentence: Option<RichText>, visit: &PageContext) -> Self {
         let service = visit.service();
         let names = &visit.names;
         let actions = match item.kind {
@@ -112,11 +113,14 @@ impl Item {
         let words: Vec<String> = parties
             .chain(by)
             .chain([said, contract, item.summary.clone()])
-            .chain(sentence.as_deref().map(unescape))
+            .chain(sentence.as_ref().map(|sentence| sentence.plain().to_owned()))
             .collect();
         let row = waiting_row(
             item,
-            request.as_ref().map(|request| phrase(request).0).or(sentence),
+            request
+                .as_ref()
+                .map(|request| phrase(request).0)
+                .or(sentence.map(|sentence| sentence.html().0)),
             names,
         );
         Self {

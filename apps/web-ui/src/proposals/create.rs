@@ -29,9 +29,11 @@ use crate::{
     form::{Form, check_seen, seen},
     page::{Frame, Section, lead_to, page_with},
     proposals::{self, deciders},
+    rich_text::RichText,
     routes::Routes,
     state::Site,
     text::first_names,
+    user::{ApprovalPage, FormAction, approval_page},
 };
 pub(crate) use deployments::has_answers_room;
 use description::{SignedValue, Words};
@@ -212,6 +214,28 @@ struct Ask<'a> {
     limit: TimeLimit,
 }
 
+impl Ask<'_> {
+    fn headline(&self) -> RichText {
+        RichText::from_text("You are proposing to ")
+            .add_phrase(&self.request)
+            .add_text(".")
+    }
+
+    fn button_label(&self) -> RichText {
+        RichText::from_text("propose to ").add_phrase(&self.request)
+    }
+}
+
+impl ApprovalPage for Ask<'_> {
+    fn plain_headline(&self) -> String {
+        self.headline().plain().to_owned()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        vec![FormAction::from_label("/ui/propose", self.button_label().plain()).with_digest(&self.seen)]
+    }
+}
+
 async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Option<String>) -> Result {
     let request = workflows::request(&principal(actions), &visit.names);
     let (others, words, similar, judged) = tokio::join!(
@@ -256,7 +280,7 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
         form: hex::encode(random_bytes::<8>().map_err(ClientError::from)?),
         limit: TimeLimit::new(),
     };
-    Ok(page_with(status, &ask))
+    Ok(approval_page(status, &ask))
 }
 
 /// Says whose signatures a proposal takes besides that of the reader, in HTML.

@@ -17,13 +17,16 @@ use crate::{
     document_view,
     error_page::{Refusal, Result},
     form::{self, Form, Nothing},
-    page::{Frame, Section, lead_to, page_with},
+    page::{Frame, Section, lead_to},
     proposals,
-    text::{name, phrase},
+    rich_text::RichText,
+    user::{ApprovalPage, FormAction, approval_page},
 };
 
 /// Most bytes of the signed request that its page shows; longer ones are a page of their own.
 const MAX_SIGNED_BYTES: usize = 12_000;
+
+const WITHDRAWAL_CONSEQUENCE: &str = "This ends the vote for everyone.";
 
 #[derive(Template)]
 #[template(path = "proposal.html")]
@@ -32,7 +35,7 @@ struct ProposalsShowPage<'a> {
     details: &'a ProposalDetails,
     address: String,
     title: String,
-    headline: Safe<String>,
+    headline: RichText,
     lead: Safe<String>,
     parts: Vec<Part>,
     votes: Safe<String>,
@@ -43,6 +46,33 @@ struct ProposalsShowPage<'a> {
     /// The contract that it is about, once there is nothing left to sign here.
     contract: Option<&'a str>,
     error: Option<&'a str>,
+}
+
+impl ApprovalPage for ProposalsShowPage<'_> {
+    fn plain_headline(&self) -> String {
+        self.headline.plain().to_owned()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        let mut actions = Vec::new();
+        if let Some(answer) = &self.answer {
+            let vote = |verb: &str, value, consequence: &str| {
+                FormAction::from_label(format!("{}/vote", self.address), &format!("{verb} {}", answer.subject))
+                    .with_button("vote", value)
+                    .with_digest(&answer.seen)
+                    .with_consequence(consequence)
+            };
+            if let Ok(consequence) = &answer.approve {
+                actions.push(vote("approve", "yes", consequence));
+            }
+            actions.push(vote("reject", "no", answer.reject));
+        }
+        if self.can_withdraw {
+            let withdraw = FormAction::new(format!("{}/withdraw", self.address), "withdraw the proposal");
+            actions.push(withdraw.with_consequence(WITHDRAWAL_CONSEQUENCE));
+        }
+        actions
+    }
 }
 
 pub(super) async fn page(visit: PageContext, Path(id): Path<String>) -> Result {
@@ -87,7 +117,7 @@ async fn render(visit: &PageContext, details: &ProposalDetails, draft: &Draft) -
     } else {
         StatusCode::OK
     };
-    Ok(page_with(status, &page))
+    Ok(approval_page(status, &page))
 }
 
 /// Signs the answer of the reader.
@@ -168,19 +198,20 @@ fn contract_of(details: &ProposalDetails) -> Option<&str> {
 }
 
 /// Says who asks for what.
-pub(crate) fn headline(details: &ProposalDetails, visit: &PageContext) -> Safe<String> {
-    let request = phrase(&workflows::request(&details.actions, &visit.names)).0;
+pub(crate) fn headline(details: &ProposalDetails, visit: &PageContext) -> RichText {
     let is_mine = visit.session.member_id() == Some(details.proposal.proposer_id.as_str());
     let who = if is_mine {
-        "You".to_owned()
+        RichText::from_text("You")
     } else {
-        name(visit.names.of(&details.proposal.proposer_id))
+        RichText::from_name(visit.names.of(&details.proposal.proposer_id))
     };
-    Safe(match (details.proposal.is_open(), is_mine) {
-        (true, true) => format!("{who} are proposing to {request}."),
-        (true, false) => format!("{who} proposes to {request}."),
-        (false, _) => format!("{who} proposed to {request}."),
-    })
+    let verb = match (details.proposal.is_open(), is_mine) {
+        (true, true) => " are proposing to ",
+        (true, false) => " proposes to ",
+        (false, _) => " proposed to ",
+    };
+    let request = workflows::request(&details.actions, &visit.names);
+    who.add_text(verb).add_phrase(&request).add_text(".")
 }
 
 /// Names the field of a personal value.
@@ -211,7 +242,47 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::proposals::details::tests::details;
+    use crate::{proposals::details::tests::details, user::request_view};
+
+    #[test]
+    fn approval_view_lists_actions_and_omits_their_forms_and_headings() {
+        let details = details(&json!([]), &json!({}), &[]);
+        let page = ProposalsShowPage {
+            frame: Frame::bare(""),
+            details: &details,
+            address: "/ui/proposals/1".into(),
+            title: String::new(),
+            headline: RichText::from_name("Ada").add_text(" proposes to accept R&D."),
+            lead: Safe(String::new()),
+            parts: Vec::new(),
+            votes: Safe(String::new()),
+            signed: None,
+            answer: Some(AnswerForm {
+                seen: "ab12".into(),
+                basis: "cd34".into(),
+                subject: "R&D".into(),
+                approve: Err("A name is unknown.".into()),
+                reject: "It ends.",
+                reason: None,
+            }),
+            contract: None,
+            can_withdraw: true,
+            error: None,
+        };
+        let view = request_view(|| approval_page(StatusCode::OK, &page)).unwrap();
+        assert_eq!(view.headline, "Ada proposes to accept R&#38;D.");
+        assert!(view.has_digest("ab12") && !view.has_digest("cd34"));
+        let wants = |step: &str, vote: &str| {
+            let intent = view.intent(&format!("/ui/proposals/1/{step}"), &[("vote".into(), vote.into())]);
+            intent.map(|intent| intent.wants.as_str())
+        };
+        assert_eq!((wants("vote", "yes"), wants("vote", "no")), (None, Some("reject R&D")));
+        assert_eq!(wants("withdraw", ""), Some("withdraw the proposal"));
+        assert!(view.content.contains(r#"id="votes""#), "{}", view.content);
+        for omitted in ["<form", "<h1", r#"class="acts""#, r#"id="sign""#, r#"id="back""#] {
+            assert!(!view.content.contains(omitted), "{omitted}: {}", view.content);
+        }
+    }
 
     #[test]
     fn a_refused_signature_is_said_first() {
@@ -221,7 +292,7 @@ mod tests {
             details: &details,
             address: String::new(),
             title: "Remove Birch".into(),
-            headline: Safe("Ada asks to remove Birch.".into()),
+            headline: RichText::from_text("Ada asks to remove Birch."),
             lead: Safe(String::new()),
             parts: Vec::new(),
             votes: Safe(String::new()),

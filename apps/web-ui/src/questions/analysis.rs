@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 use strict_input::amount::Amount;
 use workflows::answers::AnalysisText;
 
+use crate::rich_text::RichText;
 use crate::text::{count, escape, value};
 
 /// The language of analyses in words.
@@ -91,11 +92,21 @@ impl Analysis {
 
     /// Returns the analysis as one sentence, with values in its open places. Places without a value have short choices, or their name.
     pub(super) fn sentence(&self, values: &Map<String, Value>) -> Safe<String> {
+        self.rich_sentence(values).html()
+    }
+
+    /// Like [`Self::sentence`], with the plain text as well.
+    pub(super) fn rich_sentence(&self, values: &Map<String, Value>) -> RichText {
         self.render(&self.text, |name| self.place(name, values))
     }
 
     /// Returns the sentence for a row of a list: only its beginning if it is long.
     pub(super) fn summary(&self, values: &Map<String, Value>) -> Safe<String> {
+        self.rich_summary(values).html()
+    }
+
+    /// Like [`Self::summary`], with the plain text as well.
+    pub(super) fn rich_summary(&self, values: &Map<String, Value>) -> RichText {
         let mut shown = self.text.as_str();
         let is_cut = shown.len() > MAX_SUMMARY_BYTES;
         if is_cut {
@@ -106,25 +117,26 @@ impl Analysis {
             shown = start.rsplit_once(char::is_whitespace).unwrap_or_default().0;
         }
         let mut length = 0;
-        let Safe(html) = self.render(shown, |name| {
+        let summary = self.render(shown, |name| {
             if length > MAX_SUMMARY_BYTES {
-                return "…".to_owned();
+                return RichText::from_text("…");
             }
-            let html = self.place(name, values);
-            length += html.len();
-            html
+            let place = self.place(name, values);
+            length += place.html().0.len();
+            place
         });
-        Safe(if is_cut { html + " …" } else { html })
+        if is_cut { summary.add_text(" …") } else { summary }
     }
 
     /// Returns the sentence with a form field for each parameter, at its first occurrence. `field` renders one from the name and the
     /// allowed values.
     pub(super) fn sentence_with_fields(&self, field: impl Fn(&str, &ValueRange) -> String) -> Safe<String> {
         let mut without_field: BTreeMap<&str, ValueRange> = self.choices().into_iter().collect();
-        self.render(&self.text, |name| match without_field.remove(name) {
-            Some(range) => field(name, &range),
+        let sentence = self.render(&self.text, |name| match without_field.remove(name) {
+            Some(range) => RichText::from_markup(field(name, &range)),
             None => gap(&name.replace('_', " ")),
-        })
+        });
+        sentence.html()
     }
 
     /// Returns the sentence without markup, for a title.
@@ -140,9 +152,9 @@ impl Analysis {
     }
 
     /// Renders the value of a parameter; without a value, its choices if they are short, or else its name.
-    fn place(&self, name: &str, values: &Map<String, Value>) -> String {
+    fn place(&self, name: &str, values: &Map<String, Value>) -> RichText {
         if let Some(value) = values.get(name) {
-            return format!("<b>{}</b>", escape(&plain(value)));
+            return RichText::from_text(&plain(value)).enclose("<b>", "</b>");
         }
         let mut words = String::new();
         for (index, choice) in self.source().choices(name).enumerate() {
@@ -161,18 +173,19 @@ impl Analysis {
     }
 
     /// Renders the text, or its beginning, as one sentence. `place` renders a parameter from its name.
-    fn render(&self, text: &str, mut place: impl FnMut(&str) -> String) -> Safe<String> {
+    fn render(&self, text: &str, mut place: impl FnMut(&str) -> RichText) -> RichText {
         let mut lines = AnalysisText::new(text, &self.parameters).lines().peekable();
-        let mut html = String::from("Count ");
+        let mut sentence = RichText::from_text("Count ");
         while let Some(line) = lines.next() {
             if line.starts_with("sum ") {
-                html += "and ";
+                sentence = sentence.add_text("and ");
             }
             let end = if lines.peek().is_some() { "," } else { "" };
-            html += &with_places(self.pieces(line), end, &mut place);
-            html += if end.is_empty() { "" } else { " " };
+            sentence = sentence
+                .append(&with_places(self.pieces(line), end, &mut place))
+                .add_text(if end.is_empty() { "" } else { " " });
         }
-        Safe(html)
+        sentence
     }
 
     /// Divides a line at its open places. A `$` without the name of a parameter is text.
@@ -203,23 +216,23 @@ enum Piece<'a> {
     Place(&'a str),
 }
 
-fn gap(words: &str) -> String {
-    format!(r#"<span class="gap">{}</span>"#, escape(words))
+fn gap(words: &str) -> RichText {
+    RichText::from_text(words).enclose(r#"<span class="gap">"#, "</span>")
 }
 
 /// Returns a line as HTML, with `end` after it: on the same line of the page as the field before it.
-fn with_places(pieces: Vec<Piece<'_>>, end: &str, place: &mut impl FnMut(&str) -> String) -> String {
-    let mut html = String::new();
+fn with_places(pieces: Vec<Piece<'_>>, end: &str, place: &mut impl FnMut(&str) -> RichText) -> RichText {
+    let mut line = RichText::default();
     let mut pieces = pieces.into_iter().peekable();
     while let Some(piece) = pieces.next() {
         let end = if pieces.peek().is_none() { end } else { "" };
-        html += &match piece {
-            Piece::Text(text) => escape(text) + end,
+        line = line.append(&match piece {
+            Piece::Text(text) => RichText::from_text(text).add_text(end),
             Piece::Place(name) if end.is_empty() => place(name),
-            Piece::Place(name) => format!(r#"<span class="kept">{}{end}</span>"#, place(name)),
-        };
+            Piece::Place(name) => place(name).add_text(end).enclose(r#"<span class="kept">"#, "</span>"),
+        });
     }
-    html
+    line
 }
 
 /// Returns a value as a text has it.

@@ -22,6 +22,7 @@ use crate::{
     error_page::{Refusal, Result},
     form::Form,
     page::{Frame, Section, page, render},
+    rich_text::RichText,
     text::{first_names, list},
 };
 
@@ -107,7 +108,7 @@ pub(super) async fn budgets(visit: &PageContext, contract: &str) -> Result<Budge
 
 /// What the page of a document says about an analysis in words.
 pub(crate) struct DocumentPart {
-    pub(crate) sentence: Safe<String>,
+    pub(crate) sentence: RichText,
     /// What follows from it.
     pub(crate) shown: Safe<String>,
     /// How far the agreement is, and the way to ask it.
@@ -125,7 +126,7 @@ pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<O
         return Ok(None);
     };
     Ok(Some(DocumentPart {
-        sentence: analysis.sentence(&serde_json::Map::new()),
+        sentence: analysis.rich_sentence(&serde_json::Map::new()),
         shown: html(visit, contract, &analysis).await?,
         agreement: agreement::html(visit, contract, &now.id).await?,
     }))

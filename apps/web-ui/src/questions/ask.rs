@@ -26,8 +26,10 @@ use crate::{
     form::{Form, check_seen, seen},
     page::{Frame, Section, lead_to, page, page_with},
     proposals::people,
+    rich_text::RichText,
     state::Site,
     text::{first_names, list, name},
+    user::{ApprovalPage, FormAction, approval_page},
 };
 
 /// Most characters that the id of a question takes from the name of its analysis.
@@ -49,7 +51,7 @@ struct AskPage<'a> {
     /// The analysis with its fields.
     sentence: Safe<String>,
     /// The same without fields, for those who cannot ask it.
-    words: Safe<String>,
+    words: RichText,
     /// Digest of the analysis on the page.
     seen: String,
     /// Id of the question, which is asked once however often the form is sent.
@@ -89,7 +91,27 @@ pub(super) async fn show(
     let approved = analysis_view::approved(&visit, &contract, &document).await?;
     let given: Map<String, Value> = given.into_iter().map(|(name, value)| (name, value.into())).collect();
     let asked = AskPage::new(&visit, &contract, &approved, &given).await?;
-    Ok(page(&asked))
+    Ok(approval_page(StatusCode::OK, &asked))
+}
+
+impl ApprovalPage for AskPage<'_> {
+    fn plain_headline(&self) -> String {
+        format!("{}.", self.words.plain())
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        let mut actions = Vec::new();
+        if self.stopped.is_none() && self.askers.is_none() && self.fits {
+            let ask = FormAction::new(format!("{}/ask", self.address), "ask this question");
+            actions.push(ask.with_digest(&self.seen));
+        }
+        if let Some(is_on) = self.mine {
+            let verb = if is_on { "pause" } else { "resume" };
+            let wants = format!("{verb} an analysis in {}", self.contract);
+            actions.push(FormAction::new(format!("{}/consent", self.address), &wants));
+        }
+        actions
+    }
 }
 
 /// Returns the address of the page with a form for a question, and the values that were chosen in it.
@@ -152,7 +174,7 @@ impl<'a> AskPage<'a> {
             document: TextKind::UserDocument.address(document),
             address: ask_address(contract, document),
             sentence,
-            words: analysis.sentence(&Map::new()),
+            words: analysis.rich_sentence(&Map::new()),
             seen: seen(analysis),
             id: new_id(document)?,
             has_places: !analysis.parameters.is_empty(),

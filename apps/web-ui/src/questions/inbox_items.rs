@@ -10,6 +10,7 @@ use super::{
     analysis::Analysis,
     catalog::{self, Approved},
 };
+use crate::rich_text::RichText;
 
 /// Documents that are read at the same time. Other members choose how many await the reader, and how large they are.
 const DOCUMENTS_AT_ONCE: usize = 8;
@@ -19,7 +20,7 @@ type Asked = (Vec<Question>, Vec<Approved>);
 
 /// Returns the sentence of each item that is about an analysis or an answer, as HTML. Others have none, and so do all that the service does
 /// not tell: an inbox is shown without them.
-pub(crate) async fn sentences(service: &Service, items: &[&InboxItem]) -> Vec<Option<String>> {
+pub(crate) async fn sentences(service: &Service, items: &[&InboxItem]) -> Vec<Option<RichText>> {
     let results = items.iter().filter(|item| is_result(item));
     let contracts: BTreeSet<&str> = results.filter_map(|item| item.contract.as_deref()).collect();
     let mut asked: BTreeMap<&str, Asked> = BTreeMap::new();
@@ -34,16 +35,16 @@ pub(crate) async fn sentences(service: &Service, items: &[&InboxItem]) -> Vec<Op
     found
 }
 
-async fn summary(service: &Service, item: &InboxItem, asked: &BTreeMap<&str, Asked>) -> Option<String> {
+async fn summary(service: &Service, item: &InboxItem, asked: &BTreeMap<&str, Asked>) -> Option<RichText> {
     if item.kind == InboxKind::UserDocument {
         let document = service.user_document(&item.id).await.ok()?;
-        return Some(Analysis::of(&document.data)?.summary(&Map::new()).0);
+        return Some(Analysis::of(&document.data)?.rich_summary(&Map::new()));
     }
     let contract = item.contract.as_deref().filter(|_| is_result(item))?;
     let (questions, approved) = asked.get(contract)?;
     let question = questions.iter().find(|question| question.id == item.id)?;
     let approved = approved.iter().find(|one| one.document == question.analysis)?;
-    Some(approved.analysis.summary(&question.parameters).0)
+    Some(approved.analysis.rich_summary(&question.parameters))
 }
 
 fn is_result(item: &InboxItem) -> bool {

@@ -21,6 +21,7 @@ use crate::{
     error_page::{Refusal, Result},
     page::{Frame, Section, lead_to, page},
     polling::{self, Known},
+    rich_text::RichText,
     text::{list, name, parse, segment},
 };
 
@@ -38,10 +39,10 @@ pub(super) struct ShownQuestion {
 }
 
 /// Returns the analysis as a sentence with the values of a question.
-fn sentence(question: &Question, analysis: Option<&Analysis>) -> Safe<String> {
+fn sentence(question: &Question, analysis: Option<&Analysis>) -> RichText {
     match analysis {
-        Some(analysis) => analysis.sentence(&question.parameters),
-        None => Safe(name(&analysis_with_values(question))),
+        Some(analysis) => analysis.rich_sentence(&question.parameters),
+        None => RichText::from_name(&analysis_with_values(question)),
     }
 }
 
@@ -76,7 +77,7 @@ impl ShownQuestion {
         };
         Self {
             sentence: analysis.map_or_else(
-                || sentence(question, None),
+                || sentence(question, None).html(),
                 |one| one.analysis.summary(&question.parameters),
             ),
             address: question_address(view.contract, &question.id),
@@ -192,7 +193,7 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
         contract: &contract,
         back: TextKind::Contract.address(&contract),
         title: words.unwrap_or_else(|| question.analysis.clone()),
-        sentence: sentence(&question, analysis.map(|one| &one.analysis)),
+        sentence: sentence(&question, analysis.map(|one| &one.analysis)).html(),
         asker: visit.names.of(&question.by),
         time: parse(&question.time),
         progress: polling::part(
@@ -241,7 +242,7 @@ async fn find(context: &PartContext, contract: &str, id: &str) -> Result<Questio
 /// A question that a result answers, for the page of that.
 pub(crate) struct Answered {
     /// The analysis as a sentence, with the values of the question.
-    pub(crate) sentence: Safe<String>,
+    pub(crate) sentence: RichText,
     /// The same without markup.
     pub(crate) title: String,
     /// The id of the analysis, with the parameter values.
@@ -317,7 +318,7 @@ mod tests {
             analysis_with_values(&question),
             r#"wards with group = "<b>" and low = 0"#
         );
-        let html = sentence(&question, None).0;
+        let html = sentence(&question, None).html().0;
         assert!(html.contains("low = 0") && !html.contains("<b>"), "{html}");
     }
 }

@@ -63,7 +63,10 @@ impl OpenedAnswers {
     /// Returns the answer if the reader has opened it, and may still open it. The service omits the description of a result while
     /// consent to its analysis or to one of its tables is withdrawn.
     pub(super) fn get(&self, result: &CleanRoomResult) -> Option<Arc<Answer>> {
-        if result.state == ResultState::Rejected || result.description.is_none() || !user::may(crate::Act::Prepare) {
+        if result.state == ResultState::Rejected
+            || result.description.is_none()
+            || !user::has_permission(crate::Act::Prepare)
+        {
             return None;
         }
         let person = reader();

@@ -15,10 +15,12 @@ use crate::{
     context::{ContractContext, PageContext, PartContext},
     error_page::Result,
     form::Form,
-    page::{Frame, Section, lead_to, page, page_with, render},
+    page::{Frame, Section, lead_to, page_with, render},
     polling::{self, Known},
     questions::{self, Answered, answered},
+    rich_text::RichText,
     text::segment,
+    user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 
 /// A decision that was not signed: the form is shown again with its text.
@@ -61,7 +63,8 @@ struct OneResultPage<'a> {
     question: Option<Answered>,
     /// Address of the answer for spreadsheets, if the reader has opened it.
     csv: Option<String>,
-    answers: Safe<String>,
+    answers: FormSection,
+    open_form: Option<String>,
     /// Whether a decision was not signed.
     is_refused: bool,
 }
@@ -86,6 +89,59 @@ impl<'a> Answers<'a> {
 
     pub(super) fn html(self) -> Result<Safe<String>> {
         Ok(Safe(render(&self)?))
+    }
+
+    /// Returns the URL of the form that opens the result, or `None` if it is already shown or cannot be opened here.
+    fn open_form(&self) -> Option<String> {
+        let (step, is_offered) = if self.shown.result.has_content {
+            ("content", self.answer.is_none())
+        } else {
+            ("file", !self.shown.is_too_large())
+        };
+        (is_offered && self.shown.can_open()).then(|| format!("{}/{step}", self.address))
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        let action = |step: &str, verb: &str, consequence: &str| {
+            FormAction::new(
+                format!("{}/{step}", self.address),
+                &format!("{verb} {}", self.shown.noun()),
+            )
+            .with_digest(&self.shown.result.commitment)
+            .with_consequence(consequence)
+        };
+        let mut actions = Vec::new();
+        if self.shown.may_reject {
+            if self.shown.can_open() {
+                actions.push(action("approve", "release", self.approval_consequence().plain()));
+            }
+            actions.push(action("reject", "permanently reject", &self.rejection_consequence()));
+        }
+        actions
+    }
+
+    fn approval_consequence(&self) -> RichText {
+        let access = if self.shown.result.has_content {
+            "read the answer"
+        } else {
+            "open the file"
+        };
+        let condition = match self.shown.left() {
+            0 => String::new(),
+            1 => " once 1 more reviewer approves".to_owned(),
+            left => format!(" once {left} more reviewers approve"),
+        };
+        RichText::from_names(&self.shown.recipients, "/ui/members")
+            .add_text(&format!(" will be able to {access}{condition}. This cannot be undone."))
+    }
+
+    fn rejection_consequence(&self) -> String {
+        let noun = if self.shown.result.has_content {
+            "answer"
+        } else {
+            "file"
+        };
+        format!("The {noun} will be locked permanently, and no one will be able to open it.")
     }
 
     fn is_open(&self, approve: bool) -> bool {
@@ -134,7 +190,8 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
     let view = ContractContext::new(&visit, &contract);
     let shown = one(view, &id).await?;
     let answers = Answers::new(view, &shown)?;
-    Ok(page(&OneResultPage::new(&visit, view, &shown, answers).await?))
+    let page = OneResultPage::new(&visit, view, &shown, answers).await?;
+    Ok(approval_page(StatusCode::OK, &page))
 }
 
 impl<'a> OneResultPage<'a> {
@@ -155,9 +212,36 @@ impl<'a> OneResultPage<'a> {
             question,
             csv: answers.answer.as_ref().map(|_| format!("{}/csv", answers.address)),
             is_refused: answers.attempt.is_some(),
-            answers: answers.html()?,
+            open_form: answers.open_form(),
+            answers: FormSection::new(render(&answers)?, answers.actions()),
             shown,
         })
+    }
+
+    fn headline(&self) -> RichText {
+        if let Some(question) = &self.question {
+            return question.sentence.clone().add_text(".");
+        }
+        RichText::from_name(&self.shown.name).add_text(match self.shown.result.state {
+            _ if self.shown.awaits_me => " is waiting for your review.",
+            ResultState::Approved => " has been approved for release.",
+            ResultState::Rejected => " was rejected and cannot be opened.",
+            _ => " is waiting for review by other parties.",
+        })
+    }
+}
+
+impl ApprovalPage for OneResultPage<'_> {
+    fn plain_headline(&self) -> String {
+        self.headline().plain().to_owned()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        self.answers.actions.clone()
+    }
+
+    fn open_form(&self) -> Option<String> {
+        self.open_form.clone()
     }
 }
 

@@ -28,9 +28,11 @@ use crate::{
     drafts::TextPages as _,
     error_page::{Refusal, Result, words as words_of},
     form::{Form, seen},
-    page::{Frame, Section, lead_to, page},
+    page::{Frame, Section, lead_to},
+    rich_text::RichText,
     state::Site,
     text::{count, escape, list, name},
+    user::{ApprovalPage, FormAction, approval_page},
 };
 
 /// The form, with what it would sign.
@@ -50,6 +52,28 @@ struct DescribePage<'a> {
     /// What the fields say; else what is wrong with them.
     described: Result<Sheet, String>,
     problem: Option<Problem>,
+}
+
+impl DescribePage<'_> {
+    fn headline(&self) -> RichText {
+        RichText::from_text("Describe the data in ")
+            .add_name(self.file)
+            .add_text(".")
+    }
+}
+
+impl ApprovalPage for DescribePage<'_> {
+    fn plain_headline(&self) -> String {
+        self.headline().plain().to_owned()
+    }
+
+    fn actions(&self) -> Vec<FormAction> {
+        let Ok(sheet) = &self.described else {
+            return Vec::new();
+        };
+        let wants = format!("publish the table {} in {}", self.fields.name, self.contract);
+        vec![FormAction::new(format!("{}/describe", self.here), &wants).with_digest(&sheet.seen)]
+    }
 }
 
 /// What is signed.
@@ -219,18 +243,21 @@ impl<'a> Described<'a> {
             }
             Err(why) => Err(why),
         };
-        Ok(page(&DescribePage {
-            frame: self.visit.frame(Section::Contracts),
-            contract: self.contract,
-            here: new_address(self.contract, &self.file.id),
-            address: workflows::TextKind::Contract.address(self.contract),
-            file: &self.file.name,
-            rows: count(usize::try_from(self.guess.rows).unwrap_or(usize::MAX)),
-            fields: &self.fields,
-            budgets: &self.budgets,
-            described,
-            problem,
-        }))
+        Ok(approval_page(
+            StatusCode::OK,
+            &DescribePage {
+                frame: self.visit.frame(Section::Contracts),
+                contract: self.contract,
+                here: new_address(self.contract, &self.file.id),
+                address: workflows::TextKind::Contract.address(self.contract),
+                file: &self.file.name,
+                rows: count(usize::try_from(self.guess.rows).unwrap_or(usize::MAX)),
+                fields: &self.fields,
+                budgets: &self.budgets,
+                described,
+                problem,
+            },
+        ))
     }
 }
 

@@ -1,295 +1,310 @@
-//! What a page shows, for somebody who confirms the signature of a colleague: its text without forms, and what each form would sign.
+//! The data that a page supplies for dual approval.
+//!
+//! A team portal requests a page in [approval mode](super::Person::is_approval) to show it to the second approver. The page
+//! then responds with an [`ApprovalView`] extension, built from the values that its template renders. A form that the view
+//! does not list cannot be confirmed.
 
-/// Marks a form that opens something to be read. It stays in what a second person reads.
-const OPENS: &str = " data-opens";
-/// Comments around the part of a form that shows what is signed. That part stays in what a second person reads.
-const SIGNED: (&str, &str) = ("<!--signed-->", "<!--/signed-->");
-/// Says what a button signs, after "wants to", if its own words do not.
-const WANTS: &str = "data-wants";
+use askama::{Template, filters::Safe};
+use axum::{
+    Extension,
+    response::{IntoResponse as _, Response},
+};
+use http::StatusCode;
+use percent_encoding::percent_decode_str;
+use text_diff::visible;
 
-/// What a page shows, for somebody who confirms the signature of a colleague.
+use super::present;
+use crate::{
+    page::{page_with, render, render_failure},
+    text::escape,
+};
+
+/// A page as the second approver reviews it. The default value lists no form, so it allows no confirmation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Reading {
-    /// Its content without the forms that sign, as HTML.
-    pub main: String,
-    /// Digests of what its forms would sign.
-    pub seen: Vec<String>,
-    /// Its headline, as HTML without elements.
+pub struct ApprovalView {
+    /// The main content as HTML, without the forms that sign. It is for display only.
+    pub content: String,
+    /// The headline as one line of escaped HTML, without elements.
     pub headline: String,
-    /// Address of the form that opens what is to be read, such as a result.
-    pub opens: Option<String>,
-    buttons: Vec<Button>,
+    /// Everything that can be signed on the page.
+    pub actions: Vec<FormAction>,
+    /// URL of the form that opens a result for review.
+    pub open_form: Option<String>,
 }
 
-/// What a button would sign, in the words of its page.
+impl ApprovalView {
+    /// Returns what submitting `fields` to the URL `form` signs, or `None` if the page does not offer that action.
+    #[must_use]
+    pub fn intent(&self, form: &str, fields: &[(String, String)]) -> Option<&Intent> {
+        let action = self.actions.iter().find(|action| action.matches(form, fields))?;
+        Some(&action.intent)
+    }
+
+    /// Returns whether a form on the page currently carries `digest` in its `seen` field.
+    #[must_use]
+    pub fn has_digest(&self, digest: &str) -> bool {
+        let mut digests = self.actions.iter().filter_map(|action| action.digest.as_deref());
+        digests.any(|current| current == digest)
+    }
+}
+
+/// A description of a signature in plain text, with invisible characters spelled out.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Intent {
-    /// After "wants to": `approve trial`.
+    /// Completes "wants to", such as `approve trial`. The audit log and notifications record it.
     pub wants: String,
-    /// What follows from it.
+    /// The consequence of signing; empty if the page states none.
     pub follows: String,
 }
 
+/// A submit button that signs something.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Button {
-    /// Address of its form.
+pub struct FormAction {
+    /// URL to which the form is submitted.
     form: String,
-    /// Its name and value; `None` for the only button of a form.
-    field: Option<(String, String)>,
+    /// Name and value of the button, if its form has several.
+    button: Option<(&'static str, &'static str)>,
+    /// Value of the form's `seen` field.
+    digest: Option<String>,
     intent: Intent,
 }
 
-impl Reading {
-    /// Reads a page of this crate.
+impl FormAction {
+    /// Creates the action of the form with the URL `form`. `wants` completes "wants to".
     #[must_use]
-    pub fn of(html: &str) -> Self {
-        let main = html.split_once(r#"<main id="main">"#).map_or("", |(_, main)| main);
-        let main = main.split_once("</main>").map_or(main, |(main, _)| main);
-        let digests = main.split(r#"name="seen" value=""#).skip(1);
-        let seen = digests
-            .filter_map(|rest| rest.split('"').next())
-            .map(str::to_owned)
-            .collect();
-        let buttons = buttons(main);
-        let mut opens = None;
-        let main = without_forms(main, |head| {
-            let is_kept = head.contains(OPENS);
-            if is_kept {
-                opens = attribute(head, "action");
-            }
-            is_kept
-        });
-        let main = without_empty_headings(&without_ways(&main));
-        let headline = main
-            .split_once("<h1")
-            .and_then(|(_, rest)| rest.split_once("</h1>"))
-            .map_or("", |(headline, _)| headline);
+    pub fn new(form: impl Into<String>, wants: &str) -> Self {
         Self {
-            headline: words(&format!("<h1{headline}")),
-            // Nothing on it changes while it is read, and it stands below the headline of another page.
-            main: main
-                .replace(r#"<div class="live" hx-get="#, r#"<div class="live" data-part="#)
-                .replace("<h1", r#"<h2 class="title""#)
-                .replace("</h1>", "</h2>"),
-            seen,
-            opens,
-            buttons,
+            form: form.into(),
+            button: None,
+            digest: None,
+            intent: Intent {
+                wants: visible(wants).into_owned(),
+                follows: String::new(),
+            },
         }
     }
 
-    /// Returns what a form signs that is sent to `form` with these fields; `None` if the page has no such form.
+    /// Like [`Self::new`], for an action that is described by its button label. Whitespace collapses as in a browser.
+    pub(crate) fn from_label(form: impl Into<String>, label: &str) -> Self {
+        Self::new(form, &collapse_whitespace(&visible(label)))
+    }
+
+    /// Sets the digest that the form submits in its `seen` field.
     #[must_use]
-    pub fn intent(&self, form: &str, fields: &[(String, String)]) -> Option<&Intent> {
-        let is_pressed = |button: &&Button| {
-            button.form == form && button.field.as_ref().is_none_or(|pressed| fields.contains(pressed))
-        };
-        self.buttons.iter().find(is_pressed).map(|button| &button.intent)
+    pub fn with_digest(mut self, digest: &str) -> Self {
+        self.digest = Some(digest.to_owned());
+        self
+    }
+
+    /// Restricts the action to submissions that contain this field.
+    pub(crate) fn with_button(mut self, name: &'static str, value: &'static str) -> Self {
+        self.button = Some((name, value));
+        self
+    }
+
+    pub(crate) fn with_consequence(mut self, consequence: &str) -> Self {
+        self.intent.follows = collapse_whitespace(&visible(consequence));
+        self
+    }
+
+    fn matches(&self, form: &str, fields: &[(String, String)]) -> bool {
+        let is_pressed = |(name, value)| fields.iter().any(|field| field.0 == name && field.1 == value);
+        // Browsers and proxies may decode characters that need no escaping, such as `%2E`.
+        decode_segments(&self.form).eq(decode_segments(form)) && self.button.is_none_or(is_pressed)
     }
 }
 
-/// Removes forms with the buttons that open them, but for those that `is_kept` by their heads. A switch stays, and shows its state.
-fn without_forms(html: &str, mut is_kept: impl FnMut(&str) -> bool) -> String {
-    let mut shown = String::with_capacity(html.len());
-    let mut rest = html;
-    while let Some((before, form)) = rest.split_once("<form ") {
-        let Some((form, after)) = form.split_once("</form>") else {
-            break;
-        };
-        rest = after;
-        let (head, _) = form.split_once('>').unwrap_or_default();
-        // The first press opens a form, and the second one sends it.
-        let opened = before
-            .rfind("<details")
-            .filter(|at| !before.get(*at..).unwrap_or_default().contains("</details>"));
-        let closed = after.trim_start().strip_prefix("</details>");
-        if is_kept(&format!(" {head}")) {
-            shown += &format!("{before}<form {form}</form>");
-        } else if form.contains(r#"role="switch""#) {
-            let form = form.replace("<button ", "<button disabled ");
-            shown += &format!("{before}<form {form}</form>");
-        } else if let Some((signed, _)) = form
-            .split_once(SIGNED.0)
-            .and_then(|(_, rest)| rest.split_once(SIGNED.1))
-        {
-            shown += before;
-            shown += signed;
-        } else if let Some((at, after)) = opened.zip(closed) {
-            shown += before.get(..at).unwrap_or_default();
-            rest = after;
-        } else {
-            shown += before;
+/// A rendered part of a page, with the actions of its forms.
+#[derive(Debug, Default)]
+pub(crate) struct FormSection {
+    html: String,
+    pub(crate) actions: Vec<FormAction>,
+}
+
+impl FormSection {
+    pub(crate) fn new(html: String, actions: impl IntoIterator<Item = FormAction>) -> Self {
+        Self {
+            html,
+            actions: actions.into_iter().collect(),
         }
     }
-    shown + rest
-}
 
-/// Returns the buttons of all forms, with the words beside them.
-fn buttons(main: &str) -> Vec<Button> {
-    let mut found = Vec::new();
-    let mut end = 0;
-    for (start, _) in main.match_indices("<form ") {
-        if start < end {
-            continue;
-        }
-        let (before, form) = main.split_at(start);
-        let form = form.split_once("</form>").map_or(form, |(form, _)| form);
-        end = start + form.len();
-        let (head, body) = form.split_once('>').unwrap_or_default();
-        let Some(action) = attribute(head, "action") else {
-            continue;
-        };
-        // The first press opens a form, and says what follows from the second one.
-        let summary = before
-            .rsplit_once("<details")
-            .map(|(_, opened)| opened)
-            .filter(|opened| !opened.contains("</details>"))
-            .and_then(|opened| opened.split_once("<summary>")?.1.split_once("</summary>"))
-            .map(|(summary, _)| summary);
-        for piece in body.split("<button").skip(1) {
-            let (head, rest) = piece.split_once('>').unwrap_or_default();
-            let (label, after) = rest.split_once("</button>").unwrap_or((rest, ""));
-            let follows = beside(after).or_else(|| beside(summary?.split_once("</b>")?.1));
-            let wants = attribute(head, WANTS).unwrap_or_else(|| {
-                let button = words(label);
-                let wants = button.strip_prefix("Sign: ");
-                wants.map_or_else(|| lowercased(&button), str::to_owned)
-            });
-            found.push(Button {
-                form: attribute(head, "formaction").unwrap_or_else(|| action.clone()),
-                field: attribute(head, "name").zip(attribute(head, "value").or_else(|| Some(String::new()))),
-                intent: Intent {
-                    wants: crate::text::unescape(&wants),
-                    follows: crate::text::unescape(&follows.unwrap_or_default()),
-                },
-            });
-        }
+    pub(crate) fn html(&self) -> Safe<&str> {
+        Safe(&self.html)
     }
-    found
 }
 
-/// Returns the words in the element that follows directly.
-fn beside(html: &str) -> Option<String> {
-    let (_, rest) = html.trim_start().strip_prefix("<span")?.split_once('>')?;
-    rest.split_once("</span>").map(|(text, _)| words(text))
+/// A page that can be shown to a second approver.
+///
+/// In approval mode, [`may`](super::may) hides every form that it guards. The template must hide its other forms with
+/// [`is_approval`], and write its headline between [`headline_start`] and [`headline_end`].
+pub(crate) trait ApprovalPage: Template {
+    /// Returns the headline as plain text, for the list of pending approvals.
+    fn plain_headline(&self) -> String;
+
+    /// Returns the actions that the page offers to a user with every role.
+    fn actions(&self) -> Vec<FormAction>;
+
+    /// Returns the value of [`ApprovalView::open_form`].
+    fn open_form(&self) -> Option<String> {
+        None
+    }
 }
 
-/// Returns the text of a piece of HTML, in one line and still escaped.
-fn words(html: &str) -> String {
-    let mut texts = html.split('<');
-    let first = texts.next().unwrap_or_default();
-    // Each further piece begins with the rest of a tag.
-    let texts = texts.filter_map(|piece| piece.split_once('>')).map(|(_, text)| text);
-    let text: String = std::iter::once(first).chain(texts).collect();
+/// Responds with a page, or with its [`ApprovalView`] in approval mode.
+pub(crate) fn approval_page(status: StatusCode, page: &impl ApprovalPage) -> Response {
+    if !is_approval() {
+        return page_with(status, page);
+    }
+    match render(page) {
+        Ok(content) => {
+            let view = ApprovalView {
+                content,
+                headline: collapse_whitespace(&escape(&page.plain_headline())),
+                actions: page.actions(),
+                open_form: page.open_form(),
+            };
+            (status, Extension(view)).into_response()
+        }
+        Err(err) => render_failure(&err),
+    }
+}
+
+/// Returns whether the current page is rendered for a second approver.
+pub(crate) fn is_approval() -> bool {
+    present().is_some_and(|person| person.is_approval)
+}
+
+/// Returns the start tag of a page's headline. In approval mode, the page is embedded below another headline.
+pub(crate) fn headline_start() -> Safe<&'static str> {
+    Safe(if is_approval() { r#"<h2 class="title">"# } else { "<h1>" })
+}
+
+/// Returns the end tag that matches [`headline_start`].
+pub(crate) fn headline_end() -> Safe<&'static str> {
+    Safe(if is_approval() { "</h2>" } else { "</h1>" })
+}
+
+fn decode_segments(path: &str) -> impl Iterator<Item = Vec<u8>> {
+    path.split('/').map(|segment| percent_decode_str(segment).collect())
+}
+
+fn collapse_whitespace(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Returns an attribute in the head of an element, still escaped.
-fn attribute(head: &str, name: &str) -> Option<String> {
-    let (_, value) = head.split_once(&format!(r#" {name}=""#))?;
-    value.split('"').next().map(str::to_owned)
-}
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::sync::Arc;
 
-fn lowercased(text: &str) -> String {
-    let mut letters = text.chars();
-    letters
-        .next()
-        .map_or_else(String::new, |first| first.to_lowercase().chain(letters).collect())
-}
+    use super::*;
+    use crate::{
+        Act, Person,
+        page::{Frame, page},
+        user::{Nobody, present_to},
+    };
 
-/// Removes the links that stay in view: they lead to forms.
-fn without_ways(html: &str) -> String {
-    let mut pieces = html.split(r#"<p class="acts">"#);
-    let first = pieces.next().unwrap_or_default();
-    let rest = pieces.map(|piece| piece.split_once("</p>").map_or(piece, |(_, rest)| rest));
-    std::iter::once(first).chain(rest).collect()
-}
+    /// Runs `respond` in approval mode and returns the view of its response.
+    pub(crate) fn request_view(respond: impl FnOnce() -> Response) -> Option<ApprovalView> {
+        let person = Person {
+            id: "lou".into(),
+            name: "Lou".into(),
+            acts: vec![Act::Prepare, Act::Votes, Act::Proposals, Act::Results],
+            member: None,
+            errands: Vec::new(),
+            here: None,
+            notice: None,
+            is_approval: true,
+            guard: Arc::new(Nobody),
+        };
+        present_to(&Arc::new(person), respond).extensions_mut().remove()
+    }
 
-/// Removes the headings after which nothing is left of a section, but not the one that names it.
-fn without_empty_headings(html: &str) -> String {
-    const HEADING: &str = r#"<div class="at"><h2 "#;
-    let mut parts = html.split(HEADING);
-    let mut shown = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let rest = part.split_once("</h2></div>").map_or(part, |(_, rest)| rest);
-        let text = rest.trim_start();
-        let names_section = shown.rsplit('<').next().is_some_and(|tag| tag.starts_with("section"));
-        if !names_section && (text.is_empty() || text.starts_with("</section>")) {
-            shown += rest;
-        } else {
-            shown += HEADING;
-            shown += part;
+    #[derive(Template)]
+    #[template(
+        ext = "html",
+        source = r#"{% extends "layout.html" %}{% block main %}
+            {{- crate::headline_start() }}Edited{{ crate::headline_end() }}
+            {%- if crate::may(Act::Votes) %}<form action="/ui/edited"><button>Sign: edited</button></form>
+            {%- else %}{{ crate::who_may(Act::Votes) }}{% endif %}{% endblock %}"#
+    )]
+    struct SamplePage {
+        frame: Frame,
+    }
+
+    impl ApprovalPage for SamplePage {
+        fn plain_headline(&self) -> String {
+            "Ada <b>  asks".into()
+        }
+
+        fn actions(&self) -> Vec<FormAction> {
+            vec![FormAction::new("/ui/x", "approve x").with_digest("ab12")]
         }
     }
-    shown
-}
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    fn sample_page() -> SamplePage {
+        SamplePage { frame: Frame::bare("") }
+    }
 
-    #[test]
-    fn a_reading_has_the_words_and_their_digests() {
-        let html = r#"<main id="main"><h1 id="a">Ada <bdi>&lt;b&gt;</bdi>
-            asks</h1><details><summary>Sign</summary><form method="post" action="/ui/x">
-            <input type="hidden" name="seen" value="ab12"></form></details></main><footer>foot</footer>"#;
-        let reading = Reading::of(html);
-        assert!(
-            reading.main.starts_with(r#"<h2 class="title""#) && reading.main.ends_with("</h2>"),
-            "{reading:?}"
-        );
-        assert_eq!(reading.seen, ["ab12"]);
-        assert_eq!(reading.headline, "Ada &lt;b&gt; asks");
+    fn view_with(actions: Vec<FormAction>) -> ApprovalView {
+        ApprovalView {
+            actions,
+            ..ApprovalView::default()
+        }
     }
 
     #[test]
-    fn a_reading_has_no_headings_of_forms() {
-        let heading = |id: &str| format!(r#"<div class="at"><h2 id="{id}">{id}</h2></div>"#);
-        let form = r##"<p class="acts"><a href="#x">Sign</a></p><form method="post" action="/ui/x"></form>"##;
-        let votes = format!("<section>{}\n<ul></ul>\n", heading("votes"));
-        let html = format!(
-            r#"<main id="main">{votes}{}{form}{}
-            {form}</section></main>"#,
-            heading("sign"),
-            heading("back")
-        );
-        let main = Reading::of(&html).main;
-        assert_eq!(
-            main.split_whitespace().collect::<String>(),
-            format!("{votes}</section>").split_whitespace().collect::<String>()
-        );
+    fn headline_and_digests_do_not_depend_on_template() {
+        let view = request_view(|| approval_page(StatusCode::OK, &sample_page())).unwrap();
+        assert_eq!(view.headline, "Ada &#60;b&#62; asks");
+        assert!(view.has_digest("ab12") && !view.has_digest("ab"));
+        assert_eq!(view.intent("/ui/x", &[]).unwrap().wants, "approve x");
+        assert_eq!(view.intent("/ui/edited", &[]), None);
     }
 
     #[test]
-    fn a_reading_says_what_each_button_signs() {
-        let html = r#"<main id="main"><form method="post" action="/ui/a/vote">
-            <p><button class="pen" name="vote" value="yes">Sign: approve <bdi>R&#38;D</bdi></button> <span>It takes effect.</span></p>
-            <p><button class="pen" name="vote" value="no">Sign: reject <bdi>R&#38;D</bdi></button> <span>It ends.</span></p></form>
-            <details><summary><b class="verb">Approve</b> <span><bdi>Birch</bdi> gets it.</span></summary>
-            <form method="post" action="/ui/r/approve"><button class="pen" data-wants="let it leave">Sign: it may leave</button></form>
-            </details></main>"#;
-        let reading = Reading::of(html);
-        let said = |form: &str, vote: &str| {
-            let intent = reading.intent(form, &[("vote".into(), vote.into())])?;
+    fn content_omits_layout_and_forms() {
+        let view = request_view(|| approval_page(StatusCode::OK, &sample_page())).unwrap();
+        assert_eq!(view.content.trim(), r#"<h2 class="title">Edited</h2>"#);
+    }
+
+    #[test]
+    fn view_requires_approval_page_and_approval_mode() {
+        assert_eq!(request_view(|| page(&sample_page())), None);
+        let response = approval_page(StatusCode::OK, &sample_page());
+        assert_eq!(response.extensions().get::<ApprovalView>(), None);
+    }
+
+    #[test]
+    fn intent_is_selected_by_form_and_button() {
+        let vote = |label, value| FormAction::from_label("/ui/a/vote", label).with_button("vote", value);
+        let view = view_with(vec![
+            vote("approve R&D", "yes").with_consequence("It takes effect."),
+            vote("reject  R&D", "no").with_consequence("It ends."),
+            FormAction::new("/ui/r/approve", "let it leave").with_consequence("Birch gets it."),
+        ]);
+        let describe = |form: &str, vote: &str| {
+            let intent = view.intent(form, &[("vote".into(), vote.into())])?;
             Some((&*intent.wants, &*intent.follows))
         };
-        assert_eq!(said("/ui/a/vote", "no"), Some(("reject R&D", "It ends.")));
-        assert_eq!(said("/ui/r/approve", ""), Some(("let it leave", "Birch gets it.")));
-        assert_eq!((said("/ui/a/vote", ""), said("/ui/b", "yes")), (None, None));
+        assert_eq!(describe("/ui/a/vote", "no"), Some(("reject R&D", "It ends.")));
+        assert_eq!(describe("/ui/r/approve", ""), Some(("let it leave", "Birch gets it.")));
+        assert_eq!((describe("/ui/a/vote", ""), describe("/ui/b", "yes")), (None, None));
     }
 
     #[test]
-    fn the_signed_part_of_a_form_is_shown_without_its_fields() {
-        let form = r#"<form action="/ui/t/describe"><input name="name"><!--signed--><p>wards</p><!--/signed-->
-            <button formaction="/ui/t/look">Show</button><button>Sign: bring it</button></form>"#;
-        let reading = Reading::of(&format!(r#"<main id="main">{form}</main>"#));
-        assert_eq!(reading.main, "<p>wards</p>");
-        assert_eq!(reading.intent("/ui/t/describe", &[]).unwrap().wants, "bring it");
+    fn form_urls_are_compared_by_decoded_segments() {
+        let view = view_with(vec![FormAction::new("/ui/a%2Eb%2Fc/vote", "approve")]);
+        assert!(view.intent("/ui/a.b%2fc/vote", &[]).is_some());
+        assert!(view.intent("/ui/a.b/c/vote", &[]).is_none());
     }
 
     #[test]
-    fn what_is_to_be_read_can_be_opened() {
-        let form = r#"<form class="fields" method="post" data-opens action="/ui/r/file"><input type="file"></form>"#;
-        let reading = Reading::of(&format!(r#"<main id="main">{form}<form action="/ui/x"></form></main>"#));
-        assert_eq!((&*reading.main, reading.opens.as_deref()), (form, Some("/ui/r/file")));
+    fn intent_spells_out_invisible_characters() {
+        let view = view_with(vec![
+            FormAction::new("/ui/x", "approve a\u{202e}b").with_consequence("\u{202e}"),
+        ]);
+        let Intent { wants, follows } = view.intent("/ui/x", &[]).unwrap();
+        assert!(!wants.contains('\u{202e}') && !follows.contains('\u{202e}'));
     }
 }
