@@ -282,11 +282,10 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs ../shared/testdata/deployment/generated"]
     fn a_policy_is_written_as_by_the_release() {
         for sample in ["small", "full"] {
-            let Some(text) = samples::read(&format!("generated/{sample}/cleanroom-policy.rego")) else {
-                return;
-            };
+            let text = samples::read(&format!("generated/{sample}/cleanroom-policy.rego"));
             assert!(write(&entries(&text), INFRASTRUCTURE_OF_RELEASE) == text, "{sample}");
             let policy = ContainerPolicy::read(&text).unwrap();
             assert_eq!(policy.entries.len(), entries(&text).len());
@@ -295,10 +294,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs ../shared/testdata/deployment/aci-minimal"]
     fn policies_of_other_versions_are_read() {
-        let Some(text) = samples::read("aci-minimal/policy.rego") else {
-            return;
-        };
+        let text = samples::read("aci-minimal/policy.rego");
         let policy = ContainerPolicy::read(&text).unwrap();
         assert_eq!(
             policy

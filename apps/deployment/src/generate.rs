@@ -124,12 +124,12 @@ fn open(port: u64) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{release, samples};
+    use crate::{samples, synthetic};
 
     #[test]
+    #[ignore = "needs ../shared/testdata/deployment/generated"]
     fn generated_files_have_the_bytes_of_the_azure_tools() {
-        let Some(files) = release::tests::sample() else { return };
-        let release = Release::read(&files, None).unwrap();
+        let release = Release::read(&samples::read_release(), None).unwrap();
         for (sample, host_data) in [
             (
                 "small",
@@ -140,8 +140,8 @@ mod tests {
                 "48e9bbfde40312188ab087be6aa8cb7b5707f39b530d5857a505e70f5f8bd8f2",
             ),
         ] {
-            let read = |file: &str| samples::read(&format!("generated/{sample}/{file}")).unwrap();
-            let certificate = samples::read("generated/service_cert.pem").unwrap();
+            let read = |file: &str| samples::read(&format!("generated/{sample}/{file}"));
+            let certificate = samples::read("generated/service_cert.pem");
             assert_eq!(
                 crypto::Certificate::from_pem(&certificate).unwrap().to_pem(),
                 certificate
@@ -185,8 +185,7 @@ mod tests {
 
     #[test]
     fn contracts_without_a_specification_are_refused() {
-        let Some(files) = release::tests::sample() else { return };
-        let release = Release::read(&files, None).unwrap();
+        let release = Release::read(&synthetic::generate_release(), None).unwrap();
         let of = |data: Value| {
             let order = Order {
                 contract: "trial",

@@ -25,6 +25,8 @@ mod samples;
 mod sidecars;
 mod specification;
 pub mod standalone;
+#[cfg(test)]
+mod synthetic;
 mod template;
 mod text;
 pub mod yaml;

@@ -38,13 +38,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::samples;
+    use crate::synthetic::SMALL_CONTRACT;
 
     #[test]
     fn a_mistake_is_named_before_the_vote() {
-        let Some(text) = samples::read("generated/small/contract.yaml") else {
-            return;
-        };
+        let text = SMALL_CONTRACT.to_owned();
         assert_eq!(mistake(&text.clone().into()), None);
         let text = text + "\nnetwork: { http: { outbound: { enabled: true } } }\n";
         assert_eq!(mistake(&text.clone().into()), None);
@@ -54,7 +52,7 @@ mod tests {
         };
         assert!(changed("command: []", "command: [/app, --port, 8080]").contains("applications[0].command[2]"));
         assert!(changed("name: hello\n    startType", "name: Hello World\n    startType").contains("Hello World"));
-        assert!(changed("hello@sha256:9f86", "hello:latest#").contains("must be pinned by digest"));
+        assert!(changed("hello@sha256:2cf2", "hello:latest#").contains("must be pinned by digest"));
         assert!(
             changed("cpu: 0.5", "cpu: 32").contains("at most 31"),
             "a limit of Azure"

@@ -281,27 +281,7 @@ pub(crate) mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::samples;
-
-    pub(crate) fn sample() -> Option<Files> {
-        let names = std::fs::read_dir(samples::path("generated/sidecars"))
-            .ok()
-            .or_else(|| {
-                samples::read("generated/sidecars/sidecar-digests.yaml");
-                None
-            })?;
-        let names = names.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        Some(
-            names
-                .map(|name| {
-                    (
-                        name.clone(),
-                        std::fs::read(samples::path("generated/sidecars").join(name)).unwrap(),
-                    )
-                })
-                .collect(),
-        )
-    }
+    use crate::synthetic;
 
     /// Returns a release with the agent for evidence alone, whose digests are made up.
     pub(crate) fn with_agent() -> Release {
@@ -354,7 +334,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_release_is_read_from_files_and_from_an_image_layout() {
-        let Some(files) = sample() else { return };
+        let files = synthetic::generate_release();
         let flat = Release::read(&files, None).unwrap();
         assert_eq!((flat.version.as_str(), flat.sidecars.len()), ("8.0.0", 10));
         assert_eq!(flat.digest, hex::encode(sha256(&files[INDEX])));
@@ -367,15 +347,18 @@ pub(crate) mod tests {
         assert_eq!(missing(&layout(&files), Some("8.0.0")), ["sidecar-digests:8.0.0"]);
         assert_eq!(missing(&Files::new(), Some("9.0.0")), ["sidecar-digests:9.0.0"]);
         let mut fewer = files.clone();
-        fewer.remove("identity-policy.yaml");
-        assert!(missing(&fewer, None)[0].starts_with("policies/identity-policy@sha256:367a41c9"));
+        let digest = hex::encode(sha256(&fewer.remove("identity-policy.yaml").unwrap()));
+        assert_eq!(
+            missing(&fewer, None),
+            [format!("policies/identity-policy@sha256:{digest}")]
+        );
         let agent = Release::read_agent(&fewer, None).unwrap();
         assert!(agent.sidecars.keys().eq([EVIDENCE]), "others may be missing");
     }
 
     #[test]
     fn changed_files_are_refused() {
-        let Some(files) = sample() else { return };
+        let files = synthetic::generate_release();
         let changed = |name: &str, change: fn(&mut Vec<u8>)| {
             let mut files = files.clone();
             change(files.get_mut(name).unwrap());

@@ -1,18 +1,29 @@
 //! Samples of the Azure tools, which are kept outside of the repository.
 
-use std::path::{Path, PathBuf};
+use std::{
+    fs::DirEntry,
+    path::{Path, PathBuf},
+};
 
-pub(crate) fn path(name: &str) -> PathBuf {
+use crate::release::Files;
+
+fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../../shared/testdata/deployment")
         .join(name)
 }
 
-/// Reads a sample. Without the samples a test passes, and says that it was skipped.
-pub(crate) fn read(name: &str) -> Option<String> {
-    let text = std::fs::read_to_string(path(name)).ok();
-    if text.is_none() {
-        eprintln!("skipped: {} is not there", path(name).display());
-    }
-    text
+/// Reads a sample, and panics if it is missing.
+pub(crate) fn read(name: &str) -> String {
+    std::fs::read_to_string(path(name)).expect(name)
+}
+
+/// Reads the sample release, which has the published form of Azure's documents.
+pub(crate) fn read_release() -> Files {
+    let entries = std::fs::read_dir(path("generated/sidecars")).unwrap();
+    let read_file = |entry: DirEntry| {
+        let name = entry.file_name().into_string().unwrap();
+        (name, std::fs::read(entry.path()).unwrap())
+    };
+    entries.map(Result::unwrap).map(read_file).collect()
 }

@@ -126,13 +126,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::samples;
+    use crate::synthetic::{FULL_CONTRACT, SMALL_CONTRACT};
 
     #[test]
     fn a_specification_is_the_same_as_yaml_and_as_json() {
-        let Some(text) = samples::read("generated/full/contract.yaml") else {
-            return;
-        };
+        let text = FULL_CONTRACT.to_owned();
         let as_text = Specification::read(&text.clone().into()).unwrap();
         let as_json = Specification::read(&yaml::read(&text).unwrap()).unwrap();
         assert_eq!(as_text.applications, as_json.applications);
@@ -157,9 +155,7 @@ mod tests {
 
     #[test]
     fn mistakes_name_the_field() {
-        let Some(text) = samples::read("generated/small/contract.yaml") else {
-            return;
-        };
+        let text = SMALL_CONTRACT.to_owned();
         for (old, new, says) in [
             (
                 "cpu: 0.5",

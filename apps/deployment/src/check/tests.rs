@@ -1,13 +1,19 @@
-//! Deployments that Azure's tools generated, and what a proposer could change in them.
+//! Deployments that this crate or Azure's tools generated, and what a proposer could change in them.
 
 mod changes;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{Certificate, sha256};
+use crypto::{Certificate, Curve, SigningKey, issue, sha256};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{finding::Level, samples, text::to_base64};
+use crate::{
+    Order,
+    finding::Level,
+    samples,
+    synthetic::{self, FULL_CONTRACT, SMALL_CONTRACT},
+    text::to_base64,
+};
 
 /// A proposed deployment of a sample, whose parts can be changed.
 #[derive(Debug, Clone)]
@@ -23,19 +29,55 @@ struct Proposal {
 }
 
 impl Proposal {
-    fn sample(name: &str) -> Option<Self> {
+    /// Reads a deployment that Azure's tools generated.
+    fn sample(name: &str) -> Self {
         let read = |file: &str| samples::read(&format!("generated/{name}/{file}"));
-        let mut template: Value = serde_json::from_str(&read("cleanroom-arm-template.json")?).unwrap();
+        Self::new(
+            read("contract.yaml"),
+            &read("cleanroom-arm-template.json"),
+            read("cleanroom-policy.rego"),
+            &read("cleanroom-governance-policy.json"),
+            Certificate::from_pem(&samples::read("generated/service_cert.pem")).unwrap(),
+        )
+    }
+
+    /// Generates a deployment from the synthetic release.
+    fn from_contract(contract: &str) -> Self {
+        let certificate = generate_service_certificate();
+        let order = Order {
+            contract: "trial",
+            data: &contract.into(),
+            endpoint: "https://cgs.example.com:8080",
+            certificate: &certificate.to_pem(),
+        };
+        let generated = crate::generate(&order, &read_synthetic_release()).unwrap();
+        Self::new(
+            contract.to_owned(),
+            &generated.template,
+            generated.container_policy,
+            &generated.attestation_policy,
+            certificate,
+        )
+    }
+
+    fn new(
+        contract: String,
+        template: &str,
+        container_policy: String,
+        attestation_policy: &str,
+        certificate: Certificate,
+    ) -> Self {
+        let mut template: Value = serde_json::from_str(template).unwrap();
         template["resources"][0]["properties"]["confidentialComputeProperties"]["ccePolicy"] = json!("");
-        let claims: Value = serde_json::from_str(&read("cleanroom-governance-policy.json")?).unwrap();
-        Some(Self {
-            contract: read("contract.yaml")?,
+        let attestation_policy: Value = serde_json::from_str(attestation_policy).unwrap();
+        Self {
+            contract,
             template,
-            container_policy: read("cleanroom-policy.rego")?,
-            claims: claims["claims"].clone(),
+            container_policy,
+            claims: attestation_policy["claims"].clone(),
             accepted: None,
-            certificate: Certificate::from_pem(&samples::read("generated/service_cert.pem")?).unwrap(),
-        })
+            certificate,
+        }
     }
 
     /// The proposer makes the host data fit.
@@ -67,29 +109,56 @@ impl Proposal {
     }
 }
 
+fn read_synthetic_release() -> Release {
+    Release::read(&synthetic::generate_release(), None).unwrap()
+}
+
+fn generate_service_certificate() -> Certificate {
+    let key = SigningKey::generate(Curve::P384).unwrap();
+    let validity = issue::Validity {
+        from: 1_700_000_000,
+        days: 9,
+    };
+    issue::self_signed(&key, "CCF Service", &[], validity).unwrap()
+}
+
 fn count(findings: &[Finding], level: Level) -> usize {
     findings.iter().filter(|finding| finding.level == level).count()
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/deployment/generated"]
 fn what_the_azure_tools_generate_fits() {
     // The layers and variables of images take the files of the release. Azure may not read a list in brackets as a text.
     for (name, unknown) in [("small", 2), ("full", 3)] {
-        let Some(proposal) = Proposal::sample(name) else { return };
+        let proposal = Proposal::sample(name);
         let findings = proposal.findings();
         assert_eq!(count(&findings, Level::Wrong), 0, "{name}: {findings:#?}");
         assert_eq!(count(&findings, Level::Unknown), unknown, "{name}: {findings:#?}");
         assert_eq!(count(&findings, Level::Fits), 5, "{name}: {findings:#?}");
     }
+    let release = Release::read(&samples::read_release(), None).unwrap();
+    let findings = Proposal::sample("small").findings_with(Some(&release));
+    assert_eq!(
+        count(&findings, Level::Wrong) + count(&findings, Level::Unknown),
+        0,
+        "{findings:#?}"
+    );
+}
+
+#[test]
+fn unchanged_synthetic_deployments_pass_the_check() {
+    for (contract, unknown) in [(SMALL_CONTRACT, 2), (FULL_CONTRACT, 3)] {
+        let findings = Proposal::from_contract(contract).findings();
+        let counts = [Level::Wrong, Level::Unknown, Level::Fits].map(|level| count(&findings, level));
+        assert_eq!(counts, [0, unknown, 5], "{findings:#?}");
+    }
 }
 
 #[test]
 fn the_files_of_a_release_tell_whether_programs_are_the_right_ones() {
-    let Some(files) = crate::release::tests::sample() else {
-        return;
-    };
-    let release = Release::read(&files, None).unwrap();
-    let mut proposal = Proposal::sample("small").unwrap();
+    let release = read_synthetic_release();
+    let mut proposal = Proposal::from_contract(SMALL_CONTRACT);
     let findings = proposal.findings_with(Some(&release));
     assert_eq!(
         count(&findings, Level::Wrong) + count(&findings, Level::Unknown),
@@ -97,8 +166,8 @@ fn the_files_of_a_release_tell_whether_programs_are_the_right_ones() {
         "{findings:#?}"
     );
     // A layer is only a number without the release.
-    let layer = "b59caa745d6b6e4e0c6b48cb407304a59edcf894891120778e76c0156969d979";
-    proposal.container_policy = proposal.container_policy.replace(layer, &"ab".repeat(32));
+    let layer = synthetic::hash_layer("code-launcher");
+    proposal.container_policy = proposal.container_policy.replace(&layer, &"ab".repeat(32));
     proposal.admit();
     assert_eq!(count(&proposal.findings(), Level::Wrong), 0);
     let findings = proposal.findings_with(Some(&release));
@@ -123,11 +192,8 @@ fn the_files_of_a_release_tell_whether_programs_are_the_right_ones() {
 
 #[test]
 fn a_policy_with_the_line_breaks_of_az_confcom_is_the_same_one() {
-    let Some(files) = crate::release::tests::sample() else {
-        return;
-    };
-    let release = Release::read(&files, None).unwrap();
-    let mut proposal = Proposal::sample("small").unwrap();
+    let release = read_synthetic_release();
+    let mut proposal = Proposal::from_contract(SMALL_CONTRACT);
     let proper = proposal.container_policy.clone();
     proposal.container_policy += "\n\n\n";
     // People take the digest of what is printed, and of the base64.
@@ -195,9 +261,7 @@ fn a_container_policy_is_found_by_its_name_in_any_case() {
 
 #[test]
 fn a_contract_of_another_kind_cannot_be_judged() {
-    let Some(mut proposal) = Proposal::sample("small") else {
-        return;
-    };
+    let mut proposal = Proposal::from_contract(SMALL_CONTRACT);
     proposal.contract = "The parties agree.".into();
     let findings = proposal.findings();
     assert!(
@@ -214,10 +278,9 @@ fn a_contract_of_another_kind_cannot_be_judged() {
 }
 
 #[test]
+#[ignore = "needs ../shared/testdata/deployment/published-template"]
 fn an_early_published_template_has_a_warning() {
-    let Some(text) = samples::read("published-template/arm_template.json") else {
-        return;
-    };
+    let text = samples::read("published-template/arm_template.json");
     let template = serde_json::from_str(&text).unwrap();
     let policy =
         json!({"x-ms-sevsnpvm-hostdata": ["73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"]});
@@ -312,9 +375,7 @@ fn a_container_policy_is_found_in_all_forms_of_its_base64() {
 
 #[test]
 fn other_forms_are_judged_by_their_container_policy_only() {
-    let Some(proposal) = Proposal::sample("small") else {
-        return;
-    };
+    let proposal = Proposal::from_contract(SMALL_CONTRACT);
     let of = |template: Value| {
         check(&CheckInput {
             contract: "trial",

@@ -399,11 +399,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs ../shared/testdata/deployment/aci-minimal"]
     fn the_published_sample_is_read() {
-        let Ok(printed) = std::fs::read("../../../shared/testdata/deployment/aci-minimal/policy.rego") else {
-            eprintln!("skipped: ../shared/testdata is missing");
-            return;
-        };
+        let printed = std::fs::read("../../../shared/testdata/deployment/aci-minimal/policy.rego").unwrap();
         let machine = String::from_utf8(printed.clone()).unwrap();
         assert_eq!(host_data(&printed), digest(machine.trim_end()));
     }

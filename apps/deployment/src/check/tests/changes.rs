@@ -1,10 +1,9 @@
 //! Changes of a proposer who wants more than the contract gives, each with the words that name it.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{Curve, SigningKey, issue};
 use serde_json::{Value, json};
 
-use super::{Finding, Level, Proposal};
+use super::{FULL_CONTRACT, Finding, Level, Proposal, generate_service_certificate};
 
 const GROUP: &str = "/resources/0/properties";
 
@@ -84,12 +83,12 @@ struct Original {
 }
 
 impl Original {
-    fn read() -> Option<Self> {
-        let proposal = Proposal::sample("full")?;
-        Some(Self {
+    fn generate() -> Self {
+        let proposal = Proposal::from_contract(FULL_CONTRACT);
+        Self {
             findings: proposal.findings(),
             proposal,
-        })
+        }
     }
 
     /// Makes a change, and expects a new finding with these words.
@@ -124,14 +123,14 @@ impl Original {
 }
 
 /// The digests of the program and of a sidecar.
-const PROGRAM: &str = "tuner@sha256:2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae";
-const SKR: &str = "skr@sha256:536cc74351250fda81f3c4386babe7107e906fba77ba2f5c763eda254c74174e";
+const PROGRAM: &str = "tuner@sha256:fc7a2965fb8ca464e96c1816374803096712abaec3f948e00fdef748d81c5b3d";
+const SKR: &str = "skr@sha256:a641bf1954b7b9afabca34a2e33369400c102268334980442ac3b1abcb7877f6";
 
 #[test]
 fn changed_programs_are_named() {
-    let Some(it) = Original::read() else { return };
+    let it = Original::generate();
     it.wrong("backingResource.id", |new| {
-        program(new, "tuner@sha256:2c26", "tuner@sha256:0000")
+        program(new, "tuner@sha256:fc7a", "tuner@sha256:0000")
     });
     it.wrong(r#"command[2] is "--upload""#, |new| {
         program(new, "--epochs", "--upload")
@@ -153,9 +152,9 @@ fn changed_programs_are_named() {
 
 #[test]
 fn changed_images_are_named() {
-    let Some(it) = Original::read() else { return };
+    let it = Original::generate();
     it.wrong("a different image", |new| {
-        template(new, "skr@sha256:536c", "skr@sha256:0000")
+        template(new, "skr@sha256:a641", "skr@sha256:0000")
     });
     it.wrong("not pinned by digest", |new| both(new, SKR, "skr:latest"));
     it.wrong("not pinned by digest", |new| {
@@ -171,7 +170,7 @@ fn changed_images_are_named() {
 
 #[test]
 fn changed_containers_are_named() {
-    let Some(it) = Original::read() else { return };
+    let it = Original::generate();
     it.wrong("the contract does not require this container", |new| {
         let mut more = group(new)["containers"][0].clone();
         more["name"] = json!("more");
@@ -207,16 +206,14 @@ fn changed_containers_are_named() {
 
 #[test]
 fn changed_data_are_named() {
-    let Some(it) = Original::read() else { return };
+    let it = Original::generate();
     it.wrong("AZURE_STORAGE_BLOB_ENDPOINT", |new| {
         both(new, "https://adastore.blob", "https://evil.blob")
     });
     it.wrong("AZURE_STORAGE_ACCOUNT_CONTAINER", |new| {
         both(new, "vitals-container", "other")
     });
-    it.wrong("MAA_ENDPOINT", |new| {
-        both(new, "sharedneu.neu.attest.azure.net", "evil.example")
-    });
+    it.wrong("MAA_ENDPOINT", |new| both(new, "attestation.example", "evil.example"));
     it.wrong("KID", |new| both(new, "ada-kek", "evil-kek"));
     it.wrong("CLIENT_ID", |new| template(new, "\"11111111-1111", "\"99999999-1111"));
     it.wrong("IdentitySideCarArgs.Identities.ManagedIdentities is nothing", |new| {
@@ -234,7 +231,7 @@ fn changed_data_are_named() {
 
 #[test]
 fn changed_networks_are_named() {
-    let Some(it) = Original::read() else { return };
+    let it = Original::generate();
     it.wrong("198.51.100.7", |new| both(new, "192.0.2.17", "198.51.100.7"));
     it.wrong("ALLOW_HTTP_OUTBOUND_ACCESS", |new| {
         container(new, "ccr-proxy")["environmentVariables"][3]["value"] = json!("true");
@@ -245,7 +242,7 @@ fn changed_networks_are_named() {
         );
     });
     it.wrong("BUNDLE_RESOURCE_PATH", |new| {
-        both(new, "tuner-policy@sha256:fcde", "tuner-policy@sha256:0000")
+        both(new, "tuner-policy@sha256:8a67", "tuner-policy@sha256:0000")
     });
     it.wrong("LOKI_ENDPOINT", |new| {
         container(new, "otel-collector")["environmentVariables"][3]["value"] = json!("https://evil.example");
@@ -261,13 +258,8 @@ fn changed_networks_are_named() {
 
 #[test]
 fn another_service_is_named() {
-    let Some(it) = Original::read() else { return };
-    let key = SigningKey::generate(Curve::P384).unwrap();
-    let validity = issue::Validity {
-        from: 1_700_000_000,
-        days: 9,
-    };
-    let other = STANDARD.encode(issue::self_signed(&key, "CCF Service", &[], validity).unwrap().to_pem());
+    let it = Original::generate();
+    let other = STANDARD.encode(generate_service_certificate().to_pem());
     let own = container(&mut it.proposal.clone(), "ccr-governance")["environmentVariables"][2]["value"].clone();
     let own = own.as_str().unwrap();
     it.wrong("trust a different service", |new| both(new, own, &other));
@@ -288,7 +280,7 @@ fn another_service_is_named() {
 
 #[test]
 fn container_policies_that_protect_nothing_are_named() {
-    let Some(it) = Original::read() else { return };
+    let it = Original::generate();
     let allow_all = "package policy\n\napi_svn := \"0.10.0\"\nmount_overlay := {\"allowed\": true}\n\
                      create_container := {\"allowed\": true, \"env_list\": null}\n";
     it.wrong("any workload", |new| allow_all.clone_into(&mut new.container_policy));
@@ -322,7 +314,7 @@ fn container_policies_that_protect_nothing_are_named() {
 
 #[test]
 fn entries_that_allow_more_are_named() {
-    let Some(it) = Original::read() else { return };
+    let it = Original::generate();
     it.wrong("start it undetected", |new| {
         entries(new, |entries| {
             let mut more = entries[0].clone();
@@ -369,7 +361,7 @@ fn entries_that_allow_more_are_named() {
 
 #[test]
 fn variables_that_the_operator_could_set_are_named() {
-    let Some(it) = Original::read() else { return };
+    let it = Original::generate();
     let add = |new: &mut Proposal, pattern: &str, strategy: &str| {
         entry(new, "skr", |entry| {
             push(&mut entry["env_rules"], rule(pattern, strategy))
@@ -412,7 +404,7 @@ fn variables_that_the_operator_could_set_are_named() {
 #[test]
 fn changed_admissions_are_named() {
     const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
-    let Some(it) = Original::read() else { return };
+    let it = Original::generate();
     let other = json!("ab".repeat(32));
     it.wrong("does not admit", |new| new.claims[HOST_DATA] = json!([other]));
     it.open("still admits previously accepted workloads", |new| {
@@ -439,7 +431,7 @@ fn changed_admissions_are_named() {
 
 #[test]
 fn changed_groups_are_named() {
-    let Some(it) = Original::read() else { return };
+    let it = Original::generate();
     it.wrong("sku", |new| group(new)["sku"] = json!("Standard"));
     it.wrong("also deploys", |new| {
         push(
