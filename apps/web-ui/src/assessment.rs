@@ -7,6 +7,7 @@ use client::{
         Verdict,
     },
 };
+use text_diff::sentence;
 
 /// The result of an assessment as a sentence, whose second half is marked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -321,21 +322,6 @@ pub(crate) fn alone(powers: &[Power]) -> Vec<Alone> {
         }
     }
     all
-}
-
-/// Begins a text with a capital letter, and ends it with a full stop.
-pub(crate) fn sentence(text: &str) -> String {
-    let mut letters = text.trim().chars();
-    let first = letters
-        .next()
-        .map(|first| first.to_uppercase().collect::<String>())
-        .unwrap_or_default();
-    let end = if text.ends_with(['.', '!', '?']) || text.is_empty() {
-        ""
-    } else {
-        "."
-    };
-    format!("{first}{}{end}", letters.as_str())
 }
 
 /// Makes a sentence of a warning about a policy. The name of a claim at its beginning stays as it is.

@@ -160,7 +160,7 @@ fn label(name: &str) -> String {
         "wrote" => "Record written".into(),
         "removed" => "Record removed".into(),
         "yes" | "no" => format!("Voted {name}"),
-        _ => crate::assessment::sentence(name).trim_end_matches('.').into(),
+        _ => text_diff::sentence(name).trim_end_matches('.').into(),
     }
 }
 

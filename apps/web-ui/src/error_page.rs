@@ -185,11 +185,11 @@ fn in_words(code: &str, message: &str) -> String {
         return (*meaning).to_owned();
     }
     if code != "ServiceResuming" {
-        return crate::assessment::sentence(text);
+        return text_diff::sentence(text);
     }
     // The sentence with a command is for the command line.
     let sentences: Vec<&str> = text.split(". ").take_while(|part| !part.contains('`')).collect();
-    let status = crate::assessment::sentence(&sentences.join(". "));
+    let status = text_diff::sentence(&sentences.join(". "));
     format!("{status} Members can confirm the restart from their inbox.")
 }
 

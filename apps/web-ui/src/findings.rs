@@ -35,7 +35,7 @@ fn sentence(text: &str) -> String {
     if first.contains('.') {
         format!("{}.", text.trim_end_matches('.'))
     } else {
-        crate::assessment::sentence(text)
+        text_diff::sentence(text)
     }
 }
 

@@ -54,9 +54,7 @@ mod state;
 mod tables;
 mod terms;
 mod text;
-mod text_table;
 mod user;
-mod word;
 
 use std::sync::Arc;
 

@@ -17,10 +17,11 @@ use crypto::Certificate;
 use futures_util::future::join_all;
 use http::StatusCode;
 use serde::Deserialize;
+use text_diff::sentence;
 
 use crate::{
     Act,
-    assessment::{self, Alone, Check, Judgement, sentence},
+    assessment::{self, Alone, Check, Judgement},
     context::PageContext,
     document_view,
     error_page::{Refusal, Result},

@@ -156,7 +156,7 @@ const ALLOWED: [(&str, &str, &str); 26] = [
         "the name of a check",
     ),
     (
-        "apps/web-ui/src/word/styles.rs",
+        "apps/docx/src/styles.rs",
         "table of figures",
         "the name of a style in Word",
     ),

@@ -1,9 +1,8 @@
 //! The layout of a clause: its heading, the hanging marks of its sub-clauses, and its columns. No character is added, left out or
 //! moved: what is signed is what stands here.
 
+use text_diff::text_table;
 use text_diff::{Mark, Role, mark};
-
-use crate::text_table;
 
 /// Most columns that fit on a phone.
 const MAX_NARROW: usize = 4;

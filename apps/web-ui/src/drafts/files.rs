@@ -21,7 +21,7 @@ use crate::{
     context::PageContext,
     error_page::{Refusal, Result},
     form::Files,
-    page, word,
+    page,
 };
 
 /// Longest file that is taken, in bytes.
@@ -40,15 +40,15 @@ pub(super) async fn download(kind: TextKind, visit: PageContext, id: String, for
     let (text, _) = text_diff::editable(&now.data);
     let (content, media) = match form.as_str() {
         "docx" => {
-            let written = word::write(&id, &text, &mark(&now));
-            let failed = |why: zip::result::ZipError| {
+            let written = docx::write(&id, &text, &mark(&now));
+            let failed = |why: docx::ZipError| {
                 Refusal::new(
                     StatusCode::INTERNAL_SERVER_ERROR,
                     "The file could not be created.",
                     why.to_string(),
                 )
             };
-            (written.map_err(failed)?, word::DOCX)
+            (written.map_err(failed)?, docx::DOCX)
         }
         "txt" => (text.into_bytes(), "text/plain; charset=utf-8"),
         _ => return Err(crate::error_page::no_such_page().await),
@@ -70,7 +70,7 @@ fn plain_name(id: &str) -> String {
 }
 
 /// Returns the version that a file was made from: by its mark, or by its name, such as `trial-2.31 (1).docx`.
-fn version_of(now: &CurrentText, read: &word::FileText, name: &str) -> Option<TxId> {
+fn version_of(now: &CurrentText, read: &docx::FileText, name: &str) -> Option<TxId> {
     let marked = read
         .mark
         .strip_prefix(&format!("{} {} ", now.kind.collection(), now.id));
@@ -129,7 +129,7 @@ pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: F
     let Some(file) = form.file("file") else {
         return Ok(edit::shown(&visit, kind, &id, &present, Some("Choose a file first.")));
     };
-    let mut read = match word::read(&file.content) {
+    let mut read = match docx::read(&file.content) {
         Ok(read) => read,
         Err(why) => return Ok(edit::shown(&visit, kind, &id, &present, Some(&why))),
     };
@@ -207,7 +207,7 @@ pub(super) async fn begin(visit: PageContext, form: Files) -> Result {
             .trim_start_matches('.')
             .to_owned();
     }
-    match word::read(&file.content) {
+    match docx::read(&file.content) {
         Ok(read) => {
             new.remarks = read.remarks;
             if !new.text.trim().is_empty() && new.text != read.text {
@@ -244,7 +244,7 @@ mod tests {
             whole: Value::Null,
         };
         let version = |mark: &str, name: &str| {
-            let read = word::FileText {
+            let read = docx::FileText {
                 text: String::new(),
                 mark: mark.into(),
                 remarks: Vec::new(),

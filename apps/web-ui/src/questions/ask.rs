@@ -282,7 +282,7 @@ pub(super) async fn ask(
                 Err(why) => crate::error_page::words(&why),
             }
         }
-        Err(why) => crate::assessment::sentence(&why),
+        Err(why) => text_diff::sentence(&why),
     };
     let refused = AskPage {
         problem: Some(problem),

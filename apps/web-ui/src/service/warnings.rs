@@ -6,12 +6,13 @@ use client::{
     assessment::{Assessment, Finding, Level, expiry},
 };
 use crypto::Certificate;
+use text_diff::sentence;
 
 use super::{
     Delegation, Settings,
     machines::{Issuers, Machine, MachineState},
 };
-use crate::{assessment::sentence, context::PageContext};
+use crate::context::PageContext;
 
 /// Matters that need a member, the most urgent first. Each says what follows if nobody cares, and leads to the page or part where it can
 /// be changed.

@@ -79,7 +79,7 @@ fn grouped(part: String) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::word::parse;
+    use crate::parse;
 
     #[test]
     fn a_formula_stands_on_one_line() {

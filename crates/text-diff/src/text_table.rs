@@ -2,18 +2,18 @@
 //! them below each other.
 
 /// Writes a row.
-pub(crate) fn row(cells: &[String]) -> String {
+pub fn row(cells: &[String]) -> String {
     format!("| {} |", cells.join(" | "))
 }
 
 /// Returns the cells of a row; `None` for another line.
-pub(crate) fn cells(line: &str) -> Option<Vec<&str>> {
+pub fn cells(line: &str) -> Option<Vec<&str>> {
     let inner = line.trim_end().strip_prefix("| ")?.strip_suffix(" |")?;
     Some(inner.split(" | ").collect())
 }
 
 /// Returns the cells of a row with the bars before them, so that nothing of the line is lost.
-pub(crate) fn with_bars(line: &str) -> Vec<&str> {
+pub fn with_bars(line: &str) -> Vec<&str> {
     let bars = line.match_indices(" | ").map(|(at, _)| at + 1);
     let starts: Vec<usize> = std::iter::once(0).chain(bars).collect();
     let ends = starts.iter().skip(1).copied().chain([line.len()]);

@@ -1,9 +1,9 @@
 //! Tables of a document, which are lines or clauses in its text.
 
 use roxmltree::Node;
+use text_diff::text_table;
 
 use super::{MAX_PART_BYTES, Reader, is, value};
-use crate::text_table;
 
 /// Most columns of a table, as in Word.
 const MAX_COLUMNS: usize = 63;

@@ -4,14 +4,13 @@ use std::{
     collections::HashMap,
     io::{Cursor, Write as _},
 };
-
+use text_diff::text_table;
 use zip::{ZipWriter, result::ZipError, write::SimpleFileOptions};
 
 use super::{
     document,
     roles::{KINDS, Kind, Mark, NEXT_LINE, Role},
 };
-use crate::text_table;
 
 const HEAD: &str = r#"<?xml version="1.0" encoding="UTF-8" standalone="yes"?>"#;
 
@@ -30,7 +29,7 @@ const PAGE: &str = r#"<w:sectPr><w:pgSz w:w="11906" w:h="16838"/><w:pgMar w:top=
 ///
 /// # Errors
 /// Those of the archive, which is in memory.
-pub(crate) fn write(title: &str, text: &str, mark: &str) -> Result<Vec<u8>, ZipError> {
+pub fn write(title: &str, text: &str, mark: &str) -> Result<Vec<u8>, ZipError> {
     let properties = format!(
         r#"{HEAD}<cp:coreProperties xmlns:cp="http://schemas.openxmlformats.org/package/2006/metadata/core-properties" xmlns:dc="http://purl.org/dc/elements/1.1/"><dc:title>{}</dc:title><dc:identifier>{}</dc:identifier></cp:coreProperties>"#,
         escaped(title),

@@ -15,9 +15,10 @@ mod write;
 
 use crypto::ExposedKey;
 use roxmltree::{Document, Node, ParsingOptions};
+use text_diff::sentence;
 
-use crate::assessment::sentence;
-pub(crate) use write::write;
+pub use write::write;
+pub use zip::result::ZipError;
 
 /// Deepest nesting of elements that is read.
 const MAX_DEPTH: usize = 100;
@@ -39,23 +40,24 @@ const ENCRYPTED: &str = "EncryptedPackage";
 const MAX_BEGINNING_BYTES: usize = 2000;
 
 /// Media type of a document.
-pub(crate) const DOCX: &str = "application/vnd.openxmlformats-officedocument.wordprocessingml.document";
+pub const DOCX: &str = "application/vnd.openxmlformats-officedocument.wordprocessingml.document";
 
 /// A text with the mark of the draft that it was made from.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct FileText {
-    pub(crate) text: String,
+pub struct FileText {
+    /// The content as plain text.
+    pub text: String,
     /// Empty for a document that was not made here.
-    pub(crate) mark: String,
+    pub mark: String,
     /// What has become of parts that are no plain words, a sentence each.
-    pub(crate) remarks: Vec<String>,
+    pub remarks: Vec<String>,
 }
 
 /// Reads a file.
 ///
 /// # Errors
 /// A sentence that says which file to choose instead.
-pub(crate) fn read(content: &[u8]) -> Result<FileText, String> {
+pub fn read(content: &[u8]) -> Result<FileText, String> {
     if ExposedKey::find(content).is_some() {
         return Err(
             "This file contains a private key, which must stay secret, so it was not imported. Choose the file that \
