@@ -10,7 +10,11 @@ const EXEMPTION: &str = "// Not a skip: ";
 /// The message of a test that skips itself.
 const SKIP_MESSAGE: &str = concat!("skipped", ":");
 /// Tasks other than tests that can omit a step and say so.
-const MAY_PRINT_SKIPS: [&str; 2] = ["xtask/src/docs.rs", "xtask/src/packages.rs"];
+const MAY_PRINT_SKIPS: [&str; 3] = [
+    "xtask/src/dist/image/answers.rs",
+    "xtask/src/docs.rs",
+    "xtask/src/packages.rs",
+];
 /// Scripts run inside a Rust test, which would count their skipped cases as passed.
 const SCRIPT_SKIPS: [&str; 10] = [
     "pytest.skip",
