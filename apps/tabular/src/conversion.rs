@@ -6,7 +6,6 @@ mod report;
 
 use std::{
     borrow::Cow,
-    fmt,
     io::{BufWriter, Read, Write},
 };
 
@@ -21,12 +20,11 @@ use crate::{
     Column, DateForm, FileError, NumberForm, PersonKind, Reason, Rows, Table, Warning,
     description::day,
     file::{Layout, Row, TableFile, decode},
+    misfits::Misfits,
     repeats::Repeats,
     values::{WrittenDay, WrittenNumber, check_person, compared, is_missing, whole_id},
 };
 
-/// Misfits that are named.
-const SHOWN: usize = 10;
 /// People whose rows are counted exactly. Among more people, a second row or an excess of rows can go unnoticed.
 const MOST_REMEMBERED: usize = 1 << 20;
 
@@ -42,64 +40,6 @@ pub struct Converted {
     pub left_out: u64,
     /// What the owner should know about the written rows.
     pub warnings: Vec<Warning>,
-}
-
-/// Values that do not fit the description.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Misfits {
-    /// The first ten.
-    pub first: Vec<Misfit>,
-    /// Number of all.
-    pub total: u64,
-    /// A warning for each column in which more values would be clamped, emptied or folded than outliers and rare words explain.
-    /// These values do not count towards `total`.
-    pub excessive: Vec<Warning>,
-}
-
-/// A value that does not fit the description. The value is not told, since it is somebody's.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Misfit {
-    /// Line of the file, beginning with 1.
-    pub line: u64,
-    /// Name of the column in the file.
-    pub column: String,
-    /// What is wrong.
-    pub reason: Reason,
-}
-
-impl fmt::Display for Misfit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { line, column, reason } = self;
-        write!(f, "line {line}, column {column:?}: {reason}")
-    }
-}
-
-impl fmt::Display for Misfits {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.total > 0 {
-            let values = if self.total == 1 { "value does" } else { "values do" };
-            write!(f, "{} {values} not match the table description", self.total)?;
-        }
-        if self.total > SHOWN as u64 {
-            write!(f, ". The first {SHOWN} are:")?;
-        }
-        for misfit in &self.first {
-            write!(f, "\n  {misfit}")?;
-        }
-        if !self.excessive.is_empty() {
-            f.write_str(if self.total > 0 { "\nIn addition, too" } else { "too" })?;
-            f.write_str(
-                " many values fall outside the table description to be treated as outliers or rare values. If you \
-                 encrypt the file anyway:",
-            )?;
-        }
-        for warning in &self.excessive {
-            write!(f, "\n  {warning}")?;
-        }
-        Ok(())
-    }
 }
 
 /// Checks each row of a file, and writes the described columns as the text that clean rooms read.
@@ -231,19 +171,6 @@ fn write_row(
 fn person_of(line: &[u8]) -> Cow<'_, str> {
     let person = line.split(|byte| *byte == b'\t').next().unwrap_or_default();
     String::from_utf8_lossy(person)
-}
-
-impl Misfits {
-    fn add(&mut self, line: u64, column: &str, reason: Reason) {
-        self.total += 1;
-        if self.first.len() < SHOWN {
-            self.first.push(Misfit {
-                line,
-                column: column.to_owned(),
-                reason,
-            });
-        }
-    }
 }
 
 /// A described column, ready to check values.

@@ -10,7 +10,10 @@ use serde::{Deserialize, Serialize, de::Error};
 use serde_json::{Value, json};
 use time::{Date, format_description::BorrowedFormatItem, macros::format_description};
 
-use crate::Warning;
+use crate::{
+    Warning,
+    formats::{DateForm, NumberForm, PersonKind},
+};
 
 /// Rows of one person that clean rooms use, unless the description specifies another limit.
 pub const DEFAULT_MOST_ROWS: u32 = 1000;
@@ -66,18 +69,6 @@ pub struct Person {
     /// Name of the column in files, if that is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-}
-
-/// Kind of value by which a person is known.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum PersonKind {
-    /// Any text, such as a customer number.
-    Id,
-    /// An email address.
-    Email,
-    /// SHA-256 of an email address in lower case, in hexadecimal digits.
-    EmailSha256,
 }
 
 /// How many rows a person has.
@@ -137,28 +128,6 @@ pub enum Column {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         written: Option<NumberForm>,
     },
-}
-
-/// Form of days with slashes or hyphens, by example.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum DateForm {
-    /// The day comes first.
-    #[serde(rename = "31/12/2025")]
-    DayFirst,
-    /// The month comes first.
-    #[serde(rename = "12/31/2025")]
-    MonthFirst,
-}
-
-/// Form of numbers with separators, by example.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum NumberForm {
-    /// Decimals follow a comma.
-    #[serde(rename = "1.234,5")]
-    DecimalComma,
-    /// Decimals follow a point.
-    #[serde(rename = "1,234.5")]
-    DecimalPoint,
 }
 
 /// Reason why a document describes no table.

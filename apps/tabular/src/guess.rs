@@ -23,6 +23,7 @@ use crate::{
     file::{TableFile, decode},
     tally::PersonHash,
     values::is_missing,
+    warning::LeftOut,
 };
 
 /// Length of the beginning from which the header line and the person column are judged, in bytes. It is kept in memory, because the
@@ -67,28 +68,6 @@ pub struct FoundColumn {
     pub adjusted: u64,
     /// Number of values that the proposal rounds.
     pub rounded: u64,
-}
-
-/// Reason to leave a column out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LeftOut {
-    /// It has no values.
-    Empty,
-    /// It has no name, or that of another column.
-    NoName,
-    /// It has too many different texts, such as names and remarks.
-    TooManyTexts,
-    /// Its texts identify somebody, and everybody reads a description.
-    Ids,
-    /// Its name says that it contains names of people or their contact details.
-    PersonalDetails,
-    /// Most of its values are words that too few people share.
-    RareWords,
-    /// Too few people have a value to propose a range.
-    FewPeople,
-    /// People cannot be counted, because the person column is not chosen yet.
-    NoPerson,
 }
 
 impl Guess {

@@ -18,19 +18,22 @@
 mod conversion;
 mod description;
 mod file;
+mod formats;
 mod guess;
+mod misfits;
 mod repeats;
 mod tally;
 mod values;
 mod warning;
 
-pub use conversion::{Converted, Misfit, Misfits, convert, convert_leaving_out};
+pub use conversion::{Converted, convert, convert_leaving_out};
 pub use description::{
-    Column, DEFAULT_MOST_ROWS, DateForm, InvalidTable, MAX_MOST_ROWS, NumberForm, Person, PersonKind, Rows, Table,
-    is_name, other_among,
+    Column, DEFAULT_MOST_ROWS, InvalidTable, MAX_MOST_ROWS, Person, Rows, Table, is_name, other_among,
 };
 pub use file::FileError;
-pub use guess::{FoundColumn, Guess, LeftOut, guess};
+pub use formats::{DateForm, NumberForm, PersonKind};
+pub use guess::{FoundColumn, Guess, guess};
+pub use misfits::{Misfit, Misfits};
 pub use tally::MIN_PEOPLE;
 pub use values::Reason;
-pub use warning::{PUBLICATION_NOTICE, Warning};
+pub use warning::{LeftOut, PUBLICATION_NOTICE, Warning};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{LeftOut, MIN_PEOPLE, Reason};
+use crate::{MIN_PEOPLE, Reason};
 
 /// The notice that stands beside the signature of a description.
 pub const PUBLICATION_NOTICE: &str = "Anyone with a copy of the ledger can read the table description, including its \
@@ -200,4 +200,26 @@ fn quoted(choices: &[String]) -> String {
 
 fn counted(number: u64, one: &str, several: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { several })
+}
+
+/// Reason to leave a column out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LeftOut {
+    /// It has no values.
+    Empty,
+    /// It has no name, or that of another column.
+    NoName,
+    /// It has too many different texts, such as names and remarks.
+    TooManyTexts,
+    /// Its texts identify somebody, and everybody reads a description.
+    Ids,
+    /// Its name says that it contains names of people or their contact details.
+    PersonalDetails,
+    /// Most of its values are words that too few people share.
+    RareWords,
+    /// Too few people have a value to propose a range.
+    FewPeople,
+    /// People cannot be counted, because the person column is not chosen yet.
+    NoPerson,
 }

@@ -2,16 +2,14 @@
 
 use std::collections::HashMap;
 
-use super::{
-    LeftOut,
-    ranges::{Histogram, step},
-};
+use super::ranges::{Histogram, step};
 use crate::{
     Column, DateForm, MIN_PEOPLE, NumberForm, PersonKind, Warning,
     description::{MAX_CHOICES, MAX_INTEGER, OTHER, can_be_choice, other_among},
     repeats::Repeats,
     tally::{PersonHash, Tally},
     values::{Reason, WrittenDay, WrittenNumber, check_person, compared, is_missing},
+    warning::LeftOut,
 };
 
 /// Different values of all columns together that are remembered to notice a repetition.
