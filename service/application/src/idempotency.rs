@@ -6,8 +6,8 @@ use kv::{Tx, TxId};
 use serde_json::{Map, Value};
 
 use crate::{
-    records::{self, JsonFields},
-    terms::{BUDGETS, Moment},
+    records::{self, BUDGETS, JsonFields},
+    terms::Moment,
     uptime::Instant,
 };
 

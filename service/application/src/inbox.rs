@@ -387,7 +387,7 @@ mod tests {
             let identity = json!([limit["kind"], limit["item"], limit["perSeconds"]]).to_string();
             let spent = json!({"total": total, "since": 0, "window": 0, "inWindow": total});
             tx.put(
-                terms::BUDGETS,
+                crate::records::BUDGETS,
                 records::composite_key("c", &identity),
                 spent.to_string(),
             );

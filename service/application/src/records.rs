@@ -53,6 +53,10 @@ pub(crate) const FINALIZED: &str = "public:ccf.gov.accepted_user_invitations";
 /// Invitation id to `{status, userInfo}`, for accepted invitations.
 pub(crate) const ACCEPTANCES: &str = "public:user_invitations_info";
 
+/// Contract and limit to what was released: `{total, since?, window?, inWindow?, uptime?}`. Limits with `perSeconds` have the last four.
+/// Contract and budget to what was charged: `{spent}`, in thousandths.
+pub const BUDGETS: &str = "public:cgs.budgets";
+
 /// Returns the table of an invitation's claims: name to accepted values.
 pub(crate) fn invitation_claims(id: &str) -> String {
     format!("{INVITATIONS}-{id}")

@@ -29,11 +29,11 @@ pub use protocol::{
 };
 use serde_json::Value;
 
+pub use crate::records::BUDGETS;
 use crate::{
     authorisation::is_counted,
     records::{self, ACCEPTED_CONTRACTS, JsonFields, MEMBERS_INFO},
 };
-pub use budget::BUDGETS;
 pub(crate) use budget::{CountedRelease, LowLimit, charge, judged_at, left as limits_left, low as low_limits};
 pub(crate) use dates::{last_date_of, last_signed, of_clock, time, time_under};
 pub(crate) use drafts::{check_author, not_party, of_draft};

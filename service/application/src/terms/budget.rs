@@ -10,13 +10,9 @@ use super::{
 use crate::{
     attested::matching::NEXT_POLICIES,
     idempotency::{self, Effect},
-    records::{self, JsonFields, RELEASES},
+    records::{self, BUDGETS, JsonFields, RELEASES},
     uptime::{Instant, Uptime},
 };
-
-/// Contract and limit to what was released: `{total, since?, window?, inWindow?, uptime?}`. Limits with `perSeconds` have the last four.
-/// Contract and budget to what was charged: `{spent}`, in thousandths.
-pub const BUDGETS: &str = "public:cgs.budgets";
 
 /// Used share of a limit, in percent, from which on the parties are warned.
 const WARNING_SHARE: u64 = 80;

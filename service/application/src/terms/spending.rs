@@ -12,8 +12,8 @@ use serde::Serialize;
 use serde_json::json;
 use strict_input::amount::Amount;
 
-use super::{BUDGETS, Budget, Lineage, Moment, Terms, deciders, has_recent_record, in_force_with};
-use crate::records::{self, CHARGES};
+use super::{Budget, Lineage, Moment, Terms, deciders, has_recent_record, in_force_with};
+use crate::records::{self, BUDGETS, CHARGES};
 
 /// Amounts by the names of budgets.
 pub(crate) type Amounts = BTreeMap<String, Amount>;
