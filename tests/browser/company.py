@@ -12,7 +12,8 @@ from pathlib import Path
 
 from playwright.sync_api import Browser, Page
 
-from harness import Consortium, free_port, running, wait_for
+from harness import Consortium, running, wait_for
+from ports import free_port
 
 PROVIDER = "CGS_OIDC_PROVIDER"
 """Names the folder with the package oidc-provider; `cargo xtask test` sets it."""

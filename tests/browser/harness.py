@@ -6,7 +6,6 @@ import json
 import os
 import re
 import shutil
-import socket
 import ssl
 import subprocess
 import time
@@ -20,6 +19,8 @@ from pathlib import Path
 from typing import Any
 
 from playwright.sync_api import Browser, sync_playwright
+
+from ports import free_port
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 START_LIMIT = 20.0
@@ -52,19 +53,6 @@ def scratch(name: str) -> Path:
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     return directory.resolve()
-
-
-def free_port() -> int:
-    """Returns a port that nobody listens on, nor on the next one, which a node takes for its figures."""
-    while True:
-        with socket.socket() as probe, socket.socket() as following:
-            probe.bind(("127.0.0.1", 0))
-            port: int = probe.getsockname()[1]
-            try:
-                following.bind(("127.0.0.1", port + 1))
-            except (OSError, OverflowError):
-                continue
-            return port
 
 
 def cgs(*words: str | Path, profiles: Path | None = None, profile: str | None = None, stdin: str = "") -> str:

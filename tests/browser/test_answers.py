@@ -14,8 +14,9 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from harness import binary, free_port, running, scratch, slowness, target
+from harness import binary, running, scratch, slowness, target
 from looks import faults
+from ports import free_port
 
 CONTRACT = "/ui/contracts/trial"
 # The environment may have to be installed first, once for each machine.

@@ -13,8 +13,9 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from harness import cgs, free_port, node, scratch, user_interface
+from harness import cgs, node, scratch, user_interface
 from looks import faults
+from ports import free_port
 
 TEXT = "Purpose. Falls are counted by district.\n\nData. Both parties bring 2025.\n\nDeletion. After 30 days."
 

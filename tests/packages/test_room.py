@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 import tools
+from ports import free_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -194,7 +195,7 @@ def test_a_faulty_answer_is_an_error_without_its_content(
 def test_an_absent_sidecar_is_named_with_the_command_that_starts_it(
     installed: tools.Installed, language: str, tmp_path: Path
 ) -> None:
-    said = installed.run(ONE_SECRET[language], language, tmp_path, {"GOVERNANCE_PORT": str(tools.free_port())})
+    said = installed.run(ONE_SECRET[language], language, tmp_path, {"GOVERNANCE_PORT": str(free_port())})
     assert said.startswith("Unavailable SidecarUnreachable: ")
     assert "`cgs sidecar`" in said
 

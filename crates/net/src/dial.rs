@@ -123,12 +123,18 @@ mod tests {
         assert!((NEXT_AFTER..Duration::from_secs(1)).contains(&begin.elapsed()));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_refusal_leads_to_the_next_address_at_once() {
-        let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        // The socket never listens, and stays bound so that another test's server cannot get its port.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let closed = socket.local_addr().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let live = listener.local_addr().unwrap();
-        let begin = Instant::now();
+        // Tokio does not advance a paused clock while a blocking task runs, so a slow machine cannot fire the timer.
+        let (_running, finished) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || finished.recv_timeout(Duration::from_secs(60)));
+        let begin = tokio::time::Instant::now();
         assert_eq!(
             connect_to_any(&[closed, live]).await.unwrap().peer_addr().unwrap(),
             live

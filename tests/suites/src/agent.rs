@@ -30,7 +30,7 @@ impl Agent {
     /// If it exits or times out; the text contains its log.
     pub fn start(directory: &Path, arguments: &[&str], environment: &[(&str, &str)]) -> Result<Self> {
         std::fs::create_dir_all(directory)?;
-        let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        let port = crate::reserve_port()?;
         let log = File::create(directory.join("agent.log"))?;
         let process = Command::new(cgs_binary())
             .arg("--profile-dir")

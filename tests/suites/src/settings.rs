@@ -1,9 +1,6 @@
 //! Node settings of a suite.
 
-use std::{
-    net::TcpListener,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
@@ -40,19 +37,6 @@ pub struct Settings {
     pub log: Option<String>,
 }
 
-/// Returns a free port. The next one is free as well, which `cgs node init` takes for figures.
-fn free_port() -> crate::Result<u16> {
-    // Linux takes higher ones for outgoing connections, so one that is free now might not be when the node starts.
-    for _ in 0..1000 {
-        let port = fastrand::u16(10_000..32_000);
-        let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if is_free(port) && is_free(port + 1) {
-            return Ok(port);
-        }
-    }
-    Err("there is no free port".into())
-}
-
 impl Settings {
     /// Returns the default settings with a free port.
     ///
@@ -60,7 +44,7 @@ impl Settings {
     /// If there is no free port.
     pub fn on_free_port() -> crate::Result<Self> {
         Ok(Self {
-            port: free_port()?,
+            port: crate::reserve_port()?,
             host: "127.0.0.1".to_owned(),
             chunk_size: "5MB".to_owned(),
             admin: None,

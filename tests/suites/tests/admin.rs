@@ -1,7 +1,6 @@
 //! The operator's view of a node, and governance actions on its certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -24,7 +23,7 @@ async fn start(name: &str) -> Result<(Node, Consortium, String)> {
     let directory = scratch(name)?;
     let keys = KeyFolder::generate(&directory.join("keys"))?;
     let consortium = Consortium::of(&keys)?;
-    let admin = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+    let admin = format!("127.0.0.1:{}", suites::reserve_port()?);
     let settings = Settings {
         admin: Some(admin.clone()),
         ..Settings::on_free_port()?

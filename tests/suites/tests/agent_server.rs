@@ -349,7 +349,7 @@ async fn requests_of_web_pages_and_without_a_required_token_are_refused() -> Res
         .args(address))?;
     assert!(open.code != 0 && open.stderr.contains("--token-file"), "{open:?}");
 
-    let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    let port = suites::reserve_port()?;
     let url = format!("http://localhost:{port}/ready");
     let mut child = Command::new(cgs_binary())
         .args([

@@ -164,7 +164,7 @@ fn configure(directory: &Path, company: &Company) -> Result<String> {
     let certificate = crypto::issue::self_signed(&key, "desk", &names, validity)?;
     fs::write(directory.join("desk_cert.pem"), certificate.to_pem())?;
     fs::write(directory.join("desk_privk.pem"), key.to_pem()?.as_bytes())?;
-    let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    let port = suites::reserve_port()?;
     let config = json!({
         "profile": "ada",
         "public_url": format!("https://localhost:{port}"),

@@ -3,7 +3,6 @@
 
 use std::fs::OpenOptions;
 use std::io::Read;
-use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -129,7 +128,7 @@ async fn a_start_names_the_owner_of_files_that_it_cannot_read() -> Result<()> {
 #[tokio::test]
 async fn an_agent_serves_on_after_a_hangup_and_without_a_reader() -> Result<()> {
     let directory = scratch("machine-agent")?;
-    let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    let port = suites::reserve_port()?;
     let agent = Command::new(cgs_binary())
         .arg("--profile-dir")
         .arg(directory.join("profiles"))
@@ -159,9 +158,8 @@ async fn an_agent_serves_on_after_a_hangup_and_without_a_reader() -> Result<()> 
 /// Its service does not answer, for example since the node that it should ask was replaced.
 #[tokio::test]
 async fn a_waiting_node_answers_its_probes_and_its_service_manager() -> Result<()> {
-    let [target, admin] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()));
-    let target = target?.to_string();
-    let admin = admin?.to_string();
+    let target = format!("127.0.0.1:{}", suites::reserve_port()?);
+    let admin = format!("127.0.0.1:{}", suites::reserve_port()?);
     let World {
         directory, mut node, ..
     } = World::new("machine-waiting", Settings::on_free_port()?)?;

@@ -9,13 +9,17 @@
 use std::{
     fs,
     io::{BufRead, BufReader, Write},
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::Path,
     process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
-use crate::{deployment, support::Person, ui::Browser};
+use crate::{
+    deployment,
+    support::{Person, free_port},
+    ui::Browser,
+};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Several times what a demonstration takes on an idle machine, since other tests run beside this one.
@@ -166,7 +170,7 @@ fn ctrl_c_stops_the_node_and_removes_all_files() {
 
 /// Runs the printed sidecar command with another port, and requests the consent.
 fn ask_printed_sidecar(said: &str) -> String {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = free_port();
     let before = said[..said.find(" sidecar --endpoint").unwrap()].rfind('\n').unwrap();
     let printed = said[before..].split("\n  curl").next().unwrap().trim();
     let mut shell = Command::new("sh");
@@ -229,15 +233,13 @@ fn the_kept_node_answers_the_printed_commands() {
         person
             .say("--profile-dir demo/profiles --profile ada-hospital consent give sepsis-early-warning")
             .ended_with(0);
-        if let Some(samples) = deployment::samples() {
-            let generate = "--profile-dir demo/profiles --profile helio deployment generate sepsis-early-warning";
-            person
-                .say(&format!(
-                    "{generate} --to made --sidecars {}",
-                    samples.join("sidecars").display()
-                ))
-                .ended_with(0);
-        }
+        let generate = "--profile-dir demo/profiles --profile helio deployment generate sepsis-early-warning";
+        person
+            .say(&format!(
+                "{generate} --to made --sidecars {}",
+                deployment::locate_fixture("release").display()
+            ))
+            .ended_with(0);
         assert!(ask_printed_sidecar(&said).contains(r#"{"status":"enabled"}"#));
         person
             .say("--profile-dir demo/profiles --profile helio proposal list --output json")

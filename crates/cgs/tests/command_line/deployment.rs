@@ -6,23 +6,15 @@
     reason = "a panic is the failure report of a test"
 )]
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::{fs, path::PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::support::{Person, open_service};
+use crate::support::{Person, open_service, shell::project};
 
-/// Samples of Azure's tools, which are kept outside of the repository.
-pub(crate) fn samples() -> Option<PathBuf> {
-    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/deployment/generated");
-    let found = samples.canonicalize().ok();
-    if found.is_none() {
-        eprintln!("skipped: {} is not there", samples.display());
-    }
-    found
+/// Returns the path of a synthetic contract or of the synthetic release.
+pub(crate) fn locate_fixture(name: &str) -> PathBuf {
+    project().join("tests/data/deployment/synthetic").join(name)
 }
 
 /// Texts of all findings about the last deployment, with their level.
@@ -41,13 +33,8 @@ fn findings(person: &Person, line: &str, code: i32) -> Vec<String> {
 
 #[test]
 fn a_generated_deployment_is_voted_and_a_changed_one_is_named() {
-    let Some(samples) = samples() else { return };
     let (_scratch, _node, founder) = open_service();
-    fs::copy(
-        samples.join("small/contract.yaml"),
-        founder.directory.join("trial.yaml"),
-    )
-    .unwrap();
+    fs::copy(locate_fixture("small.yaml"), founder.directory.join("trial.yaml")).unwrap();
     founder.say("contract create trial --file trial.yaml").ended_with(0);
     founder.decide("contract propose trial");
     let nothing = findings(&founder, "deployment check trial", 12);
@@ -56,7 +43,7 @@ fn a_generated_deployment_is_voted_and_a_changed_one_is_named() {
         ["cannot be judged: no template has been set yet, so the workload is unknown"]
     );
 
-    let sidecars = format!("--sidecars {}", samples.join("sidecars").display());
+    let sidecars = format!("--sidecars {}", locate_fixture("release").display());
     let generated = founder.ask(&format!("deployment generate trial {sidecars} --to made"));
     let policy = fs::read(founder.directory.join("made/cleanroom-policy.rego")).unwrap();
     assert_eq!(generated["hostData"], hex::encode(crypto::sha256(&policy)));
@@ -200,8 +187,7 @@ fn mistakes_in_generation_say_what_to_do() {
         "{how}"
     );
     founder.say("deployment generate trial").ended_with(2);
-    let Some(samples) = samples() else { return };
-    let sidecars = format!("--sidecars {}", samples.join("sidecars").display());
+    let sidecars = format!("--sidecars {}", locate_fixture("release").display());
     let draft = founder
         .say(&format!("deployment generate trial {sidecars} --propose"))
         .ended_with(1);
@@ -222,7 +208,7 @@ fn mistakes_in_generation_say_what_to_do() {
 #[test]
 fn measured_pods_that_protect_nothing_or_give_no_evidence_have_a_warning() {
     const PARAMETERS: &str = "io.katacontainers.config.hypervisor.kernel_params";
-    let project = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let project = project();
     let scratch = tempfile::tempdir().unwrap();
     let person = Person::new(scratch.path(), "config");
     let pod = |name: &str, value: &str, more: &str| {

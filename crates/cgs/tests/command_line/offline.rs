@@ -8,7 +8,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::support::Person;
+use crate::support::{Person, free_port};
 
 fn person() -> (tempfile::TempDir, Person) {
     let scratch = tempfile::tempdir().unwrap();
@@ -53,9 +53,7 @@ fn commands_without_a_profile_work_without_a_home_directory() {
 #[test]
 fn a_sidecar_is_sought_before_a_long_file_is_read() {
     let (_scratch, person) = person();
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    drop(listener);
+    let address = format!("127.0.0.1:{}", free_port());
     let submit = "cgs result submit /dev/zero --name zeros --summary none --to zeros.encrypted";
     let error = person
         .paste(&format!("timeout 20 {submit} --sidecar {address}"))

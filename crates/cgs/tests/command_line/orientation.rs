@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::support::{Node, Person, login, open_service};
+use crate::support::{Node, Person, free_port, login, open_service};
 use serde_json::{Value, json};
 
 /// The words that complete the last of `words`.
@@ -27,7 +27,7 @@ fn completed(person: &Person, words: &[&str]) -> Vec<String> {
 
 /// Has the node listen at another free port, with the same certificate names.
 fn move_to_another_port(node: &mut Node) {
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = free_port();
     let file = node.directory.join("node.json");
     let mut configuration: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     let interface = &mut configuration["network"]["rpc_interfaces"]["primary_rpc_interface"];

@@ -10,13 +10,13 @@
 
 use std::{
     fs,
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::Path,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
 };
 
-use crate::support::{CGS, Node, Person, copy, open_service};
+use crate::support::{CGS, Node, Person, copy, free_port, open_service};
 use serde_json::json;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,11 +29,7 @@ struct Successor {
 
 impl Successor {
     fn address() -> String {
-        TcpListener::bind("127.0.0.1:0")
-            .unwrap()
-            .local_addr()
-            .unwrap()
-            .to_string()
+        format!("127.0.0.1:{}", free_port())
     }
 
     fn start(directory: &Path, address: &str) -> Self {

@@ -10,13 +10,12 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::{deployment::samples, support::open_service};
+use crate::{deployment::locate_fixture, support::open_service};
 
 #[test]
 fn a_contract_that_cannot_be_deployed_says_so_as_a_draft() {
-    let Some(samples) = samples() else { return };
     let (_scratch, _node, founder) = open_service();
-    let text = fs::read_to_string(samples.join("small/contract.yaml")).unwrap();
+    let text = fs::read_to_string(locate_fixture("small.yaml")).unwrap();
     let text = text.replacen("command: []", "command: [/app, --port, 8080]", 1);
     fs::write(founder.directory.join("trial.yaml"), text).unwrap();
     for line in [

@@ -10,7 +10,6 @@
 
 use std::{
     fs::{self, File},
-    net::TcpListener,
     os::unix::{net::UnixDatagram, process::ExitStatusExt},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -21,7 +20,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{CGS, Node, Person};
+use crate::support::{CGS, Node, Person, free_port};
 
 const UNITS: [&str; 3] = [
     "systemd/cgs-agent.service",
@@ -172,7 +171,7 @@ fn desk(unit: &Unit, home: &Path, passphrase: &Path) -> (Command, PathBuf) {
     fs::create_dir(&folder).unwrap();
     Person::new(&folder, "nobody").say("agent init desk.json").ended_with(0);
     let mut settings: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = free_port();
     settings["listen"] = json!({ "address": format!("127.0.0.1:{port}"), "behind_proxy": true });
     fs::write(&file, settings.to_string()).unwrap();
     fs::write(folder.join("client_secret"), "secret").unwrap();

@@ -28,9 +28,12 @@ fn answers() -> Answers {
 }
 
 /// An address that refuses connections.
-async fn closed() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    format!("https://{}", listener.local_addr().unwrap())
+fn closed() -> String {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    // The socket never listens, and stays bound so that another test's server cannot get its port.
+    let socket = Box::leak(Box::new(socket));
+    format!("https://{}", socket.local_addr().unwrap())
 }
 
 #[tokio::test]
@@ -39,7 +42,7 @@ async fn the_next_node_is_asked_if_one_does_not_answer() {
     let other = Keys::generate();
     let server = Server::start(&keys, answers()).await;
     let intercepted = Server::start(&other, answers()).await;
-    let connection = Connection::new(&closed().await, keys.service.clone(), None).unwrap();
+    let connection = Connection::new(&closed(), keys.service.clone(), None).unwrap();
     let connection = connection
         .also_at([&intercepted.url, &server.url, &server.url])
         .unwrap();
@@ -93,7 +96,7 @@ async fn the_error_of_a_change_tells_whether_a_node_may_have_received_it() {
     let keys = Keys::generate();
     let silent = Answers::from([(DRAFT.into(), (SILENCE, "", String::new()))]);
     let silent = Server::start(&keys, silent).await;
-    let refusing = closed().await;
+    let refusing = closed();
     let change = async |urls: [&str; 2], body: Body| {
         let connection = Connection::new(urls[0], keys.service.clone(), None).unwrap();
         let connection = connection.also_at([urls[1]]).unwrap();
@@ -111,7 +114,7 @@ async fn the_error_of_a_change_tells_whether_a_node_may_have_received_it() {
                 "{error}"
             );
         }
-        let error = change([&refusing, &closed().await], body).await;
+        let error = change([&refusing, &closed()], body).await;
         assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
     }
 }
@@ -372,7 +375,7 @@ async fn a_profile_remembers_the_node_that_answered_last() {
         ),
         (receipt_path("2.5"), ("200 OK", "", json(&pinned))),
     ]);
-    let lost = closed().await;
+    let lost = closed();
     let server = Server::start(&keys, answers).await;
     let directory = tempfile::tempdir().unwrap();
     let profiles = crate::common::profiles(directory.path(), &lost, &keys.service);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use suites::{Result, World, action, cgs, python, repository, run};
 
 use crate::pods::client::{Pod, Wire, sample};
-use crate::sidecar::place::{Got, Sidecar, free_port};
+use crate::sidecar::place::{Got, Sidecar};
 
 const APP: &str = "0123456789abcdef0123456789abcdef01234567";
 
@@ -177,7 +177,7 @@ async fn a_clean_room_that_was_refused_consent_gets_nothing_on_any_way() -> Resu
 /// Has a program ask for an access token of Azure with `DefaultAzureCredential()`, where a stand-in takes the place of Microsoft
 /// Entra.
 fn managed_identity(world: &World) -> Result<Value> {
-    let port = free_port()?;
+    let port = suites::reserve_port()?;
     let entra = format!("http://127.0.0.1:{port}");
     let variables = [
         ("AZURE_AUTHORITY_HOST", entra.as_str()),

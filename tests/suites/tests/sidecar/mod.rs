@@ -12,7 +12,7 @@ use std::{net::TcpStream, process::Command};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use near::Near;
-use place::{Sidecar, free_port};
+use place::Sidecar;
 use recorded::{recorded, shape};
 use serde_json::{Value, json};
 use suites::{
@@ -398,12 +398,12 @@ async fn d28_evidence_is_fresh_where_a_policy_demands_it() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_port_opens_when_there_is_evidence_and_the_service_answers() -> Result<()> {
     let mut world = World::start("sidecar-late").await?;
-    let agent = free_port()?;
+    let agent = suites::reserve_port()?;
     let ports = [
         "--cvm-agent-port",
         &agent.to_string(),
         "--kata-port",
-        &free_port()?.to_string(),
+        &suites::reserve_port()?.to_string(),
     ];
     let sidecar = Sidecar::spawn(&world.node, "late", &[&CONTRACT[..], &ports].concat())?;
     sidecar.has_logged("not ready")?;
@@ -434,7 +434,7 @@ async fn kata_guests_have_their_evidence_at_a_port_of_their_own() -> Result<()> 
     let guest = Near::answering(&json!({"report": "AA=="})).await?;
     let ports = [
         "--cvm-agent-port",
-        &free_port()?.to_string(),
+        &suites::reserve_port()?.to_string(),
         "--kata-port",
         &guest.port.to_string(),
     ];

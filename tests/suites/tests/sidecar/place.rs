@@ -13,11 +13,6 @@ const READY_WITHIN: Duration = Duration::from_secs(60);
 const STOP_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(10);
 
-/// Returns a free port.
-pub fn free_port() -> Result<u16> {
-    Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
-}
-
 /// Response to curl.
 #[derive(Debug)]
 pub struct Got {
@@ -67,7 +62,7 @@ impl Sidecar {
 
     /// Starts a sidecar as [`Self::spawn`], with environment variables.
     pub fn spawn_with(node: &Node, name: &str, more: &[&str], variables: &[(&str, &str)]) -> Result<Self> {
-        let port = free_port()?;
+        let port = suites::reserve_port()?;
         let directory = node.directory().to_path_buf();
         let file = |kind: &str| File::create(directory.join(format!("{name}.{kind}")));
         let mut command = Command::new(cgs_binary());

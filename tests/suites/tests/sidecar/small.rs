@@ -12,8 +12,6 @@ use std::{
 use serde_json::{Value, json};
 use suites::{CleanRoom, Result, Running, action, cgs, cgs_binary, evidence, open_service, run};
 
-use crate::sidecar::place::free_port;
-
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Asks the sidecar without any program but the shell.
 const PROGRAM: &str = r#"
@@ -198,7 +196,7 @@ async fn a_generated_clean_room_runs_from_its_files() -> Result<()> {
     let bwrap = PathBuf::from(std::env::var_os("CGS_BWRAP").ok_or("CGS_BWRAP is not set")?);
     let (directory, node, consortium) = open_service("sidecar-small").await?;
     let place = directory.join("room");
-    let port = free_port()?;
+    let port = suites::reserve_port()?;
     let images = Images(place.join("images"));
     let shell = Path::new("/bin/bash");
     let program = images.make("program", &[(shell, "/bin/bash")], &["/bin/bash"])?;

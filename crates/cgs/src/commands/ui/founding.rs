@@ -219,7 +219,7 @@ mod tests {
     /// A name can have addresses of both families.
     #[test]
     fn a_node_with_a_host_name_is_reachable_in_both_families() {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = crate::support::local_service::free_port().unwrap();
         let listen = listen_address(&format!("cgs.ada.example:{port}")).unwrap();
         let _listener = TcpListener::bind(listen).unwrap();
         for own in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {

@@ -13,14 +13,14 @@
 )]
 
 pub mod clean_room;
+#[path = "../../../../../tests/suites/src/ports.rs"]
+mod ports;
 pub mod shell;
 
 use std::{
     collections::BTreeMap,
     ffi::OsString,
     fs::{self, Permissions},
-    hash::{BuildHasher as _, Hasher as _, RandomState},
-    net::TcpListener,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::Mutex,
@@ -224,11 +224,9 @@ async fn open(service: &Service) -> client::Result<()> {
     service.vote(&proposal.id, &Ballot::Accept).await.map(|_| ())
 }
 
-/// Returns a free port below those that Linux takes for outgoing connections: one of them might not be free any more when a node starts.
-fn free_port() -> u16 {
-    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    let any = || 10_000 + (RandomState::new().build_hasher().finish() % 22_000) as u16;
-    std::iter::repeat_with(any).take(1000).find(is_free).unwrap()
+/// Returns a port that no other test can take.
+pub fn free_port() -> u16 {
+    ports::reserve_port().unwrap()
 }
 
 /// A node in its own directory below a scratch directory. Killed when dropped.
@@ -348,6 +346,15 @@ impl Node {
         if let Some(mut child) = self.child.take() {
             child.kill().unwrap();
             child.wait().unwrap();
+        }
+    }
+
+    /// Waits until the log contains `text`. A background thread writes the log, so a line can follow its effect.
+    pub fn wait_for_log(&self, text: &str) {
+        let started = Instant::now();
+        while !self.log().contains(text) {
+            assert!(started.elapsed() < START_WITHIN, "{text} is not in {}", self.log());
+            std::thread::sleep(Duration::from_millis(10));
         }
     }
 

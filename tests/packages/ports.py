@@ -1,0 +1,1 @@
+../browser/ports.py
