@@ -15,8 +15,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::support::{CGS, Person, open_service};
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use crate::support::{CGS, Person, open_service, shell::stop_process_group};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
 /// The commands in a text, which stand in backquotes.
@@ -55,8 +55,7 @@ fn type_into_shell(command: &str, directory: &Path) -> String {
     {
         std::thread::sleep(Duration::from_millis(20));
     }
-    let _ = kill_process_group(Pid::from_child(&child), Signal::TERM);
-    child.wait().unwrap();
+    stop_process_group(&mut child, Signal::TERM);
     read()
 }
 
@@ -151,6 +150,7 @@ fn unrelated_files_beside_a_ledger_are_ignored() {
     person.say("ledger show node/ledger --seqno 1").ended_with(0);
 
     node.start();
+    node.wait_for_log(r#""ledger_1 (copy)""#);
     node.kill();
     let log = node.log();
     assert_eq!(log.matches(r#""ledger_1 (copy)""#).count(), 1, "{log}");

@@ -18,11 +18,36 @@ struct Shell(Child);
 
 impl Drop for Shell {
     fn drop(&mut self) {
-        let group = Pid::from_raw(self.0.id().cast_signed()).unwrap();
         // No process of the group may survive.
-        let _ = kill_process_group(group, Signal::KILL);
-        let _ = self.0.wait();
+        stop_process_group(&mut self.0, Signal::KILL);
     }
+}
+
+/// Signals the process group that `leader` heads, and waits until all its processes have exited. A shell can exit
+/// before the node that it started has released its ports and file locks.
+pub fn stop_process_group(leader: &mut Child, signal: Signal) {
+    let _ = kill_process_group(Pid::from_child(leader), signal);
+    leader.wait().unwrap();
+    let group = leader.id().to_string();
+    let started = Instant::now();
+    while has_live_thread(&group) {
+        assert!(started.elapsed() < LIMIT, "process group {group} is still running");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Checks threads because a process keeps its files open until its last thread exits. Zombies do not count, because a
+/// container may have no init process that reaps them.
+fn has_live_thread(group: &str) -> bool {
+    let list = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
+    let threads = list("/proc".into()).flat_map(|process| list(process.path().join("task")));
+    threads
+        .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
+        .any(|stat| {
+            // proc_pid_stat(5): the state, parent and process group follow the parenthesised command name.
+            let fields: Vec<&str> = stat.rsplit(") ").next().unwrap().split(' ').collect();
+            matches!(fields[..], [state, _, found, ..] if found == group && !matches!(state, "Z" | "X"))
+        })
 }
 
 impl Shell {
