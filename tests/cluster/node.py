@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import signal
 import subprocess
@@ -99,8 +100,11 @@ class Node:
         """Copies all its files as they are at one moment, and returns the copy."""
         copy = self.directory.with_suffix(".earlier")
         shutil.rmtree(copy, ignore_errors=True)
+        assert self.process
         self.signal(signal.SIGSTOP)
         try:
+            # Signals are asynchronous. The kernel reports the stop once every thread has stopped.
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
             shutil.copytree(self.directory, copy, symlinks=True)
         finally:
             self.signal(signal.SIGCONT)

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
-use crate::{Api, Finished, Member, Result, Settings, cgs, cgs_binary, run, wait_for_text};
+use crate::{Api, Finished, Member, Result, Settings, cgs, cgs_binary, chunks, run, wait_for_text};
 
 /// Longer than any start or end takes on a busy machine.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -146,6 +146,35 @@ impl Node {
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let child = self.child.as_ref().ok_or("the node does not run")?;
         Ok(kill_process(Pid::from_child(child), signal)?)
+    }
+
+    /// Suspends the node, if it is running, while `read` accesses its files. The files are then consistent with each
+    /// other, as in a disk snapshot.
+    ///
+    /// # Errors
+    /// For errors of the operating system, and if `read` fails.
+    pub fn run_while_suspended<T>(&self, read: impl FnOnce() -> Result<T>) -> Result<T> {
+        let Some(child) = &self.child else { return read() };
+        let process = WaitId::Pid(Pid::from_child(child));
+        let exited = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        // The process ID is stale if `has_ended` has reaped the node.
+        if !matches!(waitid(process.clone(), exited | WaitIdOptions::NOHANG), Ok(None)) {
+            return read();
+        }
+        self.signal(Signal::STOP)?;
+        // Signals are asynchronous. The kernel reports the stop once every thread has stopped.
+        waitid(process, exited | WaitIdOptions::STOPPED)?;
+        let result = read();
+        self.signal(Signal::CONT)?;
+        result
+    }
+
+    /// Reads the ledger while the node cannot append to a chunk or rename it.
+    ///
+    /// # Errors
+    /// For errors of the operating system, and if the ledger is malformed.
+    pub fn read_ledger(&self) -> Result<Vec<chunks::Entry>> {
+        self.run_while_suspended(|| chunks::read(&self.ledger()))
     }
 
     /// Takes the reading end of the pipe that [`Self::spawn_with`] got for standard error.

@@ -89,7 +89,9 @@ impl Lost {
             .await?;
         world.make_keys().await?;
         agree_on_limits(&world).await?;
-        copy_directory(&world.node.ledger(), &directory.join("cut"))?;
+        world
+            .node
+            .run_while_suspended(|| copy_directory(&world.node.ledger(), &directory.join("cut")))?;
 
         let member = world.member()?;
         let stored = member

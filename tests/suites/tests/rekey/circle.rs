@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde_json::{Value, json};
-use suites::chunks::{self, Entry};
+use suites::chunks::Entry;
 use suites::secrets::{Issued, Secrets, Share};
 use suites::{Api, Consortium, Member, Node, Result, Settings, action, read_ledger_with_ccf, run_with_ccf, scratch};
 
@@ -95,7 +95,7 @@ impl Circle {
     }
 
     pub(crate) fn entries(&self) -> Result<Vec<Entry>> {
-        chunks::read(&self.node.ledger())
+        self.node.read_ledger()
     }
 
     pub(crate) fn share(&self, issued: &Issued, number: usize) -> Result<Share> {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use circle::{Circle, OWNER};
 use serde_json::{Value, json};
-use suites::chunks::{self, Entry};
+use suites::chunks::Entry;
 use suites::secrets::{Issued, open_with};
 use suites::{API_VERSION, Dice, Member, Node, Result, Settings, action, copy_directory};
 
@@ -212,7 +212,9 @@ async fn a_proposal_rekeys_once_and_only_an_open_service() -> Result<()> {
         );
     }
     assert_eq!(
-        chunks::read(&circle.node.ledger())?
+        circle
+            .node
+            .read_ledger()?
             .iter()
             .filter(|entry| writes_chain(entry))
             .count(),
@@ -286,7 +288,9 @@ async fn copies_that_rekey_share_no_secret_from_then_on() -> Result<()> {
     let mut circle = Circle::open("rekey-copies").await?;
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
     let place = circle.node.directory().with_file_name("copy");
-    copy_directory(circle.node.directory(), &place)?;
+    circle
+        .node
+        .run_while_suspended(|| copy_directory(circle.node.directory(), &place))?;
     circle.write("ahead-of-the-copy").await?;
     circle.pass("trigger_ledger_rekey", Value::Null).await?;
     circle.write("and-further").await?;

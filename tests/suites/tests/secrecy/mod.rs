@@ -16,7 +16,7 @@ use forms::{Canaries, read_files};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use suites::secrets::Secrets;
-use suites::{API_VERSION, KeyFolder, Node, Result, Settings, World, action, chunks, scratch};
+use suites::{API_VERSION, KeyFolder, Node, Result, Settings, World, action, scratch};
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -140,7 +140,7 @@ fn check_limits(node: &Node) -> Result<()> {
 
 /// Adds the private contents of the ledger, decrypted as in a disaster recovery. Returns the number of private keys.
 fn add_what_the_ledger_hides(world: &World, keys: &KeyFolder, canaries: &mut Canaries) -> Result<usize> {
-    let entries = chunks::read(&world.node.ledger())?;
+    let entries = world.node.read_ledger()?;
     let secrets = Secrets::recover(&entries, &keys.share_key()?)?;
     for (number, secret) in secrets.all().enumerate() {
         canaries.add(format!("ledger secret {number}"), secret);
