@@ -4,8 +4,11 @@ mod archive;
 mod build;
 mod bundled;
 mod debian;
+mod elf;
 mod image;
+mod json;
 mod libraries;
+mod notices;
 mod sbom;
 
 use std::{
@@ -23,7 +26,7 @@ use crate::{
 };
 use build::toolchain;
 use image::Image;
-use sbom::Json;
+use json::Json;
 
 /// File with the SHA-256 of all packages, for `sha256sum --check`.
 const DIGESTS: &str = "SHA256SUMS";
@@ -103,7 +106,8 @@ fn twice(directory: &Path) -> Result<bool> {
     Ok(same)
 }
 
-/// Writes all packages to a directory, replacing its contents. `cgs-node` and `cgs-sidecar` must be beside the `full` binary.
+/// Writes all packages to a directory, replacing its contents. `cgs-node` and `cgs-sidecar` must be beside the
+/// `full` binary.
 fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>> {
     if directory.exists() {
         std::fs::remove_dir_all(directory)?;
@@ -120,7 +124,7 @@ fn pack(full: &Path, directory: &Path, release: &Release) -> Result<Vec<PathBuf>
         };
         std::fs::copy(&built, &plain).map_err(|error| format!("{}: {error}", built.display()))?;
         set_mode(&plain, 0o755)?;
-        let licences = bundled::notices(binary)?;
+        let licences = notices::notices(binary)?;
         std::fs::write(&notices, &licences)?;
         let mut image = image::service::image(binary, &plain)?;
         image.add_notices(&licences);

@@ -1,4 +1,5 @@
-//! Command-line code that `cgs` and `cgs-sidecar` share. Unlike `process`, it depends on the client, so nodes do not link it.
+//! Command-line code that `cgs` and `cgs-sidecar` share. Unlike `process`, it depends on the client, so nodes do not
+//! link it.
 
 pub mod arguments;
 pub mod error;

@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
-use super::{Release, bundled, libraries::Needs, said, set_mode};
+use super::{Release, bundled, elf::Needs, said, set_mode};
 use crate::{Result, binaries::Binary, places::repository};
 
 const CONTROL: &str = include_str!("../../../deploy/debian/control");
@@ -26,7 +26,7 @@ const COMPLETIONS: [(&str, &str); 3] = [
 /// Place of the file with the digests of the release's images, from which `cgs` makes policies for clean rooms.
 const IMAGES: &str = "usr/share/cgs/images.json";
 
-/// Writes a package with the full binary, the `node` binary for the systemd unit, and the digests of the images of the release.
+/// Writes a package with the full binary, the `node` binary for the systemd unit, and the release's image digests.
 pub(super) fn write(binary: &Path, node: &Path, images: Option<&Path>, to: &Path, release: &Release) -> Result<()> {
     let tree = to.with_extension("tree");
     if tree.exists() {
@@ -71,7 +71,10 @@ fn fill(tree: &Path, binary: &Path, node: &Path) -> Result<()> {
         fs::copy(repository().join("deploy/debian").join(file), place(to)?)?;
     }
     // The full binary links every crate that `cgs-node` does.
-    fs::write(place("usr/share/doc/cgs/copyright")?, bundled::notices(Binary::Full)?)?;
+    fs::write(
+        place("usr/share/doc/cgs/copyright")?,
+        crate::dist::notices::notices(Binary::Full)?,
+    )?;
     for (shell, to) in COMPLETIONS {
         fs::write(
             place(to)?,
