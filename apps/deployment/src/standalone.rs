@@ -13,11 +13,10 @@ pub(crate) use containers::{
 };
 
 use crate::{
-    answers::is_room,
     container_policy, limits,
     request::{Generated, Order},
     specification::{Specification, Unusable},
-    template::{Group, Values, filled},
+    template::{Values, filled},
     text::to_base64,
 };
 use entry::entry;
@@ -66,14 +65,6 @@ pub fn references(data: &Value) -> Result<Vec<String>, String> {
         .iter()
         .map(|application| containers::reference(application).to_owned())
         .collect())
-}
-
-/// Returns the references of the sidecar and of the agent for evidence in a template; `None` if it is of another kind.
-#[must_use]
-pub fn references_in(template: &Value) -> Option<[String; 2]> {
-    let group = Group::find(template).filter(|group| !is_room(group))?;
-    let image = |name: &str| group.container(name);
-    Some([image(SIDECAR)?.image().to_owned(), image(EVIDENCE)?.image().to_owned()])
 }
 
 /// Generates a small clean room for Azure Container Instances. [`Generated::policy_input`] is empty.

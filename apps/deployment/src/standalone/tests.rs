@@ -5,7 +5,10 @@ use crypto::{
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{CheckInput, Finding, INFRASTRUCTURE_VERSION, Level, Service, check::check_with, compare};
+use crate::{
+    CheckInput, Finding, INFRASTRUCTURE_VERSION, Level, Service, check::check_with, compare,
+    image_references::references_in,
+};
 
 fn reference(name: &str) -> String {
     format!(

@@ -8,7 +8,7 @@ mod status;
 use std::path::PathBuf;
 
 use client::{Action, ClientError, Deployment};
-use deployment::{Finding, Level, Plan, standalone};
+use deployment::{Finding, Level, Plan, references_in};
 use serde_json::{Value, json};
 
 use crate::{
@@ -226,7 +226,7 @@ async fn run_check(args: &CheckArgs, session: &Session, context: &Context) -> Re
         .transpose()?;
     let plans = deployment::plans(session, &args.contract).await?;
     let release = args.source.read(plans.iter().all(Plan::answers_questions))?;
-    let judge = |plan: Plan| match (&args.images, standalone::references_in(&plan.template)) {
+    let judge = |plan: Plan| match (&args.images, references_in(&plan.template)) {
         (Some(directory), Some([sidecar, evidence])) => {
             let found = Found::read(directory, &plan.data, [&sidecar, &evidence])?;
             let findings = plan.check_images(&found.images());

@@ -1,0 +1,17 @@
+//! Reads the image references from the template of a standalone clean room.
+
+use serde_json::Value;
+
+use crate::{
+    answers::is_room,
+    standalone::{EVIDENCE, SIDECAR},
+    template::Group,
+};
+
+/// Returns the references of the sidecar and of the agent for evidence in a template; `None` if it is of another kind.
+#[must_use]
+pub fn references_in(template: &Value) -> Option<[String; 2]> {
+    let group = Group::find(template).filter(|group| !is_room(group))?;
+    let image = |name: &str| group.container(name);
+    Some([image(SIDECAR)?.image().to_owned(), image(EVIDENCE)?.image().to_owned()])
+}
