@@ -1,7 +1,6 @@
 use clap::{Parser, Subcommand};
 
 use crate::{
-    command_line::Noun,
     commands::{
         agent, attestation, audit, ca, ca_bundle, completions, consent, consortium, constitution, contract, data, demo,
         deployment, dev, document, event, inbox, invitation, jwt_issuer, key_release, ledger, log, login, member, node,
@@ -10,6 +9,7 @@ use crate::{
     },
     context::Global,
     error,
+    subcommands::Noun,
 };
 
 const FOOTER: &str = include_str!("args/footer.txt");

@@ -3,32 +3,19 @@
 
 mod groups;
 
-use std::{ffi::OsString, ops::Deref};
+use std::ffi::OsString;
 
 use clap::{
-    Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches, Subcommand,
-    builder::Resettable,
+    Command, CommandFactory as _, FromArgMatches as _,
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
-use crate::{args::Cli, support::environment};
+use crate::{
+    args::Cli,
+    subcommands::{global_arguments, refine},
+    support::environment,
+};
 
-/// The end of the help of each command but `cgs` itself.
-const GLOBAL_OPTIONS: &str = "\
-Global options: --profile NAME, --profile-dir DIR, --output json, --verbose, --accept-rollback
-Run `cgs --help` for details and a list of exit codes.";
-/// Words that other programs use for a subcommand. They are not listed, and stand back where a subcommand has that name.
-const SYNONYMS: [(&str, &[&str]); 9] = [
-    ("list", &["ls"]),
-    ("show", &["get", "describe", "view"]),
-    ("info", &["show", "get", "describe", "status"]),
-    ("remove", &["rm", "delete"]),
-    ("delete", &["rm", "remove"]),
-    ("put", &["set", "create", "add"]),
-    ("create", &["new", "add"]),
-    ("add", &["create", "new"]),
-    ("use", &["select", "switch", "set"]),
-];
 /// Synonyms that are no name of a subcommand, so that errors do not suggest them.
 const UNLISTED: [&str; 9] = [
     "ls", "get", "describe", "view", "rm", "new", "select", "switch", "status",
@@ -120,58 +107,6 @@ pub(crate) fn parse() -> Cli {
     }
 }
 
-/// The subcommands of a noun. They are defined once the noun is typed, or by [`Command::build`]: to define those of all nouns takes
-/// longer than most commands.
-#[derive(Debug)]
-pub(crate) struct Noun<V>(pub(crate) V);
-
-impl<V> Deref for Noun<V> {
-    type Target = V;
-
-    fn deref(&self) -> &V {
-        &self.0
-    }
-}
-
-impl<V: Subcommand> Subcommand for Noun<V> {
-    fn augment_subcommands(noun: Command) -> Command {
-        noun.defer(define::<V>)
-    }
-
-    fn augment_subcommands_for_update(noun: Command) -> Command {
-        V::augment_subcommands_for_update(noun)
-    }
-
-    fn has_subcommand(name: &str) -> bool {
-        V::has_subcommand(name)
-    }
-}
-
-impl<V: FromArgMatches> FromArgMatches for Noun<V> {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        V::from_arg_matches(matches).map(Self)
-    }
-
-    fn from_arg_matches_mut(matches: &mut ArgMatches) -> Result<Self, clap::Error> {
-        V::from_arg_matches_mut(matches).map(Self)
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        self.0.update_from_arg_matches(matches)
-    }
-}
-
-/// Defines the subcommands of a noun that is typed, or shown in the manual.
-fn define<V: Subcommand>(noun: Command) -> Command {
-    let about = Resettable::from(noun.get_about().cloned());
-    let long_about = Resettable::from(noun.get_long_about().cloned());
-    // This also sets the text of their type, which is for programmers.
-    let noun = V::augment_subcommands(noun).about(about).long_about(long_about);
-    // As `refine` has left it. The manual has all options and no synonyms.
-    let is_refined = noun.get_after_help().is_some();
-    if is_refined { refine_subcommands(noun) } else { noun }
-}
-
 /// Returns the definition of the command line as it is parsed: [`Cli`] with hidden synonyms, and short help.
 pub(crate) fn command() -> Command {
     let root = Cli::command().mut_arg("output", |output| output.short('o'));
@@ -179,48 +114,6 @@ pub(crate) fn command() -> Command {
     let template = groups::help_template(&root);
     root.help_template(template)
         .mut_subcommands(|noun| refine(noun, &global))
-}
-
-fn global_arguments(command: &Command) -> Vec<Arg> {
-    let arguments = command.get_arguments();
-    arguments.filter(|argument| argument.is_global_set()).cloned().collect()
-}
-
-fn refine(command: Command, global: &[Arg]) -> Command {
-    let has_own = command
-        .get_arguments()
-        .any(|argument| argument.get_short() == Some('o'));
-    let command = command.mut_args(|argument| match argument.get_long() {
-        Some("count") => argument.alias("limit"),
-        _ => argument,
-    });
-    let global_here = global.iter().cloned().map(|argument| {
-        let argument = argument.hide(true);
-        if has_own {
-            argument.short(None::<char>)
-        } else {
-            argument
-        }
-    });
-    refine_subcommands(command.args(global_here)).after_help(GLOBAL_OPTIONS)
-}
-
-fn refine_subcommands(command: Command) -> Command {
-    let global = global_arguments(&command);
-    let mut taken: Vec<String> = command
-        .get_subcommands()
-        .map(|inner| inner.get_name().to_owned())
-        .collect();
-    command.mut_subcommands(|inner| {
-        let known = SYNONYMS
-            .iter()
-            .find(|(name, _)| *name == inner.get_name())
-            .map_or(&[][..], |(_, synonyms)| synonyms);
-        let is_free = |word: &&str| !taken.iter().any(|name| name == word);
-        let free: Vec<&'static str> = known.iter().copied().filter(is_free).collect();
-        taken.extend(free.iter().map(|word| (*word).to_owned()));
-        refine(inner.aliases(free), &global)
-    })
 }
 
 /// Returns the position of the first word after the global options.
@@ -344,6 +237,7 @@ fn leave_out_hidden(error: &mut clap::Error) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::subcommands::GLOBAL_OPTIONS;
 
     fn parsed(line: &str) -> Result<String, String> {
         let words = std::iter::once("cgs")

@@ -1,3 +1,5 @@
+pub(crate) mod rollback_notice;
+
 use std::{fmt::Display, ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
@@ -5,7 +7,6 @@ use client::{ContractState, LiveService, PinPolicy, ProfileSource, Profiles, Ser
 use serde::Serialize;
 
 use crate::{
-    commands::member::rollback,
     error::{CliError, Result, question, usage},
     output::{Format, Printer, one_line},
     support::{
@@ -192,7 +193,7 @@ impl Context {
         let service = live.service().await?;
         self.tell_recovered(service.recovered());
         match service.report_rollback().await {
-            Ok(report) => rollback::tell_report(report, self),
+            Ok(report) => rollback_notice::tell_report(report, self),
             // A withdrawal must still work. Requests that would confirm anything repeat the report, and fail without it.
             Err(why) => self.note(format!(
                 "warning: could not report the accepted rollback to the service yet: {why}"

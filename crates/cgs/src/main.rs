@@ -17,6 +17,7 @@ mod commands;
 mod context;
 mod error;
 mod output;
+mod subcommands;
 mod support;
 
 use std::process::ExitCode;

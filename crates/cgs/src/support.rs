@@ -20,6 +20,7 @@ pub(crate) mod review;
 pub(crate) mod service_key;
 pub(crate) mod suggested_commands;
 pub(crate) mod terms;
+pub(crate) mod time_format;
 pub(crate) mod voting;
 
 pub(crate) use process::environment;

@@ -6,6 +6,7 @@ mod encrypt;
 mod folder;
 mod grant;
 mod record;
+mod signed_table;
 mod table;
 
 use std::{

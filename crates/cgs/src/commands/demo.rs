@@ -7,6 +7,7 @@ mod environment;
 mod machine;
 mod parties;
 mod scenario;
+mod state;
 mod training;
 
 use std::{

@@ -6,7 +6,7 @@ use crate::{
     context::{Context, Session},
     error::Result,
     output::{one_line, short},
-    support::dates::{minute, timestamp},
+    support::time_format::{minute, timestamp},
 };
 
 /// List proposals, results and other items that need your attention

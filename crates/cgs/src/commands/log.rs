@@ -10,9 +10,9 @@ use crate::{
     context::Context,
     error::Result,
     support::{
-        dates::minute,
         history::{Entry, Listing, require_contract},
         members::People,
+        time_format::minute,
     },
 };
 

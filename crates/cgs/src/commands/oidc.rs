@@ -12,10 +12,10 @@ use crate::{
     error::{CliError, Result, usage},
     output::Table,
     support::{
-        dates::minute,
         files,
         new_file::make_directory,
         service_key,
+        time_format::minute,
         voting::{self, Proposing},
     },
 };

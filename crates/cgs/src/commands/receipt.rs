@@ -16,7 +16,7 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Result, bail, usage},
     output::{Table, one_line},
-    support::{dates, files, key_files},
+    support::{files, key_files, time_format},
 };
 
 /// Subcommands.
@@ -266,7 +266,7 @@ fn print(proven: &Proven, service: &Certificate, context: &Context) -> Result {
                     ),
                 );
             }
-            table.pair("registered", dates::minute(statement.registered_at));
+            table.pair("registered", time_format::minute(statement.registered_at));
             table.pair("stated by", who);
             describe(&statement.facts(), &mut table);
             return table.to_string();

@@ -1,5 +1,6 @@
 //! `cgs result`: results of clean rooms, from the announcement to their recipients.
 
+mod content;
 mod submit;
 
 use client::{ChangeKind, CleanRoomResult, ResultState, ResultStep};
@@ -14,7 +15,8 @@ use crate::{
         members::People,
     },
 };
-pub(crate) use submit::{ask as ask_sidecar, check_content};
+pub(crate) use content::check_content;
+pub(crate) use submit::ask as ask_sidecar;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]

@@ -5,8 +5,8 @@ use std::{cmp::Reverse, collections::HashMap, io::IsTerminal};
 use client::{Change, ChangeKind, ClientError, Names, TxId};
 use serde::Serialize;
 use serde_json::{Value, json};
-use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
+use super::time_format::{minute, timestamp};
 use crate::{
     context::{Context, Session},
     error::Result,
@@ -142,22 +142,6 @@ async fn changes(session: &Session, kind: ChangeKind) -> Result<Vec<Change>> {
         Err(ClientError::Refused { .. }) => Ok(Vec::new()),
         changes => Ok(changes?),
     }
-}
-
-/// Formats a time for people, as `YYYY-MM-DD HH:MM` in UTC.
-pub(crate) fn minute(seconds: i64) -> String {
-    let form = time::macros::format_description!("[year]-[month]-[day] [hour]:[minute]");
-    OffsetDateTime::from_unix_timestamp(seconds)
-        .ok()
-        .and_then(|time| time.format(&form).ok())
-        .unwrap_or_else(|| "-".into())
-}
-
-/// Formats a time for programs (RFC 3339).
-pub(crate) fn timestamp(seconds: i64) -> String {
-    let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
-    time.and_then(|time| time.format(&Rfc3339).ok())
-        .unwrap_or_else(|| seconds.to_string())
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ mod change;
 mod edit;
 mod editor;
 mod output_file;
+mod version_lookup;
 mod versions;
 
 use client::{Action, ContractState, MemberDocument, TxId};
@@ -25,7 +26,8 @@ use crate::{
     },
 };
 pub(crate) use output_file::OutputFile;
-pub(crate) use versions::{earlier, is_unknown, show as show_earlier};
+pub(crate) use version_lookup::earlier;
+pub(crate) use versions::{is_unknown, show as show_earlier};
 
 /// Option of commands that are about the present draft.
 #[derive(Debug, clap::Args)]

@@ -3,10 +3,10 @@
 use client::{Member, Names, Removal};
 use serde_json::{Map, Value};
 
+use super::time_format::minute;
 use crate::{
     error::{Result, argument, question, usage},
     output::{cut, one_line, short},
-    support::dates::minute,
 };
 
 /// Shortest accepted prefix of an id, in characters.

@@ -10,8 +10,7 @@ use crypto::Certificate;
 use serde_json::{Value, json};
 
 use crate::{
-    commands::member::rollback,
-    context::Context,
+    context::{Context, rollback_notice},
     error::{CliError, Result, usage},
     output::one_line,
     support::{members::People, voting},
@@ -86,7 +85,7 @@ impl<'a> Recovery<'a> {
         if self.context.pin() == PinPolicy::Forget {
             self.context
                 .note("warning: skipped the check for missing transactions (--accept-rollback)");
-            rollback::tell_report(self.recovering.accept_rollback().await?, self.context);
+            rollback_notice::tell_report(self.recovering.accept_rollback().await?, self.context);
             return Ok(None);
         }
         let pin = self.recovering.check_pin().await.inspect_err(|why| {
@@ -115,7 +114,7 @@ impl<'a> Recovery<'a> {
         if state.is_open() {
             // The members' signatures prove its identity.
             let service = Service::open(self.context.profiles()?, &self.context.profile()?, PinPolicy::Forget).await?;
-            rollback::tell_report(service.report_rollback().await?, self.context);
+            rollback_notice::tell_report(service.report_rollback().await?, self.context);
             service.keep_pin().await?;
         } else {
             self.recovering.forget_pin()?;

@@ -4,10 +4,11 @@
 use client::Action;
 use serde_json::{Value, json};
 
+use super::time_format::minute;
 use crate::{
     context::{Context, Session},
     error::{CliError, Result, bail, usage},
-    support::{dates::minute, files::extend, voting::Proposing},
+    support::{files::extend, voting::Proposing},
 };
 
 /// The keys of the service.

@@ -16,7 +16,7 @@ use crate::{
     context::{Context, Session},
     error::{CliError, Exit, Result, argument, question},
     output::{date, one_line, set_in, short, visible},
-    support::{dates::minute, files, members::People, voting::all_terms_in_words},
+    support::{files, members::People, time_format::minute, voting::all_terms_in_words},
 };
 
 /// Most bytes of a comment. GitHub takes 65,536 characters.

@@ -21,6 +21,7 @@ use super::{
     KeyOption, Place, Progress,
     folder::{self, Folder},
     record::{KeyRecord, file_time},
+    signed_table,
     table::{self, Conversion},
 };
 use crate::{
@@ -156,8 +157,8 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
 /// The contract is inferred only for the first file of a table that was signed beforehand, and for no other contract. Any other file
 /// could equally be meant for another contract.
 fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &KeyRecord, context: &Context) -> Result {
-    let name = table::name_of(table);
-    let description = table::digest(table);
+    let name = signed_table::name_of(table);
+    let description = signed_table::digest(table);
     let granted = record.contracts(name);
     let contract = match (contract, record.awaiting_file(name, &description).as_slice()) {
         (Some(contract), _) => Some(contract),
@@ -220,7 +221,7 @@ fn label_of(to: &Place, source_path: &Path, source: Option<&Source>, table: Opti
     let name_of = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
     let name = match (table, to, source) {
         // Grants name versions of a table by it, wherever its file is stored.
-        (Some(table), ..) => Some(table::name_of(table).to_owned()),
+        (Some(table), ..) => Some(signed_table::name_of(table).to_owned()),
         (_, Place::File(file), _) => name_of(file),
         (_, _, Some(Source::Folder(folder))) => Some(format!("{}.tar", folder.name())),
         (_, _, Some(Source::File(_))) => name_of(source_path),
@@ -247,7 +248,7 @@ fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) ->
     let to = match (&args.to, source) {
         (Some(to), _) => to.clone(),
         (None, Some(Source::File(_))) if table.is_some() => {
-            let name = table.map(table::name_of).unwrap_or_default();
+            let name = table.map(signed_table::name_of).unwrap_or_default();
             args.source.with_file_name(format!("{name}.age"))
         }
         (None, None) => PathBuf::from("-"),

@@ -14,7 +14,7 @@ use tabular::Table;
 use super::{
     KeyOption, Place,
     record::{DefaultFile, KeyRecord, file_time},
-    table,
+    signed_table,
 };
 use crate::{
     commands::secret,
@@ -106,7 +106,7 @@ impl GrantArgs {
             name: self.name.clone(),
             since: TableGrant::NO_FILE,
             contract: self.contract.clone(),
-            description: table::digest(table),
+            description: signed_table::digest(table),
         });
         let files = self.files.read(keys, self, table, &record).await?;
         Ok(PreparedGrant {
@@ -134,7 +134,7 @@ impl GrantArgs {
 
 pub(super) async fn run(args: &GrantArgs, session: &Session, context: &Context) -> Result {
     let GrantArgs { contract, name, .. } = args;
-    let table = table::signed(contract, name, session).await?;
+    let table = signed_table::signed(contract, name, session).await?;
     let grant = args.prepare(table.as_ref(), context).await?;
     if grant.lacks_file() {
         return Err(usage!(

@@ -6,13 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::{ClientError, ContractState};
+use client::ClientError;
 use crypto::shell_path;
 use serde_json::{Value, json};
 use tabular::{Converted, FileError, Guess, PUBLICATION_NOTICE, Table, Warning, convert, convert_leaving_out, guess};
 use workflows::tables::{NewTable, Progress as TableProgress};
 
-use super::{KeyOption, Place, Progress, grant::GrantArgs, record::file_time};
+use super::{KeyOption, Place, Progress, grant::GrantArgs, record::file_time, signed_table::name_of};
 use crate::{
     context::{Context, Session},
     error::{CliError, Result, usage},
@@ -224,35 +224,6 @@ async fn check_budget(table: &Table, contract: &str, session: &Session) -> Resul
         "table.budget: {contract} has no budget named {:?}. Available budgets: {known}",
         table.budget
     ))
-}
-
-/// Returns the name of the data of a table, without their owner.
-pub(super) fn name_of(table: &Table) -> &str {
-    table.data.split_once('/').map_or(&table.data, |(_, name)| name)
-}
-
-/// Returns the digest that binds encrypted files and grants to a description.
-pub(super) fn digest(table: &Table) -> String {
-    hex::encode(crypto::sha256(table.file_schema().as_bytes()))
-}
-
-/// Returns the description that the caller has signed for data of this name, if they are a table.
-pub(super) async fn signed(contract: &str, name: &str, session: &Session) -> Result<Option<Table>> {
-    if !tabular::is_name(name) {
-        return Ok(None);
-    }
-    let document = match session
-        .user_document(&workflows::tables::document(contract, name))
-        .await
-    {
-        Err(ClientError::Refused { status: 404, .. }) => return Ok(None),
-        document => document?,
-    };
-    let mut approvers = document.approvers.iter().flatten();
-    let is_mine = approvers.any(|approver| Some(approver.id.as_str()) == session.me());
-    let is_signed = is_mine && document.state == ContractState::Accepted;
-    let table = Table::from_document(&document.data).ok();
-    Ok(table.filter(|table| is_signed && name_of(table) == name))
 }
 
 /// Reads a description from a file.

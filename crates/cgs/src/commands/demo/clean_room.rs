@@ -18,7 +18,7 @@ use super::{
     contract::CONTRACT,
     environment::expect,
     parties::Party,
-    scenario::Scenario,
+    state::Scenario,
     training::{self, DataSet, Measured},
 };
 use crate::{

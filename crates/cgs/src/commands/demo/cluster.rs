@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use client::{Action, ClientError, NodeRole};
 
-use super::scenario::Scenario;
+use super::state::Scenario;
 use crate::{
     commands::{node::list::addresses, service::set::Validity},
     error::{CliError, Result},

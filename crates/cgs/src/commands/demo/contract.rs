@@ -13,7 +13,7 @@ use protocol::{
 };
 use serde_json::{Value, json};
 
-use super::{environment::expect, scenario::Scenario};
+use super::{environment::expect, state::Scenario};
 use crate::{
     error::{CliError, Result},
     output::short,

@@ -16,6 +16,7 @@ use super::{
     contract::{self, CONTRACT, in_years, with_privacy, with_sealed_weights},
     environment::{Environment, expect},
     parties::{ADA, BIRCH, HELIO, Organisation, Party},
+    state::Scenario,
 };
 use crate::{
     commands::{member::MemberFiles, receipt, service::verify},
@@ -23,15 +24,6 @@ use crate::{
     output::short,
     support::local_service::{Founder, run_cgs, until_open, vote_for},
 };
-
-/// The parties at their service.
-pub(super) struct Scenario<'a> {
-    pub(super) environment: &'a mut Environment,
-    pub(super) timeline: Timeline,
-    pub(super) helio: Party,
-    pub(super) ada: Party,
-    pub(super) birch: Party,
-}
 
 /// Plays all steps, and leaves requests to the others if the service stays. On several nodes, one is killed.
 pub(super) async fn play(environment: &mut Environment, timeline: Timeline, has_several_nodes: bool) -> Result {

@@ -6,9 +6,10 @@ use crate::{
     error::{Result, bail},
     output::{Table, date, short},
     support::{
-        dates::{Dates, minute},
+        dates::Dates,
         files::extend,
         members::{People, name_in_column, roles},
+        time_format::minute,
     },
 };
 

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{rollback, share_key::ShareKey};
 use crate::{
-    context::Context,
+    context::{Context, rollback_notice},
     error::{CliError, Exit, Result, usage},
     support::{
         files::extend,
@@ -100,7 +100,7 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
 /// pin is discarded by now.
 async fn confirm(context: &Context) -> Result {
     let service = Service::open(context.profiles()?, &context.profile()?, PinPolicy::Enforce).await?;
-    rollback::tell_report(service.report_rollback().await?, context);
+    rollback_notice::tell_report(service.report_rollback().await?, context);
     if service.confirm_recovery().await? {
         context.note("you have acknowledged the recovered service, so your data can be released again");
     } else if context.pin() == PinPolicy::Enforce {

@@ -3,23 +3,17 @@
 use std::collections::BTreeSet;
 
 use client::{
-    PinPolicy, Service,
-    recovery::{Permission, PermissionKind, RollbackReport},
+    Service,
+    recovery::{Permission, PermissionKind},
 };
 use crypto::shell_word;
 use serde_json::json;
 
 use crate::{
-    context::{Context, Session},
+    context::{Context, Session, rollback_notice::REVIEWED},
     error::{CliError, Result},
     output::one_line,
 };
-
-/// File of the profile with the permissions that `cgs member review` has shown.
-const REVIEWED: &str = "reviewed.json";
-
-const HELD: &str = "you have accepted a rollback, so none of your data will be released until you confirm your \
-                    consents. Once the service is open, run `cgs member review`";
 
 /// List your consents and stored secrets for review after a rollback
 ///
@@ -54,29 +48,6 @@ pub(crate) async fn confirm(_: &ConfirmArgs, context: &Context) -> Result {
     context
         .online(async |session| sign_review(session, context).await)
         .await
-}
-
-/// Tells the member whether the service holds back its data after a rollback.
-pub(crate) fn tell_report(report: RollbackReport, context: &Context) {
-    match report {
-        RollbackReport::Held => {
-            // A review of an earlier rollback does not count. If the file stays, a confirmation is still limited to its entries.
-            if let (Ok(profiles), Ok(name)) = (context.profiles(), context.profile()) {
-                let _ = profiles.forget(&name, REVIEWED);
-            }
-            context.remark(HELD);
-        }
-        RollbackReport::Unsupported => context.remark(
-            "warning: the node runs an older cgs version that cannot withhold your data. If you withdrew consent in \
-             a lost transaction, that consent will be back in force as soon as the service resumes key releases. \
-             Check each contract with `cgs consent show CONTRACT`",
-        ),
-        RollbackReport::NotHeld if context.pin() == PinPolicy::Forget => context.remark(
-            "warning: the service is not waiting for your confirmation. If you withdrew consent in a lost \
-             transaction, that consent is back in force. Check your consents with `cgs member review`",
-        ),
-        _ => {}
-    }
 }
 
 /// Reminds a member, after a signature that usually confirms everything, that its data is still held back.

@@ -11,9 +11,9 @@ use crate::{
     error::{CliError, Result, bail},
     output::Table,
     support::{
-        dates::minute,
         key_files::{self, PlacedKey},
         new_file::make_directory,
+        time_format::minute,
     },
 };
 

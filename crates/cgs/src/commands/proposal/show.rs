@@ -19,10 +19,10 @@ use crate::{
     error::Result,
     output::{Table, one_line, set_in, short},
     support::{
-        dates::minute,
         members::People,
         personal_data::CheckedPersonalData,
         review::Text,
+        time_format::minute,
         voting::{self, WrittenTerms, reason},
     },
 };

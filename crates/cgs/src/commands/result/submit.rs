@@ -7,7 +7,7 @@ use std::{
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use client::{CleanRoomResult, ClientError, ResultDescription, ResultState};
+use client::{CleanRoomResult, ClientError, ResultState};
 use crypto::{
     Zeroizing,
     streaming_aead::{self, Plaintext},
@@ -15,7 +15,7 @@ use crypto::{
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::find;
+use super::{content::check_content, find};
 use crate::{
     commands::question::answer,
     context::{Context, Session},
@@ -247,21 +247,6 @@ fn check_state(contract: &str, result: &CleanRoomResult, is_review: bool) -> Res
     }
 }
 
-/// Refuses content that is not what the clean room has announced.
-pub(crate) fn check_content(id: &str, description: &ResultDescription, read: &Plaintext) -> Result {
-    if hex::encode(read.digest) == description.digest && read.size == description.size {
-        return Ok(());
-    }
-    Err(CliError::NotAsExpected(format!(
-        "the file does not match what the clean room submitted as {id}: found {} bytes with SHA-256 {}, but expected \
-         {} bytes with SHA-256 {}. Nothing was written",
-        read.size,
-        hex::encode(read.digest),
-        description.size,
-        description.digest
-    )))
-}
-
 fn explain(file: &Path, why: io::Error) -> CliError {
     if why.kind() != io::ErrorKind::InvalidData {
         return CliError::Io(why);
@@ -270,25 +255,4 @@ fn explain(file: &Path, why: io::Error) -> CliError {
         "{} is damaged, incomplete or not the encrypted file for this result. Nothing was written",
         file.display()
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn content_must_have_the_announced_digest_and_length() {
-        let description: ResultDescription = serde_json::from_value(json!({
-            "name": "a", "digest": hex::encode(crypto::sha256(b"a")), "size": 1, "summary": "",
-        }))
-        .unwrap();
-        assert!(check_content("r", &description, &Plaintext::of(&b"a"[..]).unwrap()).is_ok());
-        let error = check_content("r", &description, &Plaintext::of(&b"b"[..]).unwrap()).unwrap_err();
-        assert!(
-            error
-                .to_string()
-                .contains("does not match what the clean room submitted"),
-            "{error}"
-        );
-    }
 }

@@ -1,23 +1,20 @@
 //! Earlier versions of drafts.
 
-use client::{
-    ApproverKind, Author, ChangeKind, ClientError, ContractState, DraftId, DraftVersion, EarlierDraft, TxId,
-    sealed_commitment,
-};
+use client::{ApproverKind, Author, ChangeKind, ClientError, ContractState, DraftVersion, EarlierDraft};
 use serde::Serialize;
 use serde_json::Value;
 use workflows::{CurrentText, TextKind, terms::is_sealed};
 
-use super::{OutputFile, TextTarget};
+use super::{OutputFile, TextTarget, version_lookup::earlier};
 use crate::{
     context::{Context, Session},
-    error::{CliError, Result, argument, bail},
+    error::{CliError, Result},
     output::{Table, short},
     support::{
-        dates::{minute, timestamp},
         files::{self, Form},
         members::People,
         review,
+        time_format::{minute, timestamp},
     },
 };
 
@@ -159,27 +156,6 @@ fn author(by: Option<&Author>, people: &People) -> String {
         Some(Author { id, .. }) => format!("user {}", short(id)),
         None => "-".into(),
     }
-}
-
-/// Reads an earlier version. A sealed text can be read only if it is still the latest one.
-pub(crate) async fn earlier(draft: DraftId<'_>, version: &str, session: &Session) -> Result<EarlierDraft> {
-    let version: TxId = version.parse().map_err(|_| {
-        argument!("invalid version {version:?}: expected a number such as 2.31, as listed by the `versions` command")
-    })?;
-    let mut found = session.draft_version(draft, version).await?;
-    if sealed_commitment(&found.data).is_none() {
-        return Ok(found);
-    }
-    let text = session.sealed_text(&found.id).await.ok();
-    let Some(text) = text.and_then(|text| text.open(&found.id, &found.data).ok()) else {
-        bail!(
-            "the text of {} was sealed in version {version}. The service keeps only the latest sealed text, and only \
-             the parties can read it",
-            found.id
-        );
-    };
-    found.data = text.data;
-    Ok(found)
 }
 
 /// Returns the text of an earlier version for a merge: as this profile has read it, or else from the service; `None` if neither

@@ -1,0 +1,34 @@
+//! Tells a member how the service has responded to the report of a rollback.
+
+use client::{PinPolicy, recovery::RollbackReport};
+
+use super::Context;
+
+/// File of the profile with the permissions that `cgs member review` has shown.
+pub(crate) const REVIEWED: &str = "reviewed.json";
+
+const HELD: &str = "you have accepted a rollback, so none of your data will be released until you confirm your \
+                    consents. Once the service is open, run `cgs member review`";
+
+/// Tells the member whether the service holds back its data after a rollback.
+pub(crate) fn tell_report(report: RollbackReport, context: &Context) {
+    match report {
+        RollbackReport::Held => {
+            // A review of an earlier rollback does not count. If the file stays, a confirmation is still limited to its entries.
+            if let (Ok(profiles), Ok(name)) = (context.profiles(), context.profile()) {
+                let _ = profiles.forget(&name, REVIEWED);
+            }
+            context.remark(HELD);
+        }
+        RollbackReport::Unsupported => context.remark(
+            "warning: the node runs an older cgs version that cannot withhold your data. If you withdrew consent in \
+             a lost transaction, that consent will be back in force as soon as the service resumes key releases. \
+             Check each contract with `cgs consent show CONTRACT`",
+        ),
+        RollbackReport::NotHeld if context.pin() == PinPolicy::Forget => context.remark(
+            "warning: the service is not waiting for your confirmation. If you withdrew consent in a lost \
+             transaction, that consent is back in force. Check your consents with `cgs member review`",
+        ),
+        _ => {}
+    }
+}

@@ -1,0 +1,29 @@
+//! Fetches an earlier version of a draft.
+
+use client::{DraftId, EarlierDraft, TxId, sealed_commitment};
+
+use crate::{
+    context::Session,
+    error::{Result, argument, bail},
+};
+
+/// Reads an earlier version. A sealed text can be read only if it is still the latest one.
+pub(crate) async fn earlier(draft: DraftId<'_>, version: &str, session: &Session) -> Result<EarlierDraft> {
+    let version: TxId = version.parse().map_err(|_| {
+        argument!("invalid version {version:?}: expected a number such as 2.31, as listed by the `versions` command")
+    })?;
+    let mut found = session.draft_version(draft, version).await?;
+    if sealed_commitment(&found.data).is_none() {
+        return Ok(found);
+    }
+    let text = session.sealed_text(&found.id).await.ok();
+    let Some(text) = text.and_then(|text| text.open(&found.id, &found.data).ok()) else {
+        bail!(
+            "the text of {} was sealed in version {version}. The service keeps only the latest sealed text, and only \
+             the parties can read it",
+            found.id
+        );
+    };
+    found.data = text.data;
+    Ok(found)
+}
