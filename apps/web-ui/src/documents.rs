@@ -10,7 +10,7 @@ use workflows::{CurrentText, TextKind};
 
 use crate::{
     Act,
-    colleagues::Authors,
+    authors::Authors,
     context::PageContext,
     contracts::signatures,
     document_view::{Beside, Whole},

@@ -19,6 +19,7 @@
 
 mod assessment;
 mod auditor;
+mod authors;
 mod clean_rooms;
 mod colleagues;
 mod context;
@@ -34,6 +35,7 @@ mod founder;
 mod inbox;
 mod members;
 mod names;
+mod opened_answers;
 mod page;
 mod policy;
 mod polling;

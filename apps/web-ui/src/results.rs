@@ -25,7 +25,6 @@ use crate::{
     routes::Routes,
     text::first_names,
 };
-pub(crate) use content::OpenedAnswers;
 use decide::{Answers, one};
 use open::MAX_FILE_BYTES;
 

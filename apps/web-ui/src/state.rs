@@ -14,8 +14,8 @@ use supervisor::Mutex;
 
 use crate::{
     AnalysisTrial, Auditor, Colleagues, Founder, Tools,
+    opened_answers::OpenedAnswers,
     read_marks::Readings,
-    results::OpenedAnswers,
     user::{self, Nobody},
 };
 

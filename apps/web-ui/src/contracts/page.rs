@@ -25,8 +25,8 @@ use super::{
 };
 use crate::{
     assessment::warning,
+    authors::Authors,
     clean_rooms::{self, Parts},
-    colleagues::Authors,
     context::PageContext,
     document_view::Whole,
     drafts::{self, Discussions, Ended, Marked, TextPage as _, TextPages as _},

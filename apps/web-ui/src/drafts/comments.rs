@@ -14,7 +14,7 @@ use workflows::{CurrentText, Seal, TextKind};
 
 use super::TextPages as _;
 use crate::{
-    colleagues::Authors,
+    authors::Authors,
     context::{AT_ONCE, PageContext},
     document_view::clause_id,
     error_page::{Refusal, Result},

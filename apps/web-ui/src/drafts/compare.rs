@@ -8,7 +8,7 @@ use workflows::{CurrentText, Seal, TextKind};
 
 use super::{TextPage as _, removed};
 use crate::{
-    colleagues::Authors,
+    authors::Authors,
     context::PageContext,
     document_view::{self, TimeLimit},
     error_page::{Refusal, Result},

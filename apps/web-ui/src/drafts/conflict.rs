@@ -14,7 +14,7 @@ use super::{
     merge::{Disagreement, EditedText, TextChange, earlier, merge, parse},
 };
 use crate::{
-    colleagues::Authors,
+    authors::Authors,
     context::PageContext,
     document_view::{self, TimeLimit},
     error_page::{Refusal, Result},

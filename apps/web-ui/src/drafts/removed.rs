@@ -7,7 +7,7 @@ use workflows::TextKind;
 
 use crate::{
     Act,
-    colleagues::Authors,
+    authors::Authors,
     context::PageContext,
     document_view,
     error_page::Result,

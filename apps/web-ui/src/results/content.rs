@@ -1,11 +1,7 @@
 //! Answers to questions: results whose encrypted content the service keeps, so that readers need no file.
 
-use std::{collections::VecDeque, fmt, sync::Arc};
-
 use axum::extract::{Path, State};
-use client::{CleanRoomResult, ResultState};
 use crypto::streaming_aead;
-use supervisor::Mutex;
 use workflows::{answers::Answer, results::note_read};
 
 use super::{
@@ -20,67 +16,7 @@ use crate::{
     questions,
     state::Site,
     text::attachment,
-    user,
 };
-
-/// Most answers in memory. Each has at most 64 KiB.
-const MAX_OPENED: usize = 256;
-
-/// Answers that readers have opened, in memory only. Each sees those that it has opened itself.
-#[derive(Debug, Default)]
-pub(crate) struct OpenedAnswers(Mutex<VecDeque<OpenedAnswer>>);
-
-struct OpenedAnswer {
-    /// Id of the reader; empty where the pages belong to one.
-    person: String,
-    /// Commitment to the announcement, which no other result has.
-    commitment: String,
-    answer: Arc<Answer>,
-}
-
-impl fmt::Debug for OpenedAnswer {
-    /// Leaves out the answer.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("OpenedAnswer")
-    }
-}
-
-impl OpenedAnswers {
-    fn keep(&self, result: &CleanRoomResult, answer: Answer) {
-        let opened = OpenedAnswer {
-            person: reader(),
-            commitment: result.commitment.clone(),
-            answer: Arc::new(answer),
-        };
-        let mut all = self.0.lock();
-        all.retain(|one| one.person != opened.person || one.commitment != opened.commitment);
-        if all.len() >= MAX_OPENED {
-            all.pop_front();
-        }
-        all.push_back(opened);
-    }
-
-    /// Returns the answer if the reader has opened it, and may still open it. The service omits the description of a result while
-    /// consent to its analysis or to one of its tables is withdrawn.
-    pub(super) fn get(&self, result: &CleanRoomResult) -> Option<Arc<Answer>> {
-        if result.state == ResultState::Rejected
-            || result.description.is_none()
-            || !user::has_permission(crate::Act::Prepare)
-        {
-            return None;
-        }
-        let person = reader();
-        let all = self.0.lock();
-        let found = all
-            .iter()
-            .find(|one| one.person == person && one.commitment == result.commitment);
-        found.map(|one| Arc::clone(&one.answer))
-    }
-}
-
-fn reader() -> String {
-    user::present().map(|person| person.id.clone()).unwrap_or_default()
-}
 
 /// Opens an answer, and shows it on its page.
 pub(super) async fn open(

@@ -1,0 +1,41 @@
+//! Display names for the authors of drafts and comments.
+
+use client::EarlierDraft;
+
+use crate::{colleagues::Named, context::PageContext};
+
+/// Names the authors of some transactions.
+pub(crate) struct Authors<'a> {
+    visit: &'a PageContext,
+    people: Named,
+}
+
+impl<'a> Authors<'a> {
+    /// Looks up transactions, each with the id of the member who has made it.
+    pub(crate) async fn of(visit: &'a PageContext, made: impl Iterator<Item = (&str, &str)> + Send) -> Self {
+        let me = visit.session.member_id();
+        let own = made.filter(|(by, _)| Some(*by) == me);
+        let own: Vec<String> = own.map(|(_, transaction)| transaction.to_owned()).collect();
+        let people = match visit.site.colleagues() {
+            Some(colleagues) if !own.is_empty() => colleagues.authors(&own).await,
+            _ => Named::new(),
+        };
+        Self { visit, people }
+    }
+
+    /// Returns the name of the author of a draft; `None` while the service does not know it.
+    pub(crate) async fn of_draft(visit: &'a PageContext, draft: Option<&EarlierDraft>) -> Option<String> {
+        let draft = draft?;
+        let by = draft.by.as_ref()?.id.as_str();
+        let found = Self::of(visit, std::iter::once((by, draft.version.as_str()))).await;
+        Some(found.get(by, &draft.version).to_owned())
+    }
+
+    /// Returns the name of the person who has made a transaction for the reader's company, and else that of the member.
+    pub(crate) fn get<'b>(&'b self, by: &'b str, transaction: &str) -> &'b str {
+        match self.people.get(transaction) {
+            Some(name) if self.visit.session.member_id() == Some(by) && !name.trim().is_empty() => name,
+            _ => self.visit.names.of(by),
+        }
+    }
+}
