@@ -1,6 +1,6 @@
 //! The pages of the desk itself, in the frame of those of the member.
 
-use std::{borrow::Borrow, sync::Arc};
+use std::sync::Arc;
 
 use askama::{Template, filters::Safe};
 use axum::response::{IntoResponse as _, Response};
@@ -10,7 +10,7 @@ use web_ui::{Act, Intent, Person, framed};
 use crate::{
     audit_log::Entry,
     outcomes::Outcome,
-    pending_approvals::{Field, Waiting, page_of},
+    pending_approvals::{Field, Waiting, page_of, what},
     provider::Leaving,
     saved_forms::Written,
 };
@@ -136,23 +136,6 @@ fn subject(act: Act, form: &str) -> &'static str {
         Act::Prepare if form.contains("/results/") => "a result",
         Act::Draft if form.ends_with("/statement") => "a statement about a contract",
         act => what(act),
-    }
-}
-
-/// Returns what an act is about, after "sign".
-pub(crate) fn what(act: impl Borrow<Act>) -> &'static str {
-    match act.borrow() {
-        Act::Look | Act::Prepare => "a form",
-        Act::Draft => "a draft",
-        Act::Votes => "a vote",
-        Act::Proposals => "a proposal",
-        Act::Consent => "a change of consent",
-        Act::Results => "a decision on a result",
-        Act::Disclosures => "a disclosure of sealed text",
-        Act::Keys => "a data key",
-        Act::Ask => "a question",
-        Act::Confirmations => "an acknowledgement of the service state",
-        Act::MemberKey => "a change of signing key",
     }
 }
 

@@ -2,6 +2,7 @@
 //! the same form is sent again once a second person has read the same and confirms it.
 
 use std::{
+    borrow::Borrow,
     collections::BTreeSet,
     io,
     path::PathBuf,
@@ -18,7 +19,6 @@ use web_ui::Act;
 use crate::{
     DeskError, Result,
     config::read_list,
-    pages::what,
     session::{Account, Who},
 };
 
@@ -376,6 +376,23 @@ impl Requests {
     pub(crate) fn end_old(&self) -> Vec<Waiting> {
         let now = client::now();
         self.end_unanswered(|one| one.is_old(now))
+    }
+}
+
+/// Returns what an act is about, after "sign".
+pub(crate) fn what(act: impl Borrow<Act>) -> &'static str {
+    match act.borrow() {
+        Act::Look | Act::Prepare => "a form",
+        Act::Draft => "a draft",
+        Act::Votes => "a vote",
+        Act::Proposals => "a proposal",
+        Act::Consent => "a change of consent",
+        Act::Results => "a decision on a result",
+        Act::Disclosures => "a disclosure of sealed text",
+        Act::Keys => "a data key",
+        Act::Ask => "a question",
+        Act::Confirmations => "an acknowledgement of the service state",
+        Act::MemberKey => "a change of signing key",
     }
 }
 
