@@ -70,7 +70,7 @@ class Node:
         settings = json.loads(file.read_text())
         settings["admin"] = {"bind_address": self.admin}
         file.write_text(json.dumps(settings))
-        self._process = Process(directory, binary(), "node", "--config", "node.json")
+        self._process = Process(directory, node_binary(), "node", "--config", "node.json")
 
     def figures(self) -> str:
         """Returns the page for Prometheus."""
@@ -174,3 +174,8 @@ def binary() -> Path:
     """Returns the program under test."""
     target = Path(os.environ.get("CARGO_TARGET_DIR", REPOSITORY / "target"))
     return Path(os.environ.get("CGS_BIN", target / "debug/cgs")).resolve()
+
+
+def node_binary() -> Path:
+    """Returns the binary that runs nodes."""
+    return Path(os.environ.get("CGS_NODE_BIN", binary())).resolve()

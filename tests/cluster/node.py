@@ -14,7 +14,7 @@ from typing import Any
 
 from clocks import Clock
 from network import Network
-from places import binary
+from places import node_binary
 
 CLIENT_PORT, NODE_PORT = 8080, 8090
 # The default of `cgs node init`, on each machine
@@ -163,7 +163,7 @@ class Node:
         """Starts the process without waiting for it."""
         with self.log.open("ab") as output:
             line = [*self.network.on(self.machine), *(self.clock.command() if self.clock else [])]
-            line += [str(self.program or binary()), "node", "--config", "node.json"]
+            line += [str(self.program or node_binary()), "node", "--config", "node.json"]
             self.process = subprocess.Popen(
                 line, cwd=self.directory, stdin=subprocess.DEVNULL, stdout=output, stderr=output
             )

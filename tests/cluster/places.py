@@ -19,6 +19,16 @@ def binary() -> Path:
     return Path(os.environ.get("CGS_BIN", target() / "debug/cgs")).resolve()
 
 
+def node_binary() -> Path:
+    """Returns the binary that runs nodes."""
+    return Path(os.environ.get("CGS_NODE_BIN", binary())).resolve()
+
+
+def sidecar_binary() -> Path:
+    """Returns the binary that runs sidecars."""
+    return Path(os.environ.get("CGS_SIDECAR_BIN", binary())).resolve()
+
+
 def scratch(name: str) -> Path:
     """Creates an empty directory. Its files remain for inspection after a failure."""
     directory = target() / "suites" / name

@@ -15,7 +15,7 @@ from pathlib import Path
 from checks import order
 from client import TIMEOUT, Client, Event
 from node import Node
-from places import binary
+from places import sidecar_binary
 from service import CONTRACT, EVIDENCE, MEMBERS, Service
 
 SEEN = "x-cgs-seen"
@@ -277,7 +277,7 @@ class Sidecar(Worker):
     def launch(self, first: Node) -> subprocess.Popen[bytes]:
         """Starts the process with the address of a node. It learns those of the others."""
         service = self.service
-        line: list[str | Path] = [binary(), "sidecar", "--endpoint", service.url(first)]
+        line: list[str | Path] = [sidecar_binary(), "sidecar", "--endpoint", service.url(first)]
         line += ["--service-cert", service.certificate]
         line += ["--contract", CONTRACT, "--attestation-report", EVIDENCE, "--port", str(SIDECAR_PORT)]
         with (service.directory / f"{self.name}.log").open("ab") as output:

@@ -45,8 +45,8 @@ pub use session::{Protocol, Session};
 pub use settings::Settings;
 pub use tokens::TokenKey;
 pub use tools::{
-    Finished, PROGRAM_LIMIT, Running, audit_report, cgs, cgs_binary, copy_directory, evidence, python,
-    read_ledger_with_ccf, recompute, repository, run, run_with_ccf, run_with_statements, scratch,
+    Finished, PROGRAM_LIMIT, Running, audit_report, cgs, cgs_binary, copy_directory, evidence, node_binary, python,
+    read_ledger_with_ccf, recompute, repository, run, run_with_ccf, run_with_statements, scratch, sidecar_binary,
 };
 pub use world::World;
 

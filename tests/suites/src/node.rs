@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
-use crate::{Api, Finished, Member, Result, Settings, cgs, cgs_binary, chunks, run, wait_for_text};
+use crate::{Api, Finished, Member, Result, Settings, cgs, cgs_binary, chunks, node_binary, run, wait_for_text};
 
 /// Longer than any start or end takes on a busy machine.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -59,7 +59,7 @@ impl Node {
     /// # Errors
     /// As [`Self::spawn`].
     pub fn spawn_with(&mut self, output: impl Into<Stdio>, log: impl Into<Stdio>) -> Result<()> {
-        let binary = cgs_binary();
+        let binary = node_binary();
         let child = Command::new(&binary)
             .args(["node", "--config", "node.json"])
             .envs(self.settings.log.iter().map(|log| ("CGS_LOG", log)))

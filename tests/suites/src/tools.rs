@@ -28,6 +28,18 @@ pub fn cgs_binary() -> PathBuf {
     }
 }
 
+/// Returns the binary that runs nodes: `CGS_NODE_BIN`, or else the full binary.
+#[must_use]
+pub fn node_binary() -> PathBuf {
+    std::env::var_os("CGS_NODE_BIN").map_or_else(cgs_binary, PathBuf::from)
+}
+
+/// Returns the binary that runs sidecars: `CGS_SIDECAR_BIN`, or else the full binary.
+#[must_use]
+pub fn sidecar_binary() -> PathBuf {
+    std::env::var_os("CGS_SIDECAR_BIN").map_or_else(cgs_binary, PathBuf::from)
+}
+
 /// Runs a `cgs` command with a profile directory.
 ///
 /// # Errors

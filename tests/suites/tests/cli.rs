@@ -1,5 +1,7 @@
 //! The command line.
 
+mod small_binaries;
+
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;

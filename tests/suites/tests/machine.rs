@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use reqwest::Client;
 use rustix::process::{Pid, Signal, kill_process};
-use suites::{Consortium, Group, KeyFolder, Node, Result, Running, Settings, cgs, cgs_binary, scratch};
+use suites::{Consortium, Group, KeyFolder, Node, Result, Running, Settings, cgs, cgs_binary, node_binary, scratch};
 
 const SOON: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
@@ -90,7 +90,7 @@ async fn a_node_starts_and_stops_while_the_disk_of_its_log_is_full() -> Result<(
 fn errors_have_their_exit_code_without_a_reader() -> Result<()> {
     for log in ["/dev/full", "/dev/null"] {
         let log = OpenOptions::new().write(true).open(log)?;
-        let ended = Command::new(cgs_binary())
+        let ended = Command::new(node_binary())
             .args(["node", "--config", "absent.json"])
             .stderr(log)
             .status()?;
@@ -110,7 +110,7 @@ async fn a_start_names_the_owner_of_files_that_it_cannot_read() -> Result<()> {
     for directory in ["", "ledger", "ledger.state", "snapshots"] {
         std::os::unix::fs::chown(node.directory().join(directory), Some(USER), None)?;
     }
-    let mut command = Command::new(cgs_binary());
+    let mut command = Command::new(node_binary());
     command
         .args(["node", "--config", "node.json"])
         .current_dir(node.directory())
@@ -244,7 +244,7 @@ async fn a_backup_is_not_content_with_the_word_of_a_removed_node() -> Result<()>
 }
 
 fn start(directory: &Path, manager: &Path) -> Result<Child> {
-    let mut command = Command::new(cgs_binary());
+    let mut command = Command::new(node_binary());
     command
         .args(["node", "--config", "node.json"])
         .current_dir(directory)

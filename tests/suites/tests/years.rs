@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use suites::{Finished, Result, Running, Settings, cgs_binary, chunks, recompute, run, scratch};
+use suites::{Finished, Result, Running, Settings, cgs_binary, chunks, node_binary, recompute, run, scratch};
 
 const MEMBERS: [&str; 3] = ["ada", "birch", "cedar"];
 const LIMIT: Duration = Duration::from_secs(150);
@@ -26,8 +26,8 @@ struct Years {
 }
 
 impl Years {
-    fn command(&self) -> Command {
-        let mut command = Command::new(cgs_binary());
+    fn command(&self, binary: PathBuf) -> Command {
+        let mut command = Command::new(binary);
         command.current_dir(&self.directory).env("LD_PRELOAD", &self.library);
         command
             .env("FAKETIME_TIMESTAMP_FILE", self.directory.join("clock"))
@@ -42,7 +42,7 @@ impl Years {
     /// Runs a command that `cgs` begins with or without its name, as printed in `next:` lines.
     fn attempt(&self, line: &str) -> Result<Finished> {
         let words = line.strip_prefix("cgs ").unwrap_or(line).split_whitespace();
-        run(self.command().args(words))
+        run(self.command(cgs_binary()).args(words))
     }
 
     fn say(&self, line: &str) -> Result<String> {
@@ -81,7 +81,7 @@ impl Years {
             .create(true)
             .append(true)
             .open(directory.join("node.log"))?;
-        let mut command = self.command();
+        let mut command = self.command(node_binary());
         // What waits for thirty days waits until the service has run for so long.
         command.env("FAKETIME_DONT_FAKE_MONOTONIC", "0");
         command.current_dir(directory).args(["node", "--config", "node.json"]);

@@ -57,7 +57,10 @@ impl Unit {
     fn command(&self, home: &Path, place: impl Fn(&str) -> Option<PathBuf>) -> Command {
         let mut words = self.get("ExecStart").unwrap().split_whitespace();
         let program = words.next().unwrap();
-        assert!(["%h/.cargo/bin/cgs", "/usr/bin/cgs"].contains(&program), "{program}");
+        assert!(
+            ["%h/.cargo/bin/cgs", "/usr/bin/cgs", "/usr/bin/cgs-node"].contains(&program),
+            "{program}"
+        );
         let mut command = Command::new(CGS);
         command
             .args(words.map(|word| place(word).unwrap_or_else(|| word.into())))

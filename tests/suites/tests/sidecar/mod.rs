@@ -16,8 +16,8 @@ use place::Sidecar;
 use recorded::{recorded, shape};
 use serde_json::{Value, json};
 use suites::{
-    CleanRoom, Idp, KeyFolder, Node, Result, Settings, TokenKey, World, action, cgs, cgs_binary, evidence, python,
-    repository, run, scratch,
+    CleanRoom, Idp, KeyFolder, Node, Result, Settings, TokenKey, World, action, cgs, evidence, python, repository, run,
+    scratch, sidecar_binary,
 };
 
 const CONTRACT: [&str; 2] = ["--contract", "c"];
@@ -474,7 +474,7 @@ fn empty_environment_variables_are_ignored() -> Result<()> {
         "ccrgovEndorsementsServers",
     ];
     let says = |set: &[(&str, &str)]| -> Result<String> {
-        let mut command = Command::new(cgs_binary());
+        let mut command = Command::new(sidecar_binary());
         Ok(run(command
             .env_clear()
             .envs(ALL.map(|name| (name, "")))
@@ -566,7 +566,7 @@ async fn common_mistakes_have_helpful_errors() -> Result<()> {
     let certificate = world.node.service_certificate().display().to_string();
     let url = world.node.url();
     let refuses = |more: &[&str], says: &str| -> Result<()> {
-        let finished = run(Command::new(cgs_binary()).env_clear().arg("sidecar").args(more))?;
+        let finished = run(Command::new(sidecar_binary()).env_clear().arg("sidecar").args(more))?;
         assert!(
             finished.code != 0 && finished.stderr.contains(says),
             "{says}: {}",
@@ -586,7 +586,7 @@ async fn common_mistakes_have_helpful_errors() -> Result<()> {
         &[&with_evidence[..], &["--contract", "othr"]].concat(),
         "Check the spelling of --contract",
     )?;
-    let mut image = Command::new(cgs_binary());
+    let mut image = Command::new(sidecar_binary());
     image
         .env_clear()
         .env("INSECURE_VIRTUAL_DIR", "/nowhere")

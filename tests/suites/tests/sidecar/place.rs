@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use suites::{Node, Result, Running, cgs_binary, evidence, run, wait_for_text};
+use suites::{Node, Result, Running, evidence, run, sidecar_binary, wait_for_text};
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 const STOP_WITHIN: Duration = Duration::from_secs(60);
@@ -65,7 +65,7 @@ impl Sidecar {
         let port = suites::reserve_port()?;
         let directory = node.directory().to_path_buf();
         let file = |kind: &str| File::create(directory.join(format!("{name}.{kind}")));
-        let mut command = Command::new(cgs_binary());
+        let mut command = Command::new(sidecar_binary());
         command.args(["sidecar", "--port", &port.to_string()]).args(more);
         if !more
             .iter()

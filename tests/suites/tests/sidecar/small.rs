@@ -10,7 +10,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use suites::{CleanRoom, Result, Running, action, cgs, cgs_binary, evidence, open_service, run};
+use suites::{CleanRoom, Result, Running, action, cgs, evidence, open_service, run, sidecar_binary};
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Asks the sidecar without any program but the shell.
@@ -200,7 +200,7 @@ async fn a_generated_clean_room_runs_from_its_files() -> Result<()> {
     let images = Images(place.join("images"));
     let shell = Path::new("/bin/bash");
     let program = images.make("program", &[(shell, "/bin/bash")], &["/bin/bash"])?;
-    let sidecar = images.make("cgs", &[(&cgs_binary(), "/bin/cgs")], &["cgs"])?;
+    let sidecar = images.make("cgs", &[(&sidecar_binary(), "/bin/cgs")], &["cgs"])?;
     // Recorded evidence takes the place of this agent.
     let agent = images.make("skr", &[(shell, "/skr.sh")], &["/skr.sh"])?;
 
