@@ -2,47 +2,56 @@
 
 mod approvers;
 mod budgets;
+mod certificate_authority;
 mod delegates;
 mod documents;
 mod drafts;
 mod events;
 mod evidence;
 mod issuer;
+mod paging;
 pub(crate) mod path;
+mod payload_signing;
+mod personal_data;
 mod policy;
 mod questions;
 mod results;
+mod runtime_options;
+mod sealed;
 mod secrets;
 mod software;
 mod statements;
 mod terms;
 mod users;
 
-use std::marker::PhantomData;
-
 use kv::TxId;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
-use crate::{
-    AppVersion, Body, ClientError, Contract, ContractState, Deployment, HistoricalState, RefusalCause, Result, Service,
-};
+use crate::{AppVersion, Body, ClientError, Contract, ContractState, Deployment, HistoricalState, Result, Service};
 pub use budgets::{Budget, BudgetStatus, Charge};
 pub use delegates::InactiveDelegate;
 pub use documents::{MemberDocument, UserBallot, UserDocument, UserDraft, UserProposal, UserVote};
-pub use drafts::{Author, ContractText, DraftId, DraftVersion, EarlierDraft, SealedText, sealed_commitment};
+pub use drafts::{Author, DraftId, DraftVersion, EarlierDraft};
 pub use events::{Event, Events, Follow, Release, Update};
 pub use evidence::CleanRoomEvidence;
-pub use issuer::{Authority, GeneratedKey, Issuer, IssuerKey, IssuerSettings, Signing};
+pub use issuer::{GeneratedKey, Issuer, IssuerKey, IssuerSettings};
 pub use path::Range;
-pub use policy::{Consent, Delegate, Judgement, NextPolicy, Policy, PolicyStatus, Status, Switch};
+pub use policy::{Delegate, Judgement, NextPolicy, Policy, PolicyStatus};
 pub use protocol::{Approver, FailedCheck, PrincipalKind as ApproverKind, Reason, TenantIssuer};
 pub use questions::{Question, QuestionState};
 pub use results::{CleanRoomResult, ResultDescription, ResultReader, ResultState, ResultStep};
 pub use software::{SoftwareRelease, SoftwareStatus, TrustedLedger, Withdrawal};
 pub use statements::StatementEntry;
 pub use terms::{Limit, Terms, TermsStatus};
-pub use users::{PersonalValue, PersonalValueState, PrivateActions, UserData, UserIdentity, UserInfo, UserInvitation};
+pub use users::{UserData, UserIdentity, UserInfo, UserInvitation};
+
+pub use certificate_authority::Authority;
+pub use paging::Pages;
+pub use payload_signing::Signing;
+pub use personal_data::{PersonalValue, PersonalValueState, PrivateActions};
+pub use runtime_options::{Consent, Status, Switch};
+pub use sealed::{ContractText, SealedText, sealed_commitment};
 
 #[derive(Deserialize)]
 struct NamedItem {
@@ -147,83 +156,5 @@ impl Service {
     pub async fn proposal_history(&self, id: &str) -> Result<Vec<HistoricalState>> {
         let path = format!("/app/proposals/{}/historical", path::segment("proposal", id)?);
         Pages::new(self, path, "the proposal history").all().await
-    }
-}
-
-// Lists that are read page by page.
-
-/// A paginated list, oldest entries first. Each page is requested when it is needed.
-#[derive(Debug)]
-pub struct Pages<'a, T> {
-    service: &'a Service,
-    what: &'static str,
-    /// Path of the next page; `None` after the last one.
-    next: Option<String>,
-    /// Whether the range has no end. The service rejects a start after the last entry with 400, which then means an
-    /// empty page.
-    has_no_end: bool,
-    entries: PhantomData<fn() -> T>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", bound = "T: DeserializeOwned")]
-struct Page<T> {
-    value: Vec<T>,
-    #[serde(default)]
-    next_link: Option<String>,
-}
-
-impl<'a, T: DeserializeOwned> Pages<'a, T> {
-    pub(crate) fn new(service: &'a Service, first: String, what: &'static str) -> Self {
-        Self {
-            service,
-            what,
-            next: Some(first),
-            has_no_end: false,
-            entries: PhantomData,
-        }
-    }
-
-    /// Marks a range without an end: it is empty if it starts after the last entry.
-    fn without_end_if(self, has_no_end: bool) -> Self {
-        Self { has_no_end, ..self }
-    }
-
-    /// Returns the entries of the next page, which may be empty; `None` after the last page.
-    ///
-    /// # Errors
-    /// As [`Service::application`]; [`ClientError::NotYet`] while the service rebuilds its index.
-    pub async fn next(&mut self) -> Result<Option<Vec<T>>> {
-        let Some(path) = self.next.take() else { return Ok(None) };
-        let answer = match self.service.get_when_available(&path, self.what).await {
-            // Without a given end, the range starts after the last transaction.
-            Err(refusal) if self.has_no_end && refusal.cause() == Some(RefusalCause::EmptyRange) => return Ok(None),
-            answer => answer?,
-        };
-        let page: Page<T> = answer.json(self.what)?;
-        if page
-            .next_link
-            .as_ref()
-            .is_some_and(|next| *next == path || !next.starts_with('/'))
-        {
-            return Err(ClientError::malformed(
-                self.what,
-                "the link to the next page is invalid",
-            ));
-        }
-        self.next = page.next_link;
-        Ok(Some(page.value))
-    }
-
-    /// Collects all remaining entries.
-    ///
-    /// # Errors
-    /// As [`Self::next`].
-    pub async fn all(mut self) -> Result<Vec<T>> {
-        let mut all = Vec::new();
-        while let Some(page) = self.next().await? {
-            all.extend(page);
-        }
-        Ok(all)
     }
 }

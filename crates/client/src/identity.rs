@@ -1,20 +1,17 @@
 //! How the caller authenticates: with a certificate and its key, or with a token.
 
-use std::{
-    collections::BTreeMap,
-    env, fmt,
-    fs::File,
-    io::{self, Read as _},
-    path::{Path, PathBuf},
-    sync::{Arc, Mutex, OnceLock, PoisonError},
-    thread,
-};
+mod passphrase;
+mod token;
+
+use std::{fs::File, io::Read as _, path::Path, sync::Arc, thread};
 
 use crypto::{Certificate, CryptoError, KeyFile, PublicKey, SigningKey, Zeroizing, cose::GovernanceHeader, hpke};
 use signer::{ExternalKey, KeyReference, OpenKey, SignerError};
 use tokio::sync::oneshot;
 
 use crate::{ClientError, Result, files, now};
+pub use passphrase::{Prompt, ask_passphrases_with, keep_passphrase, passphrase_for};
+pub use token::Token;
 
 /// Longest file with certificates and keys, in bytes.
 const MAX_KEY_FILE_BYTES: u64 = 1 << 20;
@@ -26,12 +23,6 @@ pub const PASSPHRASE_FILE: &str = "CGS_PASSPHRASE_FILE";
 
 /// Environment variable with the passphrase.
 pub const PASSPHRASE: &str = "CGS_PASSPHRASE";
-
-/// Longest passphrase file, in bytes.
-const MAX_PASSPHRASE_FILE_BYTES: u64 = 1 << 16;
-
-/// Passphrases that the program itself knows, by their files.
-static KEPT: Mutex<BTreeMap<PathBuf, Zeroizing<String>>> = Mutex::new(BTreeMap::new());
 
 /// A member's certificate and private key. The key is in memory, or in a token or vault that signs with it.
 #[derive(Debug)]
@@ -356,113 +347,6 @@ async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send
         .map_err(|_| failed("the signing thread panicked".into()))?
 }
 
-// Passphrases of encrypted private keys. They come from a file, from the environment or from a prompt. Command line
-// arguments are not supported, because every process on the machine can read them.
-
-/// Prompts for the passphrase of a file. The error says why no prompt is possible.
-pub type Prompt = fn(&Path) -> Result<Zeroizing<String>, String>;
-
-static PROMPT: OnceLock<Prompt> = OnceLock::new();
-
-/// Sets the prompt for passphrases that are not in the environment, for the rest of the process. Without a prompt, an
-/// encrypted key is an error that names the environment variables. Only the first call has an effect.
-pub fn ask_passphrases_with(prompt: Prompt) {
-    let _ = PROMPT.set(prompt);
-}
-
-/// Sets the passphrase of a key file for the rest of the process. It is used before any other.
-pub fn keep_passphrase(file: &Path, passphrase: Zeroizing<String>) {
-    KEPT.lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .insert(file.to_path_buf(), passphrase);
-}
-
-/// Returns the passphrase of a key file: from [`keep_passphrase`], from the file named by [`PASSPHRASE_FILE`], from
-/// [`PASSPHRASE`], or from the prompt.
-///
-/// # Errors
-/// The reason why there is no passphrase, and how to provide one.
-pub fn passphrase_for(file: &Path) -> Result<Zeroizing<String>, String> {
-    if let Some(kept) = KEPT.lock().unwrap_or_else(PoisonError::into_inner).get(file) {
-        return Ok(kept.clone());
-    }
-    let kept = env::var_os(PASSPHRASE_FILE).filter(|name| !name.is_empty());
-    if let Some(kept) = kept {
-        let kept = Path::new(&kept);
-        return read_first_line(kept)
-            .map_err(|why| format!("cannot read {} ({PASSPHRASE_FILE}): {why}", kept.display()));
-    }
-    if let Ok(passphrase) = env::var(PASSPHRASE) {
-        return Ok(Zeroizing::new(passphrase));
-    }
-    let how = format!("save it in a file that only you can read, and set {PASSPHRASE_FILE} to that file's path");
-    match PROMPT.get() {
-        Some(prompt) => prompt(file).map_err(|why| format!("{why}; {how}")),
-        None => Err(how),
-    }
-}
-
-/// Reads the first line of a text file. Encodings such as the UTF-16 of PowerShell are supported.
-fn read_first_line(file: &Path) -> io::Result<Zeroizing<String>> {
-    let text = File::open(file)
-        .and_then(|file| strict_input::text::read(file, MAX_PASSPHRASE_FILE_BYTES))
-        .map(Zeroizing::new)?;
-    Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
-}
-
-// Tokens of users.
-
-/// A user token: a JSON Web Token of an issuer that the service trusts. It is a bearer token, so `Debug` does not
-/// print it.
-#[derive(Clone)]
-pub struct Token(Zeroizing<String>);
-
-impl Token {
-    /// Reads a token from a file that contains nothing else.
-    ///
-    /// # Errors
-    /// [`ClientError::File`], or [`ClientError::Content`] if the file does not contain a token.
-    pub fn read(path: &Path) -> Result<Self> {
-        let text = Zeroizing::new(files::text(path)?);
-        let malformed = |why| ClientError::Content {
-            path: path.to_path_buf(),
-            what: "a JSON Web Token",
-            why,
-        };
-        Self::parse(&text).map_err(malformed)
-    }
-
-    /// Parses a token.
-    ///
-    /// # Errors
-    /// [`ClientError::Malformed`]
-    pub fn from_text(text: &str) -> Result<Self> {
-        Self::parse(text).map_err(|why| ClientError::malformed("the token", why))
-    }
-
-    fn parse(text: &str) -> Result<Self, String> {
-        let token = text.trim();
-        let is_plain = |part: &str| {
-            part.bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
-        };
-        if token.split('.').count() != 3 || !token.split('.').all(is_plain) {
-            return Err("a token must consist of three base64 parts separated by dots".into());
-        }
-        Ok(Self(Zeroizing::new(token.to_owned())))
-    }
-
-    pub(crate) fn text(&self) -> &str {
-        &self.0
-    }
-}
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Token")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use crypto::{
@@ -519,38 +403,5 @@ mod tests {
             without.contains("is not a member's private key: expected a private key"),
             "{without}"
         );
-    }
-
-    #[test]
-    fn a_passphrase_is_the_first_line_of_its_file() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let first_line = |content: &[u8]| {
-            std::fs::write(file.path(), content).unwrap();
-            read_first_line(file.path()).unwrap().to_string()
-        };
-        for text in ["a b ", "a b \n", "a b \r\nmore", "\u{feff}a b \n"] {
-            assert_eq!(first_line(text.as_bytes()), "a b ");
-        }
-        let utf16: Vec<u8> = "\u{feff}a b \r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert_eq!((first_line(&utf16).as_str(), first_line(b"").as_str()), ("a b ", ""));
-    }
-
-    #[test]
-    fn a_token_is_read_and_never_printed() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), "aGVhZA.Ym9keQ.c2ln\n").unwrap();
-        let token = Token::read(file.path()).unwrap();
-        assert_eq!(
-            (token.text(), format!("{token:?}").as_str()),
-            ("aGVhZA.Ym9keQ.c2ln", "Token")
-        );
-        for bad in ["", "a.b", "a.b.c d", "-----BEGIN", "a.b.c\nd.e.f"] {
-            std::fs::write(file.path(), bad).unwrap();
-            let error = Token::read(file.path()).unwrap_err().to_string();
-            assert!(
-                error.contains("JSON Web Token") && (bad.is_empty() || !error.contains(bad)),
-                "{error}"
-            );
-        }
     }
 }

@@ -1,14 +1,13 @@
+mod node_policy;
+
 use std::path::Path;
 
-use crypto::Certificate;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    API_VERSION, AppVersion, Connection, NodePolicy, Quote, Result, Service,
-    endpoint::{Endpoint, Gate},
-    files,
-    node_attestation::JoinPolicy,
-};
+use crate::{AppVersion, NodePolicy, Result, Service, files};
+pub(crate) use node_policy::join_policy;
+pub use node_policy::trust_on_first_use;
+use node_policy::voted_policy;
 
 /// An invitation of a member, with the properties against which the invited party checks the service (D42).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,45 +77,6 @@ impl Invitation {
             serde_json::to_string_pretty(self).map_err(|why| crate::ClientError::malformed("the invitation", why))?;
         std::fs::write(path, text + "\n").map_err(files::failed(path))
     }
-}
-
-// The policy for the nodes of a service, as the service itself publishes it.
-
-/// Returns the policy for the nodes of a service that this client contacts for the first time: the join policy that
-/// the service publishes, which its node is checked against. `None` on the platform `virtual`, which has no evidence.
-///
-/// # Errors
-/// [`ClientError::NotProven`](crate::ClientError::NotProven) if the evidence of the node does not meet the policy, and
-/// connection errors.
-pub async fn trust_on_first_use(url: &str, service: &Certificate) -> Result<Option<NodePolicy>> {
-    let connection = Connection::new(url, service.clone(), None)?;
-    let path = "/node/quotes/self";
-    let quote: Quote = connection.get(path).await?.json(path)?;
-    if quote.is_virtual() {
-        return Ok(None);
-    }
-    let gate = Gate::new(
-        Endpoint::new(url, service, None, None)?,
-        voted_policy(&connection).await?,
-    );
-    gate.prove().await?;
-    Ok(Some(gate.policy))
-}
-
-/// Returns the policy for nodes that follows from the accepted join policy of the service.
-async fn voted_policy(connection: &Connection) -> Result<NodePolicy> {
-    join_policy(connection).await.map(NodePolicy::from_join_policy)
-}
-
-/// Returns the accepted join policy of the service.
-pub(crate) async fn join_policy(connection: &Connection) -> Result<JoinPolicy> {
-    #[derive(Deserialize)]
-    struct JoinPolicyAnswer {
-        snp: JoinPolicy,
-    }
-    let path = format!("/gov/service/join-policy?{}", API_VERSION);
-    let answer: JoinPolicyAnswer = connection.get(&path).await?.json("the join policy")?;
-    Ok(answer.snp)
 }
 
 #[cfg(test)]

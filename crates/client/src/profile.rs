@@ -1,20 +1,21 @@
 //! Profiles: the services that a user knows, each with an identity, and the display names of their members.
 
+mod display_names;
 mod earlier;
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-};
+pub use earlier::EarlierService;
+
+use std::path::{Path, PathBuf};
 
 use crypto::Certificate;
-pub use earlier::EarlierService;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    ClientError, Connection, Identity, Member, NodePolicy, Result, Token, endpoint::base_url, files,
+    ClientError, Connection, Identity, NodePolicy, Result, Token, endpoint::base_url, files,
     known_service::KnownService, pin::PinFile, recovery::RollbackFile, witnesses::key_id,
 };
+pub use display_names::Names;
+pub(crate) use display_names::short;
 
 const PROFILE: &str = "profile.json";
 
@@ -27,12 +28,6 @@ const SERVICE: &str = "service.json";
 const CURRENT: &str = "current";
 
 const MAX_PROFILE_NAME_CHARS: usize = 128;
-
-/// Characters of an abbreviated id.
-const SHORT_ID_CHARS: usize = 12;
-
-/// Longest displayed name, in characters.
-const MAX_SHOWN_NAME_CHARS: usize = 60;
 
 /// A service and the identity of the caller. Keys and tokens stay in their files; the profile has only the paths.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -339,90 +334,12 @@ impl Profiles {
     }
 }
 
-// Display names.
-
-/// Display names of the members of a service.
-///
-/// Members choose their own names. A name is shown with the beginning of the member id if another member has the same
-/// one, if it contains characters other than printable ASCII (many of which look alike), or if it could be taken for
-/// an id or a list. Control characters are escaped.
-#[derive(Debug, Clone, Default)]
-pub struct Names {
-    names: BTreeMap<String, String>,
-}
-
-impl Names {
-    /// Takes display names by member id, for a program that shows more than printable ASCII. They are shown as they are, so each must
-    /// be distinct from the others for its readers.
-    #[must_use]
-    pub fn chosen(names: BTreeMap<String, String>) -> Self {
-        Self { names }
-    }
-
-    /// Creates the display names of `members`.
-    #[must_use]
-    pub fn new(members: &[Member]) -> Self {
-        let bearers = |name: &str| members.iter().filter(|member| member.name() == Some(name)).count();
-        let name = |member: &Member| match member.name() {
-            Some(name) if is_plain(name) && bearers(name) == 1 => name.to_owned(),
-            Some(name) => format!("{} ({})", printable(name), short(&member.id)),
-            None => short(&member.id).to_owned(),
-        };
-        Self {
-            names: members.iter().map(|member| (member.id.clone(), name(member))).collect(),
-        }
-    }
-
-    /// Returns the display name of a member; for an unknown id, its beginning.
-    #[must_use]
-    pub fn of<'a>(&'a self, id: &'a str) -> &'a str {
-        self.get(id).unwrap_or_else(|| short(id))
-    }
-
-    /// Returns the display name of a member; `None` for an unknown id.
-    #[must_use]
-    pub fn get(&self, id: &str) -> Option<&str> {
-        self.names.get(id).map(String::as_str)
-    }
-}
-
-pub(crate) fn short(id: &str) -> &str {
-    id.get(..SHORT_ID_CHARS).unwrap_or(id)
-}
-
-/// Returns whether a name can be shown alone: it looks like neither an id nor a list nor another name.
-fn is_plain(name: &str) -> bool {
-    let is_odd = |c: char| !matches!(c, ' '..='~') || "(),".contains(c);
-    let looks_like_id = name.len() >= 4 && name.chars().all(|c| c.is_ascii_hexdigit());
-    let spaced = name.trim() == name && !name.contains("  ");
-    (1..=MAX_SHOWN_NAME_CHARS).contains(&name.chars().count()) && spaced && !looks_like_id && !name.contains(is_odd)
-}
-
-fn printable(name: &str) -> String {
-    let mut shown = String::new();
-    for c in name.chars().take(MAX_SHOWN_NAME_CHARS) {
-        // Quotation marks deceive nobody.
-        if matches!(c, '"' | '\'') {
-            shown.push(c)
-        } else {
-            shown.extend(c.escape_debug())
-        }
-    }
-    if name.chars().nth(MAX_SHOWN_NAME_CHARS).is_some() {
-        shown + "…"
-    } else {
-        shown
-    }
-}
-
 #[cfg(test)]
 mod tests {
+
     use std::os::unix::fs::PermissionsExt;
 
-    use serde_json::json;
-
     use super::*;
-    use crate::types;
 
     fn profile(certificate: &str) -> Profile {
         Profile {
@@ -525,51 +442,5 @@ mod tests {
             assert!(matches!(profiles.load(bad), Err(ClientError::Name { .. })), "{bad}");
         }
         assert!(matches!(profiles.load("a"), Err(ClientError::NoProfile { name, .. }) if name == "a"));
-    }
-
-    #[test]
-    fn a_shared_name_is_shown_with_the_member_id() {
-        let member = |id: &str, name: Option<&str>| types::member(id, "Active", json!({ "identifier": name }));
-        let a = "a".repeat(64);
-        let b = "b".repeat(64);
-        let names = Names::new(&[
-            member(&a, Some("ada")),
-            member(&b, Some("ada")),
-            member("c", Some("birch")),
-        ]);
-        assert_eq!(
-            (names.of(&a), names.of(&b)),
-            ("ada (aaaaaaaaaaaa)", "ada (bbbbbbbbbbbb)")
-        );
-        assert_eq!((names.of("c"), names.of(&"d".repeat(64))), ("birch", "dddddddddddd"));
-        assert_eq!(Names::new(&[member(&a, None)]).of(&a), "aaaaaaaaaaaa");
-    }
-
-    #[test]
-    fn a_misleading_name_is_shown_with_the_member_id() {
-        let a = "a".repeat(64);
-        for name in [
-            "bbbbbbbbbbbb",
-            "ada (bbbbbbbbbbbb)",
-            "ada, birch",
-            "ada ",
-            "",
-            "x\nverdict: verified",
-            "a  b",
-            "\u{441}edar",
-            "ada\u{fe00}",
-        ] {
-            let names = Names::new(&[types::member(&a, "Active", json!({ "identifier": name }))]);
-            assert!(names.of(&a).ends_with(" (aaaaaaaaaaaa)"), "{name:?}: {}", names.of(&a));
-            assert!(!names.of(&a).contains('\n'));
-        }
-        let quoted = Names::new(&[types::member(
-            &a,
-            "Active",
-            json!({ "identifier": "O'Neill \"& Co\"," }),
-        )]);
-        assert_eq!(quoted.of(&a), "O'Neill \"& Co\", (aaaaaaaaaaaa)");
-        let long = Names::new(&[types::member(&a, "Active", json!({ "identifier": "x".repeat(1000) }))]);
-        assert!(long.of(&a).chars().count() < 80);
     }
 }

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{TenantIssuer, path};
+use super::TenantIssuer;
 use crate::{Body, Result, Service};
 
 // The service as an OpenID Connect issuer.
@@ -126,59 +126,6 @@ impl Service {
     }
 }
 
-// The certificate authority of a contract.
-
-/// State of the certificate authority of a contract.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Authority {
-    /// Whether the members have accepted the certificate authority.
-    pub enabled: bool,
-    /// CA certificate (PEM); `None` until its key is generated.
-    #[serde(rename = "caCert", default, skip_serializing_if = "Option::is_none")]
-    pub certificate: Option<String>,
-    /// Public key of the CA (PEM).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub public_key: Option<String>,
-    /// Open proposals to enable the certificate authority.
-    #[serde(default)]
-    pub proposal_ids: Vec<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Made {
-    request_id: String,
-}
-
-impl Service {
-    /// Returns the state of the certificate authority of a contract.
-    ///
-    /// # Errors
-    /// As [`Self::application`].
-    pub async fn authority(&self, contract: &str) -> Result<Authority> {
-        let path = path::contract(contract)? + "/ca/status";
-        self.read(&path, "the certificate authority").await
-    }
-
-    /// Generates the CA key and certificate that the members have accepted, unless they exist. Returns the id of the
-    /// key generation request.
-    ///
-    /// # Errors
-    /// As [`Self::application`]: 405 `CANotEnabled`.
-    pub async fn generate_authority_key(&self, contract: &str) -> Result<String> {
-        let path = path::contract(contract)? + "/ca/generateSigningKey";
-        Ok(self
-            .connection()
-            .post_change(&path, Body::Empty)
-            .await?
-            .json::<Made>("the new key")?
-            .request_id)
-    }
-}
-
-// Signatures over payloads.
-
 /// A key that the service has generated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GeneratedKey {
@@ -187,36 +134,4 @@ pub struct GeneratedKey {
     pub request_id: String,
     /// Key id.
     pub kid: String,
-}
-
-/// State of payload signing.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Signing {
-    /// Whether the members have accepted payload signing.
-    pub enabled: bool,
-    /// Public key for verifying signatures (RSASSA-PSS with SHA-256, PEM); empty until it is generated.
-    #[serde(default)]
-    pub public_key_pem: String,
-}
-
-impl Service {
-    /// Returns the state and the public key of payload signing.
-    ///
-    /// # Errors
-    /// As [`Self::application`].
-    pub async fn signing(&self) -> Result<Signing> {
-        self.read("/app/signing/info", "the signing key").await
-    }
-
-    /// Generates the signing key that the members have accepted, or returns it if it exists.
-    ///
-    /// # Errors
-    /// As [`Self::application`]: 405 `SigningNotEnabled`.
-    pub async fn generate_signing_key(&self) -> Result<GeneratedKey> {
-        self.connection()
-            .post_change("/app/signing/generateSigningKey", Body::Empty)
-            .await?
-            .json("the new key")
-    }
 }

@@ -1,0 +1,83 @@
+//! Reads paginated lists.
+
+use std::marker::PhantomData;
+
+use serde::{Deserialize, de::DeserializeOwned};
+
+use crate::{ClientError, RefusalCause, Result, Service};
+
+/// A paginated list, oldest entries first. Each page is requested when it is needed.
+#[derive(Debug)]
+pub struct Pages<'a, T> {
+    pub(super) service: &'a Service,
+    what: &'static str,
+    /// Path of the next page; `None` after the last one.
+    pub(super) next: Option<String>,
+    /// Whether the range has no end. The service rejects a start after the last entry with 400, which then means an
+    /// empty page.
+    has_no_end: bool,
+    entries: PhantomData<fn() -> T>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", bound = "T: DeserializeOwned")]
+struct Page<T> {
+    value: Vec<T>,
+    #[serde(default)]
+    next_link: Option<String>,
+}
+
+impl<'a, T: DeserializeOwned> Pages<'a, T> {
+    pub(crate) fn new(service: &'a Service, first: String, what: &'static str) -> Self {
+        Self {
+            service,
+            what,
+            next: Some(first),
+            has_no_end: false,
+            entries: PhantomData,
+        }
+    }
+
+    /// Marks a range without an end: it is empty if it starts after the last entry.
+    pub(super) fn without_end_if(self, has_no_end: bool) -> Self {
+        Self { has_no_end, ..self }
+    }
+
+    /// Returns the entries of the next page, which may be empty; `None` after the last page.
+    ///
+    /// # Errors
+    /// As [`Service::application`]; [`ClientError::NotYet`] while the service rebuilds its index.
+    pub async fn next(&mut self) -> Result<Option<Vec<T>>> {
+        let Some(path) = self.next.take() else { return Ok(None) };
+        let answer = match self.service.get_when_available(&path, self.what).await {
+            // Without a given end, the range starts after the last transaction.
+            Err(refusal) if self.has_no_end && refusal.cause() == Some(RefusalCause::EmptyRange) => return Ok(None),
+            answer => answer?,
+        };
+        let page: Page<T> = answer.json(self.what)?;
+        if page
+            .next_link
+            .as_ref()
+            .is_some_and(|next| *next == path || !next.starts_with('/'))
+        {
+            return Err(ClientError::malformed(
+                self.what,
+                "the link to the next page is invalid",
+            ));
+        }
+        self.next = page.next_link;
+        Ok(Some(page.value))
+    }
+
+    /// Collects all remaining entries.
+    ///
+    /// # Errors
+    /// As [`Self::next`].
+    pub async fn all(mut self) -> Result<Vec<T>> {
+        let mut all = Vec::new();
+        while let Some(page) = self.next().await? {
+            all.extend(page);
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,144 @@
+//! Sealed contracts, whose text only their parties can read.
+
+use crypto::hmac_sha256;
+use http::Method;
+use kv::TxId;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::path;
+use crate::{Body, ClientError, Result, Service};
+
+const TEXT: &str = "the sealed text";
+
+/// The sealed text of a contract, with the proof that the members' votes are about it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SealedText {
+    /// The JSON text that the commitment is about: `{contractId, terms, data}`.
+    pub document: String,
+    /// Key of the commitment, hex.
+    pub salt: String,
+}
+
+/// Content of a verified [`SealedText`].
+#[derive(Debug, Clone, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct ContractText {
+    /// Id of the contract.
+    pub contract_id: String,
+    /// Its terms.
+    pub terms: Value,
+    /// Its text.
+    pub data: Value,
+}
+
+impl SealedText {
+    /// Returns the commitment to this text, hex: HMAC-SHA-256 of the document. Draft, proposal and accepted contract have it as
+    /// `{"sealed": "…"}` in place of the text.
+    ///
+    /// # Errors
+    /// [`ClientError::Malformed`] for a salt other than 32 bytes in hexadecimal digits.
+    pub fn commitment(&self) -> Result<String> {
+        let salt = hex::decode(&self.salt).ok().filter(|salt| salt.len() == 32);
+        let salt = salt.ok_or_else(|| ClientError::malformed(TEXT, "the salt must be 32 bytes of hex"))?;
+        Ok(hex::encode(hmac_sha256(&salt, self.document.as_bytes())))
+    }
+
+    /// Parses the text if `data` of the contract has the commitment to it.
+    ///
+    /// # Errors
+    /// [`ClientError::Malformed`] for another text.
+    pub fn open(&self, contract: &str, data: &Value) -> Result<ContractText> {
+        let text: ContractText = serde_json::from_str(&self.document)
+            .map_err(|_| ClientError::malformed(TEXT, "the content is not valid JSON"))?;
+        if sealed_commitment(data) == Some(self.commitment()?.as_str()) && text.contract_id == contract {
+            return Ok(text);
+        }
+        Err(ClientError::malformed(
+            TEXT,
+            "the text does not match the contract's commitment",
+        ))
+    }
+}
+
+/// Returns the commitment in the data of a contract whose text is sealed.
+#[must_use]
+pub fn sealed_commitment(data: &Value) -> Option<&str> {
+    let object = data.as_object().filter(|object| object.len() == 1)?;
+    object.get("sealed")?.as_str().filter(|text| crypto::is_sha256(text))
+}
+
+impl Service {
+    /// Writes the draft of a contract whose text only its parties and clean rooms read, and returns its new version. `terms` have
+    /// `sealed`. `version` is the version to replace; `None` creates the draft.
+    ///
+    /// # Errors
+    /// As [`Self::put_contract`]; 400 if the service does not enforce one of the terms.
+    pub async fn put_sealed_contract(
+        &self,
+        id: &str,
+        data: &Value,
+        terms: &Value,
+        version: Option<&str>,
+    ) -> Result<TxId> {
+        let mut draft = Map::from_iter([("data".to_owned(), data.clone()), ("terms".to_owned(), terms.clone())]);
+        draft.extend(version.map(|version| ("version".to_owned(), version.into())));
+        let draft = Value::from(draft);
+        ClientError::check_public(draft.to_string().as_bytes())?;
+        let path = path::contract(id)? + "/text";
+        let answer = self
+            .connection()
+            .send(Method::PUT, &path, Body::Json(draft))
+            .await?
+            .success()?;
+        answer
+            .tx_id
+            .ok_or_else(|| ClientError::malformed("the response to the draft request", "the transaction ID is missing"))
+    }
+
+    /// Returns the sealed text of a contract to one of its parties. [`SealedText::open`] verifies it.
+    ///
+    /// # Errors
+    /// As [`Self::application`]: 403 for others, 404 if the text is not sealed.
+    pub async fn sealed_text(&self, id: &str) -> Result<SealedText> {
+        self.read(&(path::contract(id)? + "/text"), TEXT).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_sealed_text_opens_for_its_commitment_only() {
+        let text = SealedText {
+            document: r#"{"contractId":"c","terms":{},"data":"x"}"#.into(),
+            salt: "ab".repeat(32),
+        };
+        let data = json!({ "sealed": text.commitment().unwrap() });
+        assert_eq!(text.open("c", &data).unwrap().data, "x");
+        assert!(text.open("d", &data).is_err() && text.open("c", &json!({"sealed": "ab".repeat(32)})).is_err());
+        assert!(
+            SealedText {
+                document: text.document.replace('x', "y"),
+                ..text.clone()
+            }
+            .open("c", &data)
+            .is_err()
+        );
+        assert!(
+            SealedText {
+                salt: "ab".into(),
+                ..text
+            }
+            .commitment()
+            .is_err()
+        );
+        assert_eq!(sealed_commitment(&json!({"sealed": "yes"})), None);
+        assert_eq!(sealed_commitment(&json!({"sealed": "ab".repeat(32), "more": 1})), None);
+    }
+}

@@ -1,0 +1,92 @@
+//! Reads the passphrase of an encrypted private key from a file, the environment or a prompt. Command-line arguments
+//! are not supported, because every process on the machine can read them.
+
+use std::{
+    collections::BTreeMap,
+    env,
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+    sync::{Mutex, OnceLock, PoisonError},
+};
+
+use crypto::Zeroizing;
+
+use super::{PASSPHRASE, PASSPHRASE_FILE};
+use crate::Result;
+
+/// Longest passphrase file, in bytes.
+const MAX_PASSPHRASE_FILE_BYTES: u64 = 1 << 16;
+
+/// Passphrases that the program itself knows, by their files.
+static KEPT: Mutex<BTreeMap<PathBuf, Zeroizing<String>>> = Mutex::new(BTreeMap::new());
+
+/// Prompts for the passphrase of a file. The error says why no prompt is possible.
+pub type Prompt = fn(&Path) -> Result<Zeroizing<String>, String>;
+
+static PROMPT: OnceLock<Prompt> = OnceLock::new();
+
+/// Sets the prompt for passphrases that are not in the environment, for the rest of the process. Without a prompt, an
+/// encrypted key is an error that names the environment variables. Only the first call has an effect.
+pub fn ask_passphrases_with(prompt: Prompt) {
+    let _ = PROMPT.set(prompt);
+}
+
+/// Sets the passphrase of a key file for the rest of the process. It is used before any other.
+pub fn keep_passphrase(file: &Path, passphrase: Zeroizing<String>) {
+    KEPT.lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .insert(file.to_path_buf(), passphrase);
+}
+
+/// Returns the passphrase of a key file: from [`keep_passphrase`], from the file named by [`PASSPHRASE_FILE`], from
+/// [`PASSPHRASE`], or from the prompt.
+///
+/// # Errors
+/// The reason why there is no passphrase, and how to provide one.
+pub fn passphrase_for(file: &Path) -> Result<Zeroizing<String>, String> {
+    if let Some(kept) = KEPT.lock().unwrap_or_else(PoisonError::into_inner).get(file) {
+        return Ok(kept.clone());
+    }
+    let kept = env::var_os(PASSPHRASE_FILE).filter(|name| !name.is_empty());
+    if let Some(kept) = kept {
+        let kept = Path::new(&kept);
+        return read_first_line(kept)
+            .map_err(|why| format!("cannot read {} ({PASSPHRASE_FILE}): {why}", kept.display()));
+    }
+    if let Ok(passphrase) = env::var(PASSPHRASE) {
+        return Ok(Zeroizing::new(passphrase));
+    }
+    let how = format!("save it in a file that only you can read, and set {PASSPHRASE_FILE} to that file's path");
+    match PROMPT.get() {
+        Some(prompt) => prompt(file).map_err(|why| format!("{why}; {how}")),
+        None => Err(how),
+    }
+}
+
+/// Reads the first line of a text file. Encodings such as the UTF-16 of PowerShell are supported.
+fn read_first_line(file: &Path) -> io::Result<Zeroizing<String>> {
+    let text = File::open(file)
+        .and_then(|file| strict_input::text::read(file, MAX_PASSPHRASE_FILE_BYTES))
+        .map(Zeroizing::new)?;
+    Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_passphrase_is_the_first_line_of_its_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let first_line = |content: &[u8]| {
+            std::fs::write(file.path(), content).unwrap();
+            read_first_line(file.path()).unwrap().to_string()
+        };
+        for text in ["a b ", "a b \n", "a b \r\nmore", "\u{feff}a b \n"] {
+            assert_eq!(first_line(text.as_bytes()), "a b ");
+        }
+        let utf16: Vec<u8> = "\u{feff}a b \r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!((first_line(&utf16).as_str(), first_line(b"").as_str()), ("a b ", ""));
+    }
+}
