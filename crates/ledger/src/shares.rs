@@ -4,6 +4,8 @@
 //! The secret consists of ten elements of the field modulo 2^31 - 1, each shared with a polynomial of its own (Shamir).
 //! This module has no source of randomness: the caller of [`split`] provides a fresh seed.
 
+mod field;
+
 use std::{collections::BTreeMap, fmt};
 
 use crypto::{AesKey, Digest, Zeroizing, hkdf_sha256, hmac_sha256, sha256_parts};
@@ -11,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroize;
 
 use crate::{LedgerError, Result, error::parse_record, tables};
+use field::{add, contains, invert, mul, reduce, sub};
 
 /// Number of field elements in a secret.
 const LIMBS: usize = 10;
@@ -23,8 +26,6 @@ const OWNER: u32 = 0;
 
 /// Maximum number of participants, each of which is a member of the consortium.
 const MAX_PARTICIPANTS: usize = 10_000;
-
-const P: u32 = (1 << 31) - 1;
 
 /// One member's share.
 #[derive(Clone, PartialEq, Eq)]
@@ -274,52 +275,13 @@ impl RecoveryShares {
     }
 }
 
-// Arithmetic modulo the prime 2^31 - 1.
-
-/// Returns whether a number is an element of the field.
-fn contains(a: u32) -> bool {
-    a < P
-}
-
-/// Reduces a number.
-fn reduce(a: u64) -> u32 {
-    // The remainder is below 2^31.
-    (a % u64::from(P)) as u32
-}
-
-fn add(a: u32, b: u32) -> u32 {
-    reduce(u64::from(a) + u64::from(b))
-}
-
-fn sub(a: u32, b: u32) -> u32 {
-    reduce(u64::from(a) + u64::from(P) - u64::from(b))
-}
-
-fn mul(a: u32, b: u32) -> u32 {
-    reduce(u64::from(a) * u64::from(b))
-}
-
-/// Returns the inverse of an element; 0 for 0, which has none.
-fn invert(a: u32) -> u32 {
-    // Fermat's little theorem: a^(p - 2).
-    let mut power = 1;
-    let mut square = a;
-    let mut exponent = P - 2;
-    while exponent > 0 {
-        if exponent & 1 == 1 {
-            power = mul(power, square);
-        }
-        square = mul(square, square);
-        exponent >>= 1;
-    }
-    power
-}
-
 #[cfg(test)]
 mod tests {
+
     use proptest::prelude::*;
 
     use super::*;
+    use crate::shares::field::P;
 
     #[test]
     fn thresholds_that_cannot_be_met() {

@@ -1,6 +1,7 @@
 //! The requests of a clean room.
 
 mod budgets;
+mod id_tokens;
 mod questions;
 mod results;
 
@@ -20,7 +21,9 @@ use crate::{
     pending_retries::{PendingRequest, REPEATABLE},
 };
 pub use budgets::{AnalysisRun, AnalysisText, Charged};
-pub use results::{Announced, NewResult, TokenAlgorithm, TokenOptions};
+pub use results::{Announced, NewResult};
+
+pub use id_tokens::{TokenAlgorithm, TokenOptions};
 
 /// Nonces per request: one if a policy requires fresh evidence, and another if a response was lost after the service
 /// had consumed the first.

@@ -5,6 +5,8 @@
 //! ECDSA on P-384. Nothing else is accepted. The signed text is made here from the digest of the document, and the values are read from
 //! the canonical form, so what a file has beside them counts nothing.
 
+mod canonical_xml;
+
 use std::collections::BTreeMap;
 
 use base64::prelude::*;
@@ -13,6 +15,7 @@ use roxmltree::{Document, Node, ParsingOptions};
 
 use super::check_chain;
 use crate::{Check, Rejection, Result, path_validation};
+use canonical_xml::{declarations, write_canonical};
 
 /// Maximum size of a document in bytes; real ones have 26 KiB.
 const MAX_BYTES: usize = 64 * 1024;
@@ -154,62 +157,4 @@ fn digests(resource: Node<'_, '_>) -> Option<Vec<Vec<u8>>> {
         hex::decode(digits).ok()
     };
     (0..alternatives).map(value).collect()
-}
-
-// Canonical XML 1.1, as far as these documents need it. What it gets wrong has another digest than the signed one.
-
-/// Writes an element in canonical form, without its signature.
-fn write_canonical(element: Node<'_, '_>, signature: Node<'_, '_>, text: &mut String) {
-    let source = element.document().input_text();
-    let tag = source.get(element.range().start + 1..).unwrap_or_default();
-    let name = tag
-        .split(|c: char| c.is_ascii_whitespace() || matches!(c, '>' | '/'))
-        .next();
-    let name = name.unwrap_or_default();
-    text.push('<');
-    text.push_str(name);
-    text.push_str(&declarations(element, element.parent_element()));
-    let mut attributes: Vec<_> = element.attributes().collect();
-    attributes.sort_by_key(|one| (one.namespace().unwrap_or_default(), one.name()));
-    for attribute in attributes {
-        let name = source.get(attribute.range_qname()).unwrap_or_default();
-        text.push_str(&format!(" {name}=\"{}\"", escaped_value(attribute.value())));
-    }
-    text.push('>');
-    for child in element.children().filter(|child| *child != signature) {
-        if child.is_element() {
-            write_canonical(child, signature, text);
-        } else if child.is_text() {
-            text.push_str(&escaped(child.text().unwrap_or_default()));
-        }
-    }
-    text.push_str(&format!("</{name}>"));
-}
-
-/// Returns the declarations of namespaces that are in scope in an element, and not in the one around it.
-fn declarations(element: Node<'_, '_>, around: Option<Node<'_, '_>>) -> String {
-    let is_known = |prefix, uri| around.is_some_and(|around| around.lookup_namespace_uri(prefix) == Some(uri));
-    let mut declared: Vec<(&str, &str)> = element
-        .namespaces()
-        .filter(|one| !is_known(one.name(), one.uri()))
-        .map(|one| (one.name().unwrap_or_default(), one.uri()))
-        .collect();
-    declared.sort_unstable();
-    let declaration = |(prefix, uri): (&str, &str)| {
-        let colon = if prefix.is_empty() { "" } else { ":" };
-        format!(" xmlns{colon}{prefix}=\"{}\"", escaped_value(uri))
-    };
-    declared.into_iter().map(declaration).collect()
-}
-
-fn escaped(text: &str) -> String {
-    let text = text.replace('&', "&amp;").replace('<', "&lt;");
-    text.replace('>', "&gt;").replace('\r', "&#xD;")
-}
-
-fn escaped_value(text: &str) -> String {
-    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
-    text.replace('\t', "&#x9;")
-        .replace('\n', "&#xA;")
-        .replace('\r', "&#xD;")
 }

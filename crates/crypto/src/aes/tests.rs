@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::aes::stream::PIECE;
 
 #[test]
 fn a_blob_opens_only_unchanged_and_with_its_data() {
@@ -153,19 +154,4 @@ fn known_answers() {
             );
         }
     }
-}
-
-#[test]
-fn additional_data_comes_first() {
-    let mut stream = AesKey::from_bytes([3; 32]).unwrap().gcm_stream(&[1; 12]).unwrap();
-    stream.aad(b"first").unwrap();
-    stream.encrypt(&mut []).unwrap();
-    assert_eq!(stream.aad(b"late"), Err(CryptoError::Encryption));
-    stream.data = MAX_DATA;
-    assert_eq!(
-        stream.encrypt(&mut [0]),
-        Err(CryptoError::Encryption),
-        "the counter would wrap"
-    );
-    assert!(!format!("{stream:?}").contains("mask"));
 }

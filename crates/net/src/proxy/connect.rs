@@ -1,11 +1,8 @@
 //! Connections through a proxy (`CONNECT`, RFC 9110 section 9.3.6), and the tunnels that HTTP clients use.
 
-use std::{
-    io,
-    os::{linux::net::SocketAddrExt, unix::net as std_unix},
-    sync::{Arc, LazyLock, Mutex, PoisonError},
-    time::Duration,
-};
+mod tunnel;
+
+use std::{io, sync::Arc, time::Duration};
 
 use base64::prelude::*;
 use crypto::Zeroizing;
@@ -13,15 +10,14 @@ use rustls::{ClientConfig, crypto::aws_lc_rs};
 use rustls_pki_types::ServerName;
 use rustls_platform_verifier::BuilderVerifierExt as _;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy_bidirectional},
-    net::{TcpStream, UnixListener, UnixStream},
-    runtime::{Builder, Runtime},
-    task::AbortHandle,
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    net::TcpStream,
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
 
-use crate::proxy::{Proxy, authority, settings::Target};
+use crate::proxy::{Proxy, authority};
+pub(crate) use tunnel::Tunnel;
 
 /// Time limit from name resolution to the answer of the proxy, which connects to the server before it answers.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
@@ -133,96 +129,6 @@ impl Proxy {
                  the proxy host"
             ),
         }
-    }
-}
-
-// A tunnel to one server, as a local socket that the HTTP client connects to.
-//
-// The client's own support for proxies has one TLS configuration for the proxy and the server, and does not tell the
-// certificate of a server behind a proxy. Through a socket, TLS is the same as on a direct connection.
-
-/// Carries the bytes of all tunnels, also for callers that use a runtime for one request only. `None` if the system gave no
-/// thread.
-static RUNTIME: LazyLock<Option<Runtime>> = LazyLock::new(|| {
-    Builder::new_multi_thread()
-        .worker_threads(1)
-        .thread_name("cgs-proxy")
-        .enable_all()
-        .build()
-        .ok()
-});
-
-/// A tunnel to a server. Each connection to its socket is one through the proxy.
-#[derive(Debug)]
-pub(crate) struct Tunnel {
-    /// Name of the socket in Linux's abstract namespace, which no file stands for.
-    socket: String,
-    accepting: AbortHandle,
-    problem: Arc<Mutex<Option<String>>>,
-}
-
-impl Tunnel {
-    /// Opens the socket. Nothing is sent before a connection is made to it.
-    pub(crate) fn open(proxy: Proxy, target: Target) -> io::Result<Self> {
-        let runtime = RUNTIME
-            .as_ref()
-            .ok_or_else(|| io::Error::other("failed to start a thread"))?;
-        let random = crypto::random_bytes::<16>().map_err(io::Error::other)?;
-        let name = format!("cgs-proxy-{}", hex::encode(random));
-        let listener = std_unix::UnixListener::bind_addr(&std_unix::SocketAddr::from_abstract_name(&name)?)?;
-        listener.set_nonblocking(true)?;
-        let entered = runtime.enter();
-        let listener = UnixListener::from_std(listener)?;
-        drop(entered);
-        let problem = Arc::new(Mutex::new(None));
-        let accepting = runtime
-            .spawn(accept(listener, Arc::new((proxy, target)), problem.clone()))
-            .abort_handle();
-        Ok(Self {
-            socket: format!("\0{name}"),
-            accepting,
-            problem,
-        })
-    }
-
-    /// Returns the path of the socket for the HTTP client.
-    pub(crate) fn socket(&self) -> &str {
-        &self.socket
-    }
-
-    /// Returns why the last connection through the proxy failed, once.
-    pub(crate) fn problem(&self) -> Option<String> {
-        self.problem.lock().unwrap_or_else(PoisonError::into_inner).take()
-    }
-}
-
-impl Drop for Tunnel {
-    /// Ends the socket. Open connections go on until the client or the server closes them.
-    fn drop(&mut self) {
-        self.accepting.abort();
-    }
-}
-
-async fn accept(listener: UnixListener, way: Arc<(Proxy, Target)>, problem: Arc<Mutex<Option<String>>>) {
-    while let Ok((client, _)) = listener.accept().await {
-        // Other programs must not use the password for the proxy.
-        let peer = client.peer_cred().ok().and_then(|peer| peer.pid());
-        if peer.and_then(|pid| u32::try_from(pid).ok()) == Some(std::process::id()) {
-            tokio::spawn(carry(client, way.clone(), problem.clone()));
-        }
-    }
-}
-
-async fn carry(mut client: UnixStream, way: Arc<(Proxy, Target)>, problem: Arc<Mutex<Option<String>>>) {
-    let (proxy, target) = &*way;
-    match proxy.connect(&target.host, target.port).await {
-        Ok(mut server) => {
-            *problem.lock().unwrap_or_else(PoisonError::into_inner) = None;
-            // An end of either side reaches the other one, which judges it.
-            let _ = copy_bidirectional(&mut client, &mut server).await;
-        }
-        // Recorded before the client sees the end of its connection.
-        Err(why) => *problem.lock().unwrap_or_else(PoisonError::into_inner) = Some(why),
     }
 }
 

@@ -1,34 +1,19 @@
 //! Results that leave only after their approval, and ID tokens: both may be counted, so a request without an answer is
 //! repeated as the same one.
 
-use std::time::Duration;
-
-use base64::{
-    Engine as _,
-    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
-};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{CleanRoomResult, TxId};
 use crypto::{Zeroizing, streaming_aead::Plaintext};
 use http::Method;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{TokenRequest, since_1970};
-use crate::{
-    CleanRoom, Committed, Result, Secret, SidecarError,
-    link::Retry,
-    path::{query, segment},
-    pending_retries::REPEATABLE,
-};
+use crate::{CleanRoom, Committed, Result, SidecarError, link::Retry, path::segment, pending_retries::REPEATABLE};
 
 /// Length of a key, in bytes.
 const KEY_BYTES: usize = 32;
 
 /// Digits of the id of a result that has none of its program.
 const ID_DIGITS: usize = 16;
-
-/// Default lifetime.
-const DEFAULT_TOKEN_LIFETIME: Duration = Duration::from_secs(5 * 60);
 
 /// A result to announce.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -137,149 +122,5 @@ impl Announced {
     #[must_use]
     pub fn key_in_base64(&self) -> Zeroizing<String> {
         Zeroizing::new(STANDARD.encode(*self.key))
-    }
-}
-
-// ID tokens for relying parties.
-
-/// Signature algorithm of a token (RFC 7518).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum TokenAlgorithm {
-    /// RSASSA-PSS with SHA-256.
-    Ps256,
-    /// RSASSA-PKCS1-v1_5 with SHA-256: the only one that AWS and Google accept, and the default of Kubernetes.
-    Rs256,
-}
-
-impl TokenAlgorithm {
-    /// Returns `PS256` or `RS256`.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Ps256 => "PS256",
-            Self::Rs256 => "RS256",
-        }
-    }
-}
-
-/// Options of a token besides its claims.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct TokenOptions {
-    algorithm: Option<TokenAlgorithm>,
-    lifetime: Option<Duration>,
-}
-
-impl TokenOptions {
-    /// Selects the algorithm. The default is the one that the members have accepted.
-    #[must_use]
-    pub fn signed_with(self, algorithm: TokenAlgorithm) -> Self {
-        Self {
-            algorithm: Some(algorithm),
-            ..self
-        }
-    }
-
-    /// Sets the lifetime. The default is five minutes; the accepted maximum is an hour unless the members have changed
-    /// it.
-    #[must_use]
-    pub fn valid_for(self, lifetime: Duration) -> Self {
-        Self {
-            lifetime: Some(lifetime),
-            ..self
-        }
-    }
-}
-
-impl CleanRoom {
-    /// Returns the default request for an audience: the contract is the subject, and the issuer is the accepted one.
-    ///
-    /// # Errors
-    /// [`SidecarError::Input`] if the clean room has no contract.
-    pub fn token_for(&self, audience: &str) -> Result<TokenRequest> {
-        let contract = self.contract_id()?;
-        Ok(TokenRequest {
-            subject: contract.clone(),
-            tenant_id: contract,
-            audience: audience.to_owned(),
-            issuer: None,
-        })
-    }
-
-    /// Returns an ID token with options.
-    ///
-    /// # Errors
-    /// As [`Self::secret`]; [`SidecarError::Answer`] if the version of the service does not support the algorithm.
-    pub async fn token_with(&self, wanted: &TokenRequest, options: &TokenOptions) -> Result<Committed<Secret>> {
-        let now = since_1970().as_secs();
-        let lifetime = options.lifetime.unwrap_or(DEFAULT_TOKEN_LIFETIME);
-        let until = now.saturating_add(lifetime.as_secs());
-        let now = now.to_string();
-        let until = until.to_string();
-        let id = hex::encode(crypto::random_bytes::<16>()?);
-        let mut asked = vec![("nbf", now.as_str()), ("exp", &until), ("iat", &now), ("jti", &id)];
-        asked.extend([
-            ("sub", wanted.subject.as_str()),
-            ("tid", &wanted.tenant_id),
-            ("aud", &wanted.audience),
-        ]);
-        asked.extend(wanted.issuer.as_deref().map(|issuer| ("iss", issuer)));
-        asked.extend(options.algorithm.map(|algorithm| ("alg", algorithm.name())));
-        // A repeated request has the same times, so most of the lifetime must be left.
-        let path = self.path(&format!("oauth/token{}", query(&asked)?))?;
-        let body = self.credentials.body_with_key().await?;
-        let item = format!("{} {wanted:?} {options:?}", self.path("oauth/token")?);
-        let token = self.unwrap(&self.send_counted(&item, path, body, lifetime / 4).await?)?;
-        match options.algorithm {
-            Some(algorithm) => check_algorithm(algorithm, token.value.as_text()?).map(|()| token),
-            None => Ok(token),
-        }
-    }
-}
-
-/// Checks the algorithm of a token. A service that does not know the parameter `alg` ignores it, and the relying party
-/// would reject the token without a reason.
-fn check_algorithm(wanted: TokenAlgorithm, token: &str) -> Result<()> {
-    #[derive(Deserialize)]
-    struct TokenHeader {
-        alg: String,
-    }
-    let header = token
-        .split('.')
-        .next()
-        .and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
-    let header = header.and_then(|header| serde_json::from_slice::<TokenHeader>(&header).ok());
-    let header = header.ok_or_else(|| SidecarError::answer("the decrypted value is not a token"))?;
-    if header.alg == wanted.name() {
-        return Ok(());
-    }
-    let found = header.alg;
-    let wanted = wanted.name();
-    Err(SidecarError::answer(format!(
-        "the token is signed with {found}, because the service's cgs version does not support {wanted}"
-    )))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_token_with_another_algorithm_is_rejected() {
-        let token = |header: &str| format!("{}.e30.AA", URL_SAFE_NO_PAD.encode(header));
-        let check = |header: &str| check_algorithm(TokenAlgorithm::Rs256, &token(header));
-        check(r#"{"alg":"RS256","kid":"k"}"#).unwrap();
-        assert!(
-            check(r#"{"alg":"PS256"}"#)
-                .unwrap_err()
-                .to_string()
-                .contains("PS256, because the service's cgs version does not support RS256")
-        );
-        for invalid in ["", "{}", "alg"] {
-            assert!(
-                check(invalid).unwrap_err().to_string().contains("not a token"),
-                "{invalid}"
-            );
-        }
     }
 }

@@ -1,0 +1,60 @@
+//! The subset of Canonical XML 1.1 that these documents need. Input that is canonicalised incorrectly fails
+//! verification, because its digest differs from the signed digest.
+
+use roxmltree::Node;
+
+/// Writes an element in canonical form, without its signature.
+pub(super) fn write_canonical(element: Node<'_, '_>, signature: Node<'_, '_>, text: &mut String) {
+    let source = element.document().input_text();
+    let tag = source.get(element.range().start + 1..).unwrap_or_default();
+    let name = tag
+        .split(|c: char| c.is_ascii_whitespace() || matches!(c, '>' | '/'))
+        .next();
+    let name = name.unwrap_or_default();
+    text.push('<');
+    text.push_str(name);
+    text.push_str(&declarations(element, element.parent_element()));
+    let mut attributes: Vec<_> = element.attributes().collect();
+    attributes.sort_by_key(|one| (one.namespace().unwrap_or_default(), one.name()));
+    for attribute in attributes {
+        let name = source.get(attribute.range_qname()).unwrap_or_default();
+        text.push_str(&format!(" {name}=\"{}\"", escaped_value(attribute.value())));
+    }
+    text.push('>');
+    for child in element.children().filter(|child| *child != signature) {
+        if child.is_element() {
+            write_canonical(child, signature, text);
+        } else if child.is_text() {
+            text.push_str(&escaped(child.text().unwrap_or_default()));
+        }
+    }
+    text.push_str(&format!("</{name}>"));
+}
+
+/// Returns the declarations of namespaces that are in scope in an element, and not in the one around it.
+pub(super) fn declarations(element: Node<'_, '_>, around: Option<Node<'_, '_>>) -> String {
+    let is_known = |prefix, uri| around.is_some_and(|around| around.lookup_namespace_uri(prefix) == Some(uri));
+    let mut declared: Vec<(&str, &str)> = element
+        .namespaces()
+        .filter(|one| !is_known(one.name(), one.uri()))
+        .map(|one| (one.name().unwrap_or_default(), one.uri()))
+        .collect();
+    declared.sort_unstable();
+    let declaration = |(prefix, uri): (&str, &str)| {
+        let colon = if prefix.is_empty() { "" } else { ":" };
+        format!(" xmlns{colon}{prefix}=\"{}\"", escaped_value(uri))
+    };
+    declared.into_iter().map(declaration).collect()
+}
+
+fn escaped(text: &str) -> String {
+    let text = text.replace('&', "&amp;").replace('<', "&lt;");
+    text.replace('>', "&gt;").replace('\r', "&#xD;")
+}
+
+fn escaped_value(text: &str) -> String {
+    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
+    text.replace('\t', "&#x9;")
+        .replace('\n', "&#xA;")
+        .replace('\r', "&#xD;")
+}

@@ -1,0 +1,223 @@
+//! Identifiers of keys and certificates in Azure Key Vault, as printed by `az keyvault`.
+
+use std::fmt;
+
+use super::malformed;
+use crate::Result;
+
+/// Part of the host names of Managed HSMs.
+const HSM: &str = ".managedhsm.";
+
+const CERTIFICATES: &str = "/certificates/";
+
+const MAX_NAME_CHARS: usize = 127;
+
+/// Names of vaults end with one of these, and the token for them has this scope. A token is sent nowhere else.
+const CLOUDS: [(&str, &str); 6] = [
+    (".vault.azure.net", "https://vault.azure.net/.default"),
+    (".vault.azure.cn", "https://vault.azure.cn/.default"),
+    (".vault.usgovcloudapi.net", "https://vault.usgovcloudapi.net/.default"),
+    (".managedhsm.azure.net", "https://managedhsm.azure.net/.default"),
+    (".managedhsm.azure.cn", "https://managedhsm.azure.cn/.default"),
+    (
+        ".managedhsm.usgovcloudapi.net",
+        "https://managedhsm.usgovcloudapi.net/.default",
+    ),
+];
+
+/// A key or certificate in Azure Key Vault or Managed HSM. An address of this machine (`http://127.0.0.1:PORT`) is an
+/// emulator, which gets no token of Azure.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VaultReference {
+    /// Address of the vault, without a trailing slash.
+    pub(crate) base: String,
+    /// Scope of the token; `None` for an emulator.
+    pub(crate) scope: Option<&'static str>,
+    pub(crate) is_certificate: bool,
+    pub(crate) name: String,
+    pub(crate) version: Option<String>,
+}
+
+impl fmt::Display for VaultReference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.base, self.path())
+    }
+}
+
+impl VaultReference {
+    /// Returns the path of the key or certificate, without a leading slash.
+    pub(crate) fn path(&self) -> String {
+        let kind = if self.is_certificate { "certificates" } else { "keys" };
+        let version = self
+            .version
+            .as_ref()
+            .map(|version| format!("/{version}"))
+            .unwrap_or_default();
+        format!("{kind}/{}{version}", self.name)
+    }
+
+    /// Returns whether the address is one of this machine.
+    pub(crate) fn is_local(&self) -> bool {
+        self.base.starts_with("http://")
+    }
+
+    /// Returns whether this is a Managed HSM. It has keys only, and roles of its own.
+    pub(crate) fn is_hsm(&self) -> bool {
+        self.base.contains(HSM)
+    }
+
+    /// Returns the reference to the key with this identifier (`kid`) in the same vault.
+    pub(crate) fn key(&self, kid: &str) -> Option<Self> {
+        self.identified(kid, "/keys/")
+    }
+
+    /// Returns the reference to the certificate with this identifier (`id`) in the same vault.
+    pub(crate) fn certificate(&self, id: &str) -> Option<Self> {
+        self.identified(id, CERTIFICATES)
+    }
+
+    /// Takes name and version from an identifier. The address stays, since tokens are sent to it.
+    fn identified(&self, id: &str, kind: &str) -> Option<Self> {
+        let (_, path) = id.split_once(kind)?;
+        let (name, version) = path.split_once('/')?;
+        let is_certificate = kind == CERTIFICATES;
+        let found = || Self {
+            is_certificate,
+            name: name.into(),
+            version: Some(version.into()),
+            ..self.clone()
+        };
+        (is_name(name) && is_name(version)).then(found)
+    }
+
+    pub(super) fn parse(text: &str) -> Result<Self> {
+        let refuse = |why: &str| malformed(text, why);
+        let form = "use the form https://NAME.vault.azure.net/keys/KEY or …/certificates/CERTIFICATE, optionally \
+             followed by a version";
+        let (scheme, rest) = text.split_once("://").ok_or_else(|| refuse(form))?;
+        let (host, path) = rest.split_once('/').ok_or_else(|| refuse(form))?;
+        let host = host.to_ascii_lowercase();
+        let (base, scope) = match (scheme.to_ascii_lowercase().as_str(), scope(&host)) {
+            ("https", Some(scope)) => (format!("https://{host}"), Some(scope)),
+            ("http", None) if is_this_machine(&host) => (format!("http://{host}"), None),
+            _ => {
+                return Err(refuse(
+                    "expected an Azure Key Vault URL such as https://NAME.vault.azure.net",
+                ));
+            }
+        };
+        let mut parts = path.trim_matches('/').split('/');
+        let is_certificate = match parts.next() {
+            Some("keys") => false,
+            Some("certificates") if host.contains(HSM) => {
+                return Err(refuse(
+                    "a Managed HSM does not store certificates. Use /keys/ and provide the certificate as a file",
+                ));
+            }
+            Some("certificates") => true,
+            Some("secrets") => {
+                return Err(refuse(
+                    "secrets are not supported, because using one would download the key from the vault. Use /keys/ \
+                     instead",
+                ));
+            }
+            _ => return Err(refuse(form)),
+        };
+        let name = parts.next().unwrap_or_default();
+        let version = parts.next();
+        if parts.next().is_some() || !is_name(name) || !version.is_none_or(is_name) {
+            return Err(refuse(form));
+        }
+        Ok(Self {
+            base,
+            scope,
+            is_certificate,
+            name: name.into(),
+            version: version.map(str::to_owned),
+        })
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    (1..=MAX_NAME_CHARS).contains(&text.len()) && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+}
+
+fn scope(host: &str) -> Option<&'static str> {
+    let (_, scope) = CLOUDS
+        .iter()
+        .find(|(domain, _)| host.strip_suffix(domain).is_some_and(is_name))?;
+    Some(scope)
+}
+
+fn is_this_machine(host: &str) -> bool {
+    let (name, port) = host.rsplit_once(':').unwrap_or((host, "80"));
+    ["127.0.0.1", "localhost", "[::1]"].contains(&name) && port.parse::<u16>().is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn vaults_of_azure_and_emulators_are_known() {
+        let key = VaultReference::parse("https://Ada-1.vault.azure.net/keys/ada/0a1b").unwrap();
+        assert_eq!(
+            (key.base.as_str(), key.path().as_str()),
+            ("https://ada-1.vault.azure.net", "keys/ada/0a1b")
+        );
+        assert_eq!(key.scope, Some("https://vault.azure.net/.default"));
+        let hsm = VaultReference::parse("https://ada.managedhsm.azure.net/keys/ada/").unwrap();
+        assert_eq!(
+            (hsm.scope, hsm.is_hsm()),
+            (Some("https://managedhsm.azure.net/.default"), true)
+        );
+        assert_eq!(
+            VaultReference::parse("http://127.0.0.1:80/keys/ada").unwrap().scope,
+            None
+        );
+    }
+
+    #[test]
+    fn tokens_are_for_vaults_of_azure_only() {
+        for text in [
+            "https://example.com/keys/ada",
+            "https://vault.azure.net/keys/ada",
+            "https://vault.azure.net.example.com/keys/ada",
+            "https://example.com@ada.vault.azure.net/keys/ada",
+            "https://example.com#.vault.azure.net/keys/ada",
+            "https://a.b.vault.azure.net/keys/ada",
+            "http://ada.vault.azure.net/keys/ada",
+            "http://169.254.169.254/keys/ada",
+            "http://127.0.0.1.example.com/keys/ada",
+            "http://127.0.0.1:80@example.com/keys/ada",
+            "https://ada.vault.azure.net/keys",
+            "https://ada.vault.azure.net/secrets/ada",
+            "https://ada.vault.azure.net/keys/../secrets/ada",
+            "https://ada.vault.azure.net/keys/ada/1/2",
+            "https://ada.vault.azure.net/keys/ada?api-version=7.4",
+            "https:ada",
+        ] {
+            assert!(VaultReference::parse(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_managed_hsm_has_no_certificates() {
+        let error = VaultReference::parse("https://ada.managedhsm.azure.net/certificates/ada")
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("Use /keys/ and provide the certificate as a file"),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn the_key_of_a_certificate_is_in_the_same_vault() {
+        let certificate = VaultReference::parse("https://ada.vault.azure.net/certificates/ada").unwrap();
+        let key = certificate.key("https://other.vault.azure.net/keys/ada/12").unwrap();
+        assert_eq!(key.to_string(), "https://ada.vault.azure.net/keys/ada/12");
+        assert_eq!(certificate.key("https://ada.vault.azure.net/secrets/ada/12"), None);
+        assert_eq!(certificate.key("https://ada.vault.azure.net/keys/ada/12/sign?x"), None);
+    }
+}

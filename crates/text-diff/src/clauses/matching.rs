@@ -1,0 +1,366 @@
+//! Matches the clauses of a previous text with the clauses of a changed text. The result depends only on the texts and
+//! never on a timeout, because conflict decisions refer to conflicts by number and are applied in a second merge.
+
+use std::{
+    collections::{HashMap, HashSet},
+    ops::Range,
+};
+
+use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices};
+
+use super::Clause;
+use crate::diff::common_ends;
+
+/// Most clauses between two anchors whose shortest difference is searched. The time for it grows with their square.
+const MAX_SEARCHED: usize = 200;
+
+/// Most pairs of clauses at one place that are compared word by word.
+const MAX_PAIRS: usize = 400;
+
+/// The clauses of a changed text, by their place in the earlier one.
+#[derive(Debug, Default)]
+pub(crate) struct Aligned<'a> {
+    /// The present version of each earlier clause; `None` if it was removed or moved.
+    kept: Vec<Option<Clause<'a>>>,
+    /// The present version of each earlier clause that stands elsewhere.
+    moved: Vec<Option<Clause<'a>>>,
+    /// Further clauses before each earlier one, and after the last.
+    added: Vec<Vec<Added<'a>>>,
+}
+
+/// A clause where the earlier text has none.
+#[derive(Debug)]
+pub(crate) struct Added<'a> {
+    pub(crate) clause: Clause<'a>,
+    /// Earlier place of one that was only moved.
+    pub(crate) source: Option<usize>,
+}
+
+impl<'a> Aligned<'a> {
+    pub(crate) fn new(base: &[Clause<'_>], changed: &[Clause<'a>]) -> Self {
+        let mut aligned = Self {
+            kept: vec![None; base.len()],
+            moved: vec![None; base.len()],
+            added: Vec::new(),
+        };
+        aligned.added.resize_with(base.len() + 1, Vec::new);
+        let [old, new] = [base, changed].map(|clauses| clauses.iter().map(|clause| clause.text).collect::<Vec<_>>());
+        let [old_counts, new_counts] = [&old, &new].map(|texts| counts(texts));
+        let is_elsewhere = |text: &str, here: &HashMap<&str, usize>, there: &HashMap<&str, usize>| {
+            there.get(text).is_some_and(|count| Some(count) >= here.get(text))
+        };
+        for Run { old, new, are_equal } in runs(&old, &new) {
+            let base = base.get(old.clone()).unwrap_or_default();
+            let changed = changed.get(new).unwrap_or_default();
+            // A clause that was moved here or away replaces none of its new neighbours.
+            let has_moved = base
+                .iter()
+                .any(|clause| is_elsewhere(clause.text, &old_counts, &new_counts))
+                || changed
+                    .iter()
+                    .any(|clause| is_elsewhere(clause.text, &new_counts, &old_counts));
+            if are_equal || (!has_moved && are_versions(base, changed)) {
+                for (kept, clause) in aligned.kept.iter_mut().skip(old.start).zip(changed) {
+                    *kept = Some(clause.clone());
+                }
+            } else {
+                aligned.place(old, base, changed);
+            }
+        }
+        aligned.find_moved(base);
+        aligned.pair_single();
+        aligned
+    }
+
+    /// Returns the present version of an earlier clause at its place; `None` if it was removed or moved.
+    pub(crate) fn kept(&self, at: usize) -> Option<&Clause<'a>> {
+        self.kept.get(at)?.as_ref()
+    }
+
+    /// Returns the present version of an earlier clause that stands elsewhere.
+    pub(crate) fn moved(&self, at: usize) -> Option<&Clause<'a>> {
+        self.moved.get(at)?.as_ref()
+    }
+
+    /// Returns the further clauses before an earlier one.
+    pub(crate) fn added(&self, at: usize) -> &[Added<'a>] {
+        self.added.get(at).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// Returns the end of the earlier clauses from `at` on that were replaced by others, if they were.
+    pub(crate) fn replaced(&self, at: usize) -> Option<usize> {
+        let is_removed = |at: usize| at < self.kept.len() && self.kept(at).is_none() && self.moved(at).is_none();
+        let has_new = self.added(at).iter().any(|added| added.source.is_none());
+        if !has_new || !is_removed(at) {
+            return None;
+        }
+        let rest = (at + 1..self.kept.len()).take_while(|next| is_removed(*next) && self.added(*next).is_empty());
+        Some(at + 1 + rest.count())
+    }
+
+    /// Places clauses that stand for the earlier ones in `range`.
+    fn place(&mut self, range: Range<usize>, old: &[Clause<'_>], new: &[Clause<'a>]) {
+        let is_short = old.len() * new.len() <= MAX_PAIRS;
+        let compared = if is_short { old } else { &[] };
+        let old_words: Vec<_> = compared.iter().map(|clause| sorted_words(clause.text)).collect();
+        let mut next = 0;
+        for clause in new {
+            let words = if is_short {
+                sorted_words(clause.text)
+            } else {
+                Vec::new()
+            };
+            let rest = old_words.get(next..).unwrap_or_default();
+            match rest.iter().position(|earlier| are_alike(earlier, &words)) {
+                Some(skipped) => {
+                    next += skipped + 1;
+                    if let Some(kept) = self.kept.get_mut(range.start + next - 1) {
+                        *kept = Some(clause.clone());
+                    }
+                }
+                None => {
+                    let added = Added {
+                        clause: clause.clone(),
+                        source: None,
+                    };
+                    if let Some(place) = self.added.get_mut(range.start + next) {
+                        place.push(added);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Takes one clause in the place of one other as its version, however its words are.
+    fn pair_single(&mut self) {
+        for at in 0..self.kept.len() {
+            if self.replaced(at) != Some(at + 1) || self.added(at).len() != 1 {
+                continue;
+            }
+            let only = self.added.get_mut(at).and_then(Vec::pop);
+            if let Some(kept) = self.kept.get_mut(at) {
+                *kept = only.map(|added| added.clause);
+            }
+        }
+    }
+
+    /// Finds the removed clauses that stand elsewhere: word for word, or with half of their words.
+    fn find_moved(&mut self, base: &[Clause<'_>]) {
+        let places = base.iter().enumerate().zip(&self.kept);
+        let mut removed: Vec<(usize, &str)> = places
+            .filter(|(_, kept)| kept.is_none())
+            .map(|((at, clause), _)| (at, clause.text))
+            .collect();
+        let mut by_text: HashMap<&str, Vec<usize>> = HashMap::new();
+        for (at, text) in removed.iter().rev() {
+            by_text.entry(*text).or_default().push(*at);
+        }
+        for added in self.added.iter_mut().flatten() {
+            added.source = by_text.get_mut(added.clause.text).and_then(Vec::pop);
+        }
+        let sources: HashSet<usize> = self.added.iter().flatten().filter_map(|added| added.source).collect();
+        removed.retain(|(at, _)| !sources.contains(at));
+        let new = self
+            .added
+            .iter()
+            .flatten()
+            .filter(|added| added.source.is_none())
+            .count();
+        if removed.len() * new <= MAX_PAIRS {
+            let mut removed: Vec<_> = removed.into_iter().map(|(at, text)| (at, sorted_words(text))).collect();
+            for added in self.added.iter_mut().flatten().filter(|added| added.source.is_none()) {
+                let words = sorted_words(added.clause.text);
+                let found = removed.iter().position(|(_, earlier)| are_alike(earlier, &words));
+                added.source = found.map(|found| removed.remove(found).0);
+            }
+        }
+        for added in self.added.iter().flatten() {
+            if let Some(moved) = added.source.and_then(|source| self.moved.get_mut(source)) {
+                *moved = Some(added.clause.clone());
+            }
+        }
+    }
+}
+
+/// Returns how often a text has each clause.
+fn counts<'a>(clauses: &[&'a str]) -> HashMap<&'a str, usize> {
+    let mut counts = HashMap::with_capacity(clauses.len());
+    for text in clauses {
+        *counts.entry(*text).or_default() += 1;
+    }
+    counts
+}
+
+/// Returns whether clauses are versions of as many others: each has half of the words of the other one, or its number.
+fn are_versions(old: &[Clause<'_>], new: &[Clause<'_>]) -> bool {
+    let is_version = |(old, new): (&Clause<'_>, &Clause<'_>)| {
+        let has_number = old.own_number().is_some() && old.own_number() == new.own_number();
+        has_number || are_alike(&sorted_words(old.text), &sorted_words(new.text))
+    };
+    old.len() == new.len() && old.iter().zip(new).all(is_version)
+}
+
+/// Neighbouring clauses of an earlier text, and those that stand in their place.
+#[derive(Debug, PartialEq, Eq)]
+struct Run {
+    old: Range<usize>,
+    new: Range<usize>,
+    are_equal: bool,
+}
+
+/// Compares two lists of clauses in nearly linear time: between the clauses that both have once, only short parts are searched
+/// for equal clauses.
+fn runs(old: &[&str], new: &[&str]) -> Vec<Run> {
+    let mut runs = Vec::new();
+    let mut start = (0, 0);
+    for end in anchors(old, new).into_iter().chain([(old.len(), new.len())]) {
+        let old_part = old.get(start.0..end.0).unwrap_or_default();
+        let new_part = new.get(start.1..end.1).unwrap_or_default();
+        let part_runs = if old_part.len() + new_part.len() <= MAX_SEARCHED {
+            searched_runs(old_part, new_part)
+        } else {
+            trimmed_runs(old_part, new_part)
+        };
+        runs.extend(part_runs.into_iter().map(|run| Run {
+            old: start.0 + run.old.start..start.0 + run.old.end,
+            new: start.1 + run.new.start..start.1 + run.new.end,
+            are_equal: run.are_equal,
+        }));
+        start = end;
+    }
+    runs
+}
+
+/// Returns the runs of the shortest difference.
+fn searched_runs(old: &[&str], new: &[&str]) -> Vec<Run> {
+    let run = |operation: DiffOp| {
+        let (tag, old, new) = operation.as_tag_tuple();
+        Run {
+            old,
+            new,
+            are_equal: tag == DiffTag::Equal,
+        }
+    };
+    let operations = capture_diff_slices(Algorithm::Myers, old, new);
+    operations.into_iter().map(run).collect()
+}
+
+/// Returns the equal clauses at the beginning and the end, and all others as one run.
+fn trimmed_runs(old: &[&str], new: &[&str]) -> Vec<Run> {
+    let (begin, end) = common_ends(old, new);
+    let [old_end, new_end] = [old, new].map(|clauses| clauses.len() - end);
+    [
+        (0..begin, 0..begin, true),
+        (begin..old_end, begin..new_end, false),
+        (old_end..old.len(), new_end..new.len(), true),
+    ]
+    .map(|(old, new, are_equal)| Run { old, new, are_equal })
+    .into()
+}
+
+/// Returns the places of clauses that each text has exactly once: the longest list of them that is in order in both texts.
+fn anchors(old: &[&str], new: &[&str]) -> Vec<(usize, usize)> {
+    let [old_places, new_places] = [old, new].map(unique_places);
+    let common = old.iter().filter_map(|text| {
+        let old_place = old_places.get(text).copied().flatten()?;
+        Some((old_place, new_places.get(text).copied().flatten()?))
+    });
+    // Each entry ends the longest list so far that ends with its clause. `ends` has the best end for each length.
+    let mut entries: Vec<((usize, usize), Option<usize>)> = Vec::new();
+    let mut ends: Vec<(usize, usize)> = Vec::new();
+    for (old_place, new_place) in common {
+        let length = ends.partition_point(|(end, _)| *end < new_place);
+        let before = length.checked_sub(1).and_then(|shorter| ends.get(shorter));
+        let end = (new_place, entries.len());
+        entries.push(((old_place, new_place), before.map(|(_, entry)| *entry)));
+        match ends.get_mut(length) {
+            Some(longer) => *longer = end,
+            None => ends.push(end),
+        }
+    }
+    let mut anchors = Vec::with_capacity(ends.len());
+    let mut last = ends.last().map(|(_, entry)| *entry);
+    while let Some((places, before)) = last.and_then(|entry| entries.get(entry)) {
+        anchors.push(*places);
+        last = *before;
+    }
+    anchors.reverse();
+    anchors
+}
+
+/// Returns the place of each clause; `None` for one that the text has several times.
+fn unique_places<'a>(clauses: &[&'a str]) -> HashMap<&'a str, Option<usize>> {
+    let mut places = HashMap::with_capacity(clauses.len());
+    for (place, text) in clauses.iter().enumerate() {
+        places
+            .entry(*text)
+            .and_modify(|first| *first = None)
+            .or_insert(Some(place));
+    }
+    places
+}
+
+fn sorted_words(text: &str) -> Vec<&str> {
+    let mut words: Vec<_> = text.split_whitespace().collect();
+    words.sort_unstable();
+    words
+}
+
+/// Returns whether two clauses have at least half of their words in common, so that one is a change of the other. The words are
+/// sorted: to find their longest common order would take the square of the time.
+fn are_alike(one: &[&str], other: &[&str]) -> bool {
+    let is_enough = |common: usize| 4 * common >= one.len() + other.len();
+    if !is_enough(one.len().min(other.len())) {
+        return false;
+    }
+    let mut common = 0;
+    let mut rest = other.iter().peekable();
+    for word in one {
+        while rest.next_if(|next| *next < word).is_some() {}
+        common += usize::from(rest.next_if_eq(&word).is_some());
+    }
+    is_enough(common)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns how many clauses are equal at their places in `runs`.
+    fn equal_clauses(old: &[&str], new: &[&str]) -> usize {
+        let mut next = (0, 0);
+        let mut equal = 0;
+        for run in runs(old, new) {
+            assert_eq!((run.old.start, run.new.start), next);
+            next = (run.old.end, run.new.end);
+            if run.are_equal {
+                assert_eq!(old[run.old.clone()], new[run.new]);
+                equal += run.old.len();
+            }
+        }
+        assert_eq!(next, (old.len(), new.len()));
+        equal
+    }
+
+    #[test]
+    fn equal_clauses_are_found_in_texts_of_any_length() {
+        let clauses: Vec<String> = (0..100_000).map(|number| format!("clause {number}")).collect();
+        let old: Vec<&str> = clauses.iter().map(String::as_str).collect();
+        let moved = [&["new"], &old[3..70_000], &["x", "y"], &old[70_001..], &old[..2]].concat();
+        assert_eq!(equal_clauses(&old, &moved), 99_996);
+        let reversed: Vec<&str> = old.iter().rev().copied().collect();
+        assert_eq!(equal_clauses(&old, &reversed), 1);
+        // No clause is unique.
+        let twice = [&old[..300], &old[..300]].concat();
+        assert_eq!(equal_clauses(&twice, &twice[..599]), 599);
+        assert_eq!(equal_clauses(&["a", "b", "a"], &["a", "a"]), 2);
+        assert_eq!(equal_clauses(&[], &["a"]), 0);
+    }
+
+    #[test]
+    fn clauses_with_half_of_their_words_in_common_are_alike() {
+        let are_alike = |one, other| are_alike(&sorted_words(one), &sorted_words(other));
+        assert!(are_alike("the data stay here", "here the data go") && are_alike("a b", "b c"));
+        assert!(!are_alike("a a b c", "a x y z") && !are_alike("a", "a b c d"));
+    }
+}
