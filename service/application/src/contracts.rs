@@ -1,35 +1,33 @@
 //! Contracts: drafts that members edit together, accepted by a vote of the consortium, with a clean room policy and a
 //! deployment.
 
+mod deployment;
+mod policy;
+
 use std::collections::BTreeSet;
 
-use attestation::{
-    Claims, EvidenceKind, Rejection,
-    policy::{Policy, explain},
-};
 use handler::{ApiError, Caller, Input, List, Output, Request, Result, Stored};
 use kv::Tx;
-use protocol::{FailedCheck, Reason, actions_in};
+use protocol::Reason;
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Map, Value, json};
+use serde_json::Map;
 
 use crate::{
     attested::{
-        AttestedContext, AttestedRequest, AttestedResult, admission,
-        bodies::WithEvidence,
-        matching::{self, AnnouncedPolicy, PolicyMismatch},
-        statements,
+        AttestedContext, AttestedResult,
+        matching::{self, AnnouncedPolicy},
     },
     authorisation::{authorise, require_active_member},
     drafts::{self, CONTRACT, ContractDraft, Voted, VotedKind},
     option_status::NOT_ACCEPTED,
-    proposals::{self, proposals_for, proposed},
+    proposals::{self, proposed},
     records::{self, ACCEPTED_CONTRACTS, CONTRACTS},
-    schemas::AcceptedClaims,
-    sealed_text, software,
+    sealed_text,
     terms::{self, Lineage, Moment, RemainingBudget, Terms},
 };
+pub use deployment::{VotedDeployment, get_info, get_spec};
+pub use policy::{ContractPolicy, ExplainedEvidence, check_proposal, explain_policy, get_policy};
 
 const VOTED: VotedKind<ContractContent> = VotedKind {
     kind: CONTRACT,
@@ -39,10 +37,6 @@ const VOTED: VotedKind<ContractContent> = VotedKind {
         terms: record.stored("terms"),
     },
 };
-
-const DEPLOYMENT_SPECS: &str = "public:ccf.gov.deployment_specs";
-
-const DEPLOYMENT_INFO: &str = "public:ccf.gov.deployment_info";
 
 /// A contract.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -199,197 +193,6 @@ pub fn get_terms(
         status.replaced_by.clone_from(&in_force.replaced_by);
     }
     Ok(Output::of(&status)?.into())
-}
-
-// The clean room policy: the voted claims, and an explanation why evidence meets them or not.
-
-/// A contract's attestation policy.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(rename = "Policy")]
-pub struct ContractPolicy {
-    /// Open proposals that would change the policy.
-    proposal_ids: Vec<String>,
-    policy: Stored<AcceptedClaims>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<AnnouncedPolicy>,
-}
-
-/// `POST /app/contracts/{contractId}/cleanroompolicy`: the policy in force, the one that will replace it, and the Open proposals
-/// that would change it.
-///
-/// # Errors
-/// As [`authorise`].
-pub fn get_policy(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<ContractPolicy>> {
-    authorise(tx, caller)?;
-    let contract = input.param("contractId");
-    let proposal_ids = proposals_for(tx, "set_clean_room_policy", contract)?;
-    let policy = matching::of_contract(tx, contract, input.now)?;
-    Output::of(&ContractPolicy {
-        proposal_ids,
-        policy: Stored::from(&Value::from(policy)),
-        next: matching::next(tx, contract, input.now)?.map(|next| next.shown()),
-    })
-}
-
-/// Refuses a proposal to keep a policy that was replaced already (`keep_clean_room_policy`). The rules judge that by the date of the
-/// request, which its signer chooses. `clock` is that of the node, in milliseconds since 1970.
-///
-/// # Errors
-/// 400 `ProposalFailedToValidate`
-pub fn check_proposal(tx: &mut Tx, proposal: &Value, clock: u64) -> Result {
-    for (at, action) in actions_in(proposal).enumerate() {
-        let contract = action.text("contractId").unwrap_or_default();
-        if action.name == "keep_clean_room_policy" && matching::next(tx, contract, clock)?.is_none() {
-            let message = format!(
-                "Proposal failed to validate: actions[{at}]: the policy for contract '{contract}' has already been \
-                 replaced. To restore the previous policy, propose it with type \"replace\"."
-            );
-            return Err(ApiError::bad_request("ProposalFailedToValidate", message));
-        }
-    }
-    Ok(())
-}
-
-/// Whether the evidence is valid and satisfies the policy.
-#[derive(Debug, Default, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(rename = "Explanation")]
-pub struct ExplainedEvidence {
-    verified: bool,
-    /// The check that failed.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    failed: Option<FailedCheck>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    platform: Option<String>,
-    /// The hex-encoded digest that identifies the evidence.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    evidence_digest: Option<String>,
-    /// The result for each claim in each policy.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    policy: Option<Stored>,
-}
-
-/// `POST /app/contracts/{contractId}/cleanroompolicy/explain`, for members and users: verifies the evidence in the body and
-/// compares it, claim by claim, with the policy of the contract and those of its delegates. For invalid evidence, and for software
-/// that a party has stopped, the response names the check that failed.
-///
-/// # Errors
-/// As [`authorise`]; 400 `AttestationMissing`, `UnsupportedPlatform` or `VerifySnpAttestationFailed` for a body without
-/// evidence that can be parsed.
-pub fn explain_policy(
-    tx: &mut Tx,
-    caller: &Caller,
-    input: Request<'_, WithEvidence>,
-    context: &mut AttestedContext,
-) -> AttestedResult<ExplainedEvidence> {
-    authorise(tx, caller)?;
-    let request = AttestedRequest::read(caller, &input)?;
-    let evidence = request.evidence(context)?;
-    let kind = evidence.kind;
-    let proven = match evidence.verified.outcome {
-        Ok(proven) => proven,
-        Err(why) => return invalid_evidence(why),
-    };
-    let is_fresh = evidence
-        .verified
-        .nonce
-        .is_some_and(|nonce| proven.bound.check_nonce(&nonce).is_ok());
-    let signed = statements::add_claims(tx, context, &request, (kind, &proven.claims))?;
-    let claims = kind.claims(&signed.claims, is_fresh);
-    let contract = input.param("contractId");
-    let policy = explanation(tx, contract, (kind, &claims), context.now())?;
-    let matched = admission::find_match(tx, contract, None, (kind, &claims), context.now())?;
-    match (matched.err(), signed.refusal) {
-        (Some(PolicyMismatch::ClaimsDiffer), Some(why))
-            if software::demands_release(&matching::of_contract(tx, contract, context.now())?, kind) =>
-        {
-            return invalid_evidence(why);
-        }
-        (Some(why @ (PolicyMismatch::Withdrawn | PolicyMismatch::NotIdentified(_) | PolicyMismatch::Held)), _) => {
-            let stopped = FailedCheck {
-                check: "software".into(),
-                expected: "software that all parties allow".into(),
-                found: why.message(false),
-            };
-            return refused_evidence(stopped);
-        }
-        _ => {}
-    }
-    Ok(Output::of(&ExplainedEvidence {
-        verified: true,
-        failed: None,
-        platform: Some(kind.name.to_owned()),
-        evidence_digest: Some(hex::encode(proven.identity)),
-        policy: Some(Stored::from(&policy)),
-    })?
-    .into())
-}
-
-fn invalid_evidence(why: Rejection) -> AttestedResult<ExplainedEvidence> {
-    refused_evidence(FailedCheck {
-        check: why.check.to_string(),
-        expected: why.expected,
-        found: why.found,
-    })
-}
-
-fn refused_evidence(failed: FailedCheck) -> AttestedResult<ExplainedEvidence> {
-    let answer = ExplainedEvidence {
-        failed: Some(failed),
-        ..ExplainedEvidence::default()
-    };
-    Ok(Output::of(&answer)?.into())
-}
-
-fn explanation(tx: &mut Tx, contract: &str, (kind, claims): (&EvidenceKind, &Claims), clock: u64) -> Result<Value> {
-    let mut policies = Vec::new();
-    for (name, claims) in admission::all_policies(tx, contract, clock)? {
-        policies.push((name, matching::for_kind(&claims, kind)?));
-    }
-    let policies: Vec<(&str, &Policy)> = policies.iter().map(|(name, policy)| (name.as_str(), policy)).collect();
-    let claims = kind.claims_at(claims, terms::time(tx, contract, clock)?.0);
-    serde_json::to_value(explain(&policies, &claims)).map_err(ApiError::internal)
-}
-
-// The deployment: its specification, and information about it. Both are voted.
-
-/// The approved deployment data for a contract.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-#[schemars(rename = "Deployment")]
-pub struct VotedDeployment {
-    /// Open proposals that would replace the data.
-    proposal_ids: Vec<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<Stored>,
-}
-
-/// `POST /app/contracts/{contractId}/deploymentspec`: the voted specification, and the Open proposals that would replace it.
-///
-/// # Errors
-/// 500 if a record is invalid.
-pub fn get_spec(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
-    voted_data(tx, input.param("contractId"), DEPLOYMENT_SPECS, "set_deployment_spec")
-}
-
-/// `POST /app/contracts/{contractId}/deploymentinfo`: the voted information, and the Open proposals that would
-/// replace it.
-///
-/// # Errors
-/// As [`get_spec`].
-pub fn get_info(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
-    voted_data(tx, input.param("contractId"), DEPLOYMENT_INFO, "set_deployment_info")
-}
-
-fn voted_data(tx: &mut Tx, contract: &str, table: &str, action: &str) -> Result<Output<VotedDeployment>> {
-    let proposal_ids = proposals_for(tx, action, contract)?;
-    let data = match records::get(tx, table, contract.as_bytes())? {
-        // The reference leaves out `data` if the record has none, since JSON.stringify omits undefined fields.
-        Some(record) => record.get("data").map(Stored::from),
-        None => Some(Stored::from(&json!({}))),
-    };
-    Output::of(&VotedDeployment { proposal_ids, data })
 }
 
 #[cfg(test)]

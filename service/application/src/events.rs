@@ -1,11 +1,12 @@
 //! Audit events: signed reports of clean rooms about themselves, in the order of the ledger.
 
-use std::{borrow::Cow, fmt::Display};
+mod encrypted;
+
+use std::borrow::Cow;
 
 use attestation::{Claims, policy::Kind};
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{AesKey, Zeroizing, hmac_sha256, sha256};
-use handler::{ApiError, Caller, CallerPolicy, Described, Input, Output, Request, Result, Stored, to_js_text};
+use crypto::{hmac_sha256, sha256};
+use handler::{ApiError, Caller, CallerPolicy, Described, Input, Output, Request, Result, to_js_text};
 use kv::{Tx, TxId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -19,11 +20,12 @@ use crate::{
         bodies::RequestSignature,
         matching::{DelegateName, PolicyMismatch},
     },
-    authorisation::{PrincipalKind, authorise},
+    authorisation::authorise,
     history::{HistoryEndpoint, HistoryError, HistoryPage, Write, WriteHistory, encode, read_page},
     idempotency::{self, Effect},
     records, terms,
 };
+use encrypted::{EventReader, SealingKey, seal, sealing_key};
 
 /// Latest accepted time in milliseconds since 1970: thirteen digits, in the year 2286.
 const MAX_TIMESTAMP: u64 = 9_999_999_999_999;
@@ -86,12 +88,6 @@ struct StoredEvent<'a> {
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
     Deserialize::deserialize(deserializer).map(Some)
 }
-
-/// Private table of the keys: contract id to a random key of 32 bytes.
-const KEYS: &str = "event-keys";
-
-/// By how many bytes an event in a response is longer than in its table, without its id and scope.
-const EVENT_FIELDS: usize = 128;
 
 /// Field of encrypted data.
 const SEALED: &str = "sealed";
@@ -334,138 +330,6 @@ fn verify_token(tx: &mut Tx, caller: &Caller, contract: &str, clock: u64) -> Res
     let policy = find_match(tx, contract, Some(WRITER), (Kind::Jwt.into(), &claims), clock)?;
     let refused = |why: PolicyMismatch| ApiError::bad_request("VerifyJwtAttestationFailed", why.message(true));
     policy.map(drop).map_err(refused)
-}
-
-// Encrypted events, for contracts whose results leave only by approval. A clean room could report a result as an event, so
-// the data are encrypted in the ledger, and the service decrypts them for the parties.
-
-/// Key of the events of a contract.
-type SealingKey = Zeroizing<Vec<u8>>;
-
-/// Returns the key of the events of a contract, and draws it for the first one; `None` if its events are in the clear, since the terms
-/// do not demand approval of its results.
-///
-/// # Errors
-/// 500 if a record is invalid.
-fn sealing_key(tx: &mut Tx, context: &AttestedContext, contract: &str) -> Result<Option<SealingKey>> {
-    if terms::of_contract(tx, contract)?.results.is_none() {
-        return Ok(None);
-    }
-    if let Some(key) = tx.get(KEYS, contract.as_bytes()) {
-        return Ok(Some(Zeroizing::new(key.to_vec())));
-    }
-    let key = context.random("key of events");
-    tx.put(KEYS, contract.to_owned(), key.to_vec());
-    Ok(Some(Zeroizing::new(key.to_vec())))
-}
-
-/// Encrypts the data of an event for its public record.
-///
-/// # Errors
-/// 500 if the key is invalid.
-fn seal(context: &AttestedContext, contract: &str, key: &SealingKey, data: &Value) -> Result<Value> {
-    // Each request has its own random bytes, so no IV is used twice.
-    let iv = context
-        .random("IV of an event")
-        .first_chunk()
-        .copied()
-        .unwrap_or_default();
-    let text = Zeroizing::new(to_js_text(data));
-    let sealed = parse_key(key)?.seal_blob(iv, contract.as_bytes(), text.as_bytes());
-    let sealed = sealed.map_err(|why| ApiError::internal(format!("failed to encrypt the event: {why}")))?;
-    Ok(STANDARD.encode(sealed).into())
-}
-
-/// Reads the events of an id for one caller.
-struct EventReader<'a> {
-    contract: &'a str,
-    id: &'a str,
-    scope: &'a str,
-    /// Decrypts the data; `None` if the caller is no party, or no event is encrypted.
-    key: Option<AesKey>,
-}
-
-impl<'a> EventReader<'a> {
-    /// # Errors
-    /// 500 if a record is invalid.
-    fn new(tx: &mut Tx, caller: &Caller, input: &'a Input) -> Result<Self> {
-        let contract = input.param("contractId");
-        let key = if is_party(tx, caller, contract)? {
-            tx.get(KEYS, contract.as_bytes())
-        } else {
-            None
-        };
-        Ok(Self {
-            contract,
-            id: id(input),
-            scope: scope(input),
-            key: key.map(|key| parse_key(&key)).transpose()?,
-        })
-    }
-
-    /// Responds with a page of events.
-    ///
-    /// # Errors
-    /// As [`Self::event`].
-    fn respond(&self, page: HistoryPage<Write>) -> Result<Output, HistoryError> {
-        let events: Result<Vec<Event<'_>>> = page.value.iter().map(|write| self.event(write)).collect();
-        let length = |write: &Write| write.value.len() + EVENT_FIELDS + self.id.len() + self.scope.len();
-        let length: usize = page.value.iter().map(length).sum();
-        let page = HistoryPage {
-            value: events?,
-            next_link: page.next_link,
-        };
-        Ok(Output::of_length(&page, length)?.untyped())
-    }
-
-    /// Returns an event for a response.
-    ///
-    /// # Errors
-    /// 500 if the record is invalid, or cannot be decrypted.
-    fn event<'w>(&self, write: &'w Write) -> Result<Event<'w>>
-    where
-        'a: 'w,
-    {
-        let invalid = |why: &dyn Display| records::invalid_record("events", why);
-        let stored: StoredEvent<'w> = serde_json::from_slice(&write.value).map_err(|why| invalid(&why))?;
-        let time = IsoTime::from_millis(&stored.timestamp).ok_or_else(|| invalid(&"timestamp is not a valid time"))?;
-        let data = match stored.sealed {
-            Some(sealed) => Some(Cow::Owned(self.open(&sealed)?)),
-            None => stored.data.map(Cow::Borrowed),
-        };
-        Ok(Event {
-            scope: self.scope,
-            id: self.id,
-            seqno: write.seqno,
-            timestamp: stored.timestamp,
-            timestamp_iso: time,
-            camel_case_timestamp_iso: time,
-            data,
-        })
-    }
-
-    /// Decrypts the data of an event for a party; others get `{"sealed": true}`.
-    fn open(&self, sealed: &str) -> Result<Box<RawValue>> {
-        let Some(key) = &self.key else {
-            return Ok(Stored::<Value>::from(&json!({ SEALED: true })).into());
-        };
-        let invalid = || records::invalid_record("events", "the data cannot be decrypted");
-        let sealed = STANDARD.decode(sealed).map_err(|_| invalid())?;
-        let data = key.open_blob(self.contract.as_bytes(), &sealed);
-        serde_json::from_slice(&data.map_err(|_| invalid())?).map_err(|_| invalid())
-    }
-}
-
-/// Returns whether the caller is a member whom the terms in force name as a party.
-fn is_party(tx: &mut Tx, caller: &Caller, contract: &str) -> Result<bool> {
-    let is_named = terms::of_contract(tx, contract)?.has_party(&caller.id) == Some(true);
-    Ok(is_named && caller.principal().kind == PrincipalKind::Member)
-}
-
-fn parse_key(key: &[u8]) -> Result<AesKey> {
-    let key = key.first_chunk::<32>().map(|key| AesKey::from_bytes(*key));
-    key.and_then(Result::ok)
-        .ok_or_else(|| records::invalid_record(KEYS, "it has no AES key"))
 }
 
 #[cfg(test)]

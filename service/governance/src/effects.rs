@@ -5,8 +5,8 @@ use ledger::tables;
 use sandbox::Effect;
 
 use crate::{
-    GovernanceError, NodeEffect, Result, ServiceContext, jwt, recovery,
-    rekey::{self, rekey},
+    GovernanceError, NodeEffect, Result, ServiceContext, jwt, recovery, recovery_shares,
+    rekey::rekey,
     service::{self, ServiceInfo, ServiceStatus},
     stored::put_single,
 };
@@ -58,7 +58,7 @@ fn open_service(
             current: info.cert,
         });
     }
-    rekey::issue(tx, context)?;
+    recovery_shares::issue(tx, context)?;
     write_opening(tx, info, context);
     Ok(vec![NodeEffect::ChunkLedger, NodeEffect::Snapshot])
 }
@@ -88,7 +88,7 @@ fn write_opening(tx: &mut Tx, info: ServiceInfo, context: &ServiceContext<'_>) {
 /// Refreshes the shares of an open service. Before the opening there are none.
 fn refresh_shares(tx: &mut Tx, context: &ServiceContext<'_>) -> Result {
     match service::status(tx)? {
-        ServiceStatus::Open => rekey::issue(tx, context),
+        ServiceStatus::Open => recovery_shares::issue(tx, context),
         ServiceStatus::Opening => Ok(()),
         status => Err(GovernanceError::Status {
             status: format!("{status:?}"),

@@ -6,7 +6,10 @@
 //! ignores. All keys of an issuer are replaced together.
 
 mod constraint;
+mod github;
 mod jwk;
+
+pub use protocol::tables::ISSUER_FAILURES as FAILURES;
 
 use std::collections::BTreeMap;
 
@@ -15,7 +18,6 @@ use handler::{ApiError, Output};
 use kv::Tx;
 use ledger::tables;
 use protocol::JsonFields;
-pub use protocol::tables::ISSUER_FAILURES as FAILURES;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -24,11 +26,13 @@ use crate::{
     GovernanceError, Result,
     stored::{self, answer},
 };
-use constraint::{admits, admits_discovered, host};
+use constraint::{admits, admits_discovered};
 pub use constraint::{is_entra, is_published_by, may_constrain, other_version};
 pub use jwk::{
     MAX_CERTIFICATE_BYTES, MAX_CERTIFICATES, MAX_KEY_ID_BYTES, MAX_KEYS, MAX_NUMBER_BYTES, MAX_URL_BYTES, usable_keys,
 };
+
+pub use github::{is_github, repository_without_ids, subject_with_ids};
 
 const KEYS: &str = tables::JWT_PUBLIC_SIGNING_KEYS_METADATA;
 
@@ -246,44 +250,6 @@ fn to_text(records: &[KeyRecord]) -> String {
         public_key: BASE64_STANDARD.encode(&key.public_key),
     };
     json!(records.iter().map(write).collect::<Vec<_>>()).to_string()
-}
-
-// Subjects of GitHub's workflows (docs.github.com, "OpenID Connect reference").
-//
-// `repo:OWNER@ID/REPOSITORY@ID:CONTEXT` names a repository by its ids, which are never given to another one. Repositories from
-// before July 2026 send `repo:OWNER/REPOSITORY:CONTEXT` until they are renamed or opt in, with the ids in other claims. Names
-// can be given to others.
-
-const SERVER: &str = "token.actions.githubusercontent.com";
-
-/// Whether an issuer is GitHub Actions, on github.com or in the cloud of an enterprise (`ghe.com`).
-#[must_use]
-pub fn is_github(issuer: &str) -> bool {
-    host(issuer)
-        .is_some_and(|host| host == SERVER || (host.starts_with("token.actions.") && host.ends_with(".ghe.com")))
-}
-
-/// Returns the repository that a subject of GitHub names without ids: `OWNER/REPOSITORY`.
-#[must_use]
-pub fn repository_without_ids(subject: &str) -> Option<&str> {
-    let (repository, _) = subject.strip_prefix("repo:")?.split_once(':')?;
-    (repository.contains('/') && !repository.contains('@')).then_some(repository)
-}
-
-/// Returns the subject with ids for a token of GitHub whose subject has none.
-#[must_use]
-pub fn subject_with_ids(issuer: &str, claims: &Map<String, Value>) -> Option<String> {
-    let text = |name: &str| claims.text(name);
-    let id = |name: &str| text(name).filter(|id| !id.is_empty() && id.bytes().all(|digit| digit.is_ascii_digit()));
-    let subject = text("sub").filter(|_| is_github(issuer))?;
-    let repository = repository_without_ids(subject).filter(|named| text("repository") == Some(*named))?;
-    let (owner, name) = repository.split_once('/')?;
-    let context = subject.strip_prefix("repo:")?.strip_prefix(repository)?;
-    Some(format!(
-        "repo:{owner}@{}/{name}@{}{context}",
-        id("repository_owner_id")?,
-        id("repository_id")?
-    ))
 }
 
 /// The trusted token issuers and their keys.

@@ -22,14 +22,17 @@ pub mod members;
 pub mod nodes;
 pub mod proposals;
 pub mod recovery;
+mod recovery_shares;
 mod rekey;
 pub mod resume;
 pub mod running_time;
 mod scripts;
+mod secret_chain;
 pub mod service;
 mod signed_times;
 pub mod state_digests;
 mod stored;
+pub mod users;
 mod wait_counters;
 
 pub use context::{Issuer, NodeEffect, ServiceContext, StandIn};

@@ -18,6 +18,7 @@ use crypto::{Certificate, PublicKey, check_member_key, cose::Sign1, wrap};
 use handler::{ApiError, Output, Result, from_unique_json};
 use kv::Tx;
 use ledger::tables;
+pub use records::SPARE_WAITS_DAYS;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -27,13 +28,12 @@ use crate::{
     envelope::Signed,
     members::{self, RecoveryRole, Status},
     proposals::note_request,
-    rekey,
+    recovery_shares,
     service::{self, ServiceStatus},
     signed_times,
     stored::{self, answer},
     wait_counters,
 };
-pub use records::SPARE_WAITS_DAYS;
 use records::{DAY, SpareKeys, last_change, put, spare_keys};
 pub use records::{
     KeyChange, MEMBER_CERTIFICATES, MEMBER_KEYS, NextSpareKey, RENEWED_MEMBERS, SigningRole, member_with, named,
@@ -121,7 +121,7 @@ pub fn renew(tx: &mut Tx, signed: &Signed, member_id: &str, context: &ServiceCon
     };
     put(tx, member_id, &record);
     if holds_share && service::status(tx)? == ServiceStatus::Open {
-        rekey::issue(tx, context)?;
+        recovery_shares::issue(tx, context)?;
     }
     note_request(tx, signed)?;
     Ok(answer(&MemberKeys::after(member_id, Some(record))).untyped())

@@ -150,62 +150,6 @@ fn describe(tx: &mut Tx, member_id: &str, info: &MemberInfo, waits: &[(String, W
     }
 }
 
-// API responses about users.
-
-/// A user who authenticates with a certificate.
-#[derive(Debug, Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub struct User {
-    /// The member's PEM-encoded certificate.
-    certificate: String,
-    /// The complete record, `{"user_data":…}`, as in CCF. Null if the user has no data.
-    user_data: Value,
-    #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    user_id: String,
-}
-
-/// The users who authenticate with certificates.
-#[derive(Debug, Serialize, JsonSchema)]
-pub struct Users {
-    value: Vec<User>,
-}
-
-/// `GET /gov/service/users`
-///
-/// # Errors
-/// 500 if a record is damaged.
-pub fn list_users(tx: &mut Tx) -> Result<Output<Users>> {
-    let mut value = Vec::new();
-    for (id, certificate) in tx.entries(tables::USERS_CERTS) {
-        value.push(describe_user(tx, stored::lossy(&id), stored::lossy(&certificate))?);
-    }
-    Ok(answer(&Users { value }))
-}
-
-/// `GET /gov/service/users/{userId}`
-///
-/// # Errors
-/// 400 `InvalidResourceName`, 404 `ResourceNotFound`.
-pub fn read_user(tx: &mut Tx, user_id: &str) -> Result<Output<User>> {
-    stored::check("user", user_id)?;
-    let Some(certificate) = stored::text(tx, tables::USERS_CERTS, user_id.as_bytes()) else {
-        return Err(ApiError::not_found(
-            "ResourceNotFound",
-            format!("User u[{user_id}] does not exist."),
-        ));
-    };
-    Ok(answer(&describe_user(tx, user_id.to_owned(), certificate)?))
-}
-
-fn describe_user(tx: &mut Tx, user_id: String, certificate: String) -> Result<User> {
-    let data: Option<Value> = stored::json(tx, tables::USERS_INFO, user_id.as_bytes())?;
-    Ok(User {
-        certificate: without_private_keys(certificate),
-        user_data: data.unwrap_or_default(),
-        user_id,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use handler::Body;
@@ -261,26 +205,5 @@ mod tests {
             panic!()
         };
         assert!(text.starts_with(r#"{"certificate":"-----BEGIN"#), "{text}");
-    }
-
-    #[test]
-    fn users_are_shown_with_their_record() {
-        let mut tx = Consortium::accepted(1).tx();
-        let id = "ab".repeat(32);
-        tx.put(tables::USERS_CERTS, id.clone(), "PEM");
-        assert_eq!(
-            body(&read_user(&mut tx, &id).unwrap()),
-            json!({"certificate": "PEM", "userData": null, "userId": id})
-        );
-        tx.put(tables::USERS_INFO, id.clone(), r#"{"user_data":{"a":1}}"#);
-        assert_eq!(
-            body(&list_users(&mut tx).unwrap())["value"][0]["userData"],
-            json!({"user_data": {"a": 1}})
-        );
-        assert_eq!(read_user(&mut tx, &"0".repeat(64)).unwrap_err().status, 404);
-        assert_eq!(
-            read_user(&mut tx, "x").unwrap_err().message,
-            "'x' is not a valid hex-encoded user ID"
-        );
     }
 }

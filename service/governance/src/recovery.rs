@@ -4,11 +4,13 @@
 //! `transition_service_to_open` and submit their recovery shares ([`submit_share`]). These give the ledger secret with
 //! which the node reads the private tables, and [`complete()`] opens the service. [`status()`] describes all recoveries.
 
+mod acknowledgements;
 mod endorsement;
 mod rehearsal;
 mod rollback;
 mod submit;
 
+pub use crate::recovery_shares::{SHARE_DIGESTS, SHARE_PROOFS};
 use crypto::{Certificate, SigningKey, hmac_sha256};
 use handler::{ApiError, Output};
 use kv::{Tx, TxId, UNIT_KEY};
@@ -22,23 +24,23 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-pub use crate::rekey::{SHARE_DIGESTS, SHARE_PROOFS};
 use crate::{
     GovernanceError, Result,
     genesis::GenesisNode,
     member_keys,
     members::{self, RecoveryRole},
-    rekey::{self, HISTORICAL, last_rekey},
-    resume,
+    recovery_shares, resume,
+    secret_chain::{HISTORICAL, last_rekey},
     service::{self, ServiceInfo, ServiceStatus},
     stored::{self, answer, put_single, sorted_text},
 };
-pub(crate) use endorsement::{confirm, note_ballot};
 pub use protocol::tables::{RECOVERIES, RECOVERY_CONFIRMATIONS as CONFIRMATIONS, UNCONFIRMED_RECOVERY as UNCONFIRMED};
 pub use rehearsal::{REHEARSALS, Rehearsal, Rehearsed, is_known_rehearsal, rehearse, valid_rehearsal};
 pub(crate) use rollback::record_statement;
 pub use submit::{Submitted, SubmittedShare, submit_share};
 pub(crate) use submit::{is_same, keep as keep_request};
+
+pub(crate) use acknowledgements::{confirm, note_ballot};
 
 /// Table of the signed requests by which members opened a recovered service, as proof for clients:
 /// `<proposalId>.<memberId>.<proposal|ballot>` to JSON with the COSE_Sign1 message.
@@ -233,7 +235,7 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
     let created = created(&info)?;
     let (earlier, latest) = last_two(input.secrets, created)?;
     for member in submit::members(tx) {
-        endorsement::end_absence(tx, &member);
+        acknowledgements::end_absence(tx, &member);
     }
     submit::clear(tx);
     let iv = hmac_sha256(input.share_seed, IV_LABEL)
@@ -246,7 +248,7 @@ pub fn complete(tx: &mut Tx, input: &CompleteInput<'_>) -> Result {
         previous_ledger_secret: Some(sealed),
     };
     tx.put(HISTORICAL, UNIT_KEY.to_vec(), chain.to_json()?);
-    rekey::issue_for(tx, latest.key(), input.share_seed)?;
+    recovery_shares::issue_for(tx, latest.key(), input.share_seed)?;
     let endorsement = endorsement::of_earlier_identity(tx, created, input)?;
     tx.put(
         tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT,

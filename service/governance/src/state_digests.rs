@@ -16,7 +16,7 @@ use crate::{
     member_keys,
     members::{self, RecoveryRole, Status},
     proposals::note_request,
-    recovery, rekey, resume,
+    recovery, recovery_shares, resume,
     service::{self, ServiceStatus},
     signed_times::{Ack, acknowledgement},
     stored::{self, answer, sorted_text},
@@ -99,7 +99,7 @@ pub fn acknowledge(
     put(tx, member_id, &ack);
     let activated = activate(tx, member_id)?;
     if activated && holder && status == ServiceStatus::Open {
-        rekey::issue_to_more(tx, context)?;
+        recovery_shares::issue_to_more(tx, context)?;
     }
     note_request(tx, signed)?;
     Ok(Acknowledged {

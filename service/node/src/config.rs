@@ -18,6 +18,9 @@
 mod command;
 mod network;
 mod setting;
+mod snapshots;
+mod units;
+mod unsupported;
 mod values;
 
 #[cfg(test)]
@@ -39,11 +42,13 @@ pub use command::{Command, CommandKind, CoseSignatures, Join, Member, Recover, S
 pub use network::{
     Address, AppProtocol, Authority, HttpLimits, Network, OperatorFeature, RedirectRole, RedirectTarget, RpcInterface,
 };
-pub use values::{Size, Snapshots};
 
 use command::CommandSection;
 use network::NetworkSection;
 use values::{address, file, integer, interval, optional_file, optional_integer, size};
+
+pub use snapshots::Snapshots;
+pub use units::Size;
 
 /// An error in a configuration.
 #[derive(Debug, thiserror::Error)]

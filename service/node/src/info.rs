@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::{
     config::Config,
-    keys::{certificates::Certificates, ledger_secrets::EncryptionKey},
+    keys::{certificates::Certificates, encryption_key::EncryptionKey},
     startup::join::protocol::QuoteInfo,
 };
 

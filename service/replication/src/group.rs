@@ -14,6 +14,7 @@
 mod elections;
 mod links;
 mod members;
+mod message_parts;
 mod node;
 mod receiver;
 mod seat;
@@ -40,8 +41,8 @@ pub(crate) use node::CREATOR;
 
 use crate::{ReplicationError, catch_up::CatchUp, transfer::FileServer, types::TypeConfig};
 use elections::Elections;
+use message_parts::Parts;
 use seat::SeatKeeper;
-use status::Parts;
 
 /// This node as a member of its group, for the commit path.
 pub(crate) struct Member {

@@ -19,6 +19,7 @@ mod engine;
 mod host;
 mod limits;
 mod pool;
+mod table_access;
 mod wire;
 
 pub use call::{Call, CertificateRequest, Context, Effect, ScriptOutcome, TableWrite};

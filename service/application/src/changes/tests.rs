@@ -1,9 +1,13 @@
 use bytes::Bytes;
+use serde_json::{Value, json};
 
 use super::*;
 use crate::{
     contracts::put_contract,
-    history::tests::{Recorded, START, Writes, refusal},
+    history::{
+        HistoryEndpoint,
+        tests::{Recorded, START, Writes, refusal},
+    },
     testing::{body, input, member, propose, world},
 };
 

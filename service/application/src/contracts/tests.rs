@@ -1,15 +1,10 @@
-use std::sync::Arc;
-
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use handler::{Body, Result};
+use handler::Result;
 use kv::TxId;
 use proptest::prelude::*;
+use serde_json::{Value, json};
 
 use super::*;
-use crate::{
-    attested::{Resolved, VerifiedEvidence},
-    testing::{body, bound_to, commit, container, input, member, propose, text, with_policy, world},
-};
+use crate::testing::{body, commit, input, member, propose, text, world};
 
 fn put(tx: &mut Tx, id: &str, payload: &str) -> Result<Output> {
     put_contract(
@@ -273,73 +268,4 @@ proptest! {
         let read: Value = serde_json::from_str(&get(&mut commit(tx), "c").unwrap()).unwrap();
         prop_assert_eq!(&read["data"], &data);
     }
-}
-
-#[test]
-fn d28_a_nonce_counts_only_if_the_evidence_binds_it() {
-    let mut tx = with_policy();
-    tx.put("public:ccf.gov.policies.cleanroom-c", "container-nonce-bound", "[true]");
-    let mut request = container().request();
-    request["nonce"] = STANDARD.encode([5; 32]).into();
-    let input = input("contractId", "c", "", request.to_string().as_bytes());
-    for (bound, met) in [([5; 32], true), ([6; 32], false)] {
-        let mut context = AttestedContext::new(0, [0; 32], Arc::default());
-        let outcome = Ok(Arc::new(bound_to(bound)));
-        context.supply(Resolved::Evidence(Ok(VerifiedEvidence {
-            outcome,
-            nonce: Some([5; 32]),
-        })));
-        let outcome = explain_policy(&mut tx, &member("active"), (&input).into(), &mut context).unwrap();
-        assert_eq!(body(outcome.output())["policy"]["met"], met);
-    }
-}
-
-fn read(tx: &mut Tx, contract: &str) -> String {
-    let input = Input {
-        params: vec![("contractId", contract.into())],
-        ..Input::default()
-    };
-    match get_spec(tx, &Caller::anonymous(), &input).unwrap().body {
-        Body::Json(text) => text,
-        other => panic!("{other:?}"),
-    }
-}
-
-#[test]
-fn responses_have_the_voted_specification_and_open_proposals() {
-    let mut tx = world();
-    let action = |name: &str, contract: &str| json!({"name": name, "args": {"contractId": contract}});
-    let proposal = |actions: Vec<Value>| json!({ "actions": actions }).to_string();
-    let twice = proposal(vec![
-        action("set_deployment_spec", "c"),
-        action("set_deployment_spec", "c"),
-    ]);
-    propose(&mut tx, "p1", "Open", &twice);
-    propose(
-        &mut tx,
-        "p2",
-        "Open",
-        &proposal(vec![action("set_deployment_spec", "other")]),
-    );
-    propose(
-        &mut tx,
-        "p3",
-        "Open",
-        &proposal(vec![action("set_deployment_info", "c")]),
-    );
-    propose(
-        &mut tx,
-        "p4",
-        "Accepted",
-        &proposal(vec![action("set_deployment_spec", "c")]),
-    );
-    assert_eq!(read(&mut tx, "c"), r#"{"proposalIds":["p1"],"data":{}}"#);
-    tx.put(DEPLOYMENT_SPECS, "c", r#"{"data":{"image":"x","n":1.0}}"#);
-    assert_eq!(
-        read(&mut tx, "c"),
-        r#"{"proposalIds":["p1"],"data":{"image":"x","n":1}}"#
-    );
-    assert_eq!(read(&mut tx, "nope"), r#"{"proposalIds":[],"data":{}}"#);
-    tx.put(DEPLOYMENT_SPECS, "c", "{}");
-    assert_eq!(read(&mut tx, "c"), r#"{"proposalIds":["p1"]}"#);
 }

@@ -325,58 +325,6 @@ proptest! {
     }
 }
 
-const GITHUB_ISSUER: &str = "https://token.actions.githubusercontent.com";
-
-fn with_ids(issuer: &str, change: &[(&str, Value)]) -> Option<String> {
-    let mut claims = json!({
-        "sub": "repo:ada/trial:environment:a:b", "repository": "ada/trial",
-        "repository_id": "456789", "repository_owner_id": "123456",
-    });
-    for (name, value) in change {
-        claims[*name] = value.clone();
-    }
-    subject_with_ids(issuer, claims.as_object()?)
-}
-
-#[test]
-fn the_claims_of_a_token_complete_its_subject() {
-    let complete = "repo:ada@123456/trial@456789:environment:a:b";
-    assert_eq!(with_ids(GITHUB_ISSUER, &[]).unwrap(), complete);
-    assert_eq!(with_ids("https://token.actions.ada.ghe.com", &[]).unwrap(), complete);
-    assert_eq!(with_ids("https://login.example", &[]), None);
-    for (name, value) in [
-        ("sub", json!(complete)),
-        ("sub", json!("repository_owner_id:123456:ref:refs/heads/main")),
-        ("sub", json!("repo:ada/trial")),
-        ("repository", json!("ada/other")),
-        ("repository_id", json!("")),
-        ("repository_id", json!("1:environment:b")),
-        ("repository_owner_id", Value::Null),
-    ] {
-        assert_eq!(
-            with_ids(GITHUB_ISSUER, &[(name, value.clone())]),
-            None,
-            "{name} {value}"
-        );
-    }
-}
-
-#[test]
-fn repositories_without_ids_are_found() {
-    assert_eq!(
-        repository_without_ids("repo:ada/trial:ref:refs/heads/main"),
-        Some("ada/trial")
-    );
-    for other in [
-        "repo:ada@1/trial@2:ref:refs/heads/a@b",
-        "repo:ada/trial",
-        "actor:ada/trial:x",
-        "s1",
-    ] {
-        assert_eq!(repository_without_ids(other), None, "{other}");
-    }
-}
-
 #[test]
 fn issuers_keys_and_bundles_are_shown() {
     let mut tx = Consortium::accepted(1).tx();

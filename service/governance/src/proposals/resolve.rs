@@ -15,7 +15,7 @@ use super::{
     waits,
 };
 use crate::{
-    GovernanceError, NodeEffect, ServiceContext, effects, members, nodes, proposals, recovery, rekey,
+    GovernanceError, NodeEffect, ServiceContext, effects, members, nodes, proposals, recovery, recovery_shares,
     scripts::{self, ScriptFault, ScriptRequest, Scripts},
     service, signed_times, stored,
 };
@@ -381,5 +381,5 @@ pub(super) fn check(tx: &mut Tx, written: &[(String, Vec<u8>)]) -> Result<(), Go
         }
     }
     let shares = written.iter().any(|(table, _)| SHARE_TABLES.contains(&table.as_str()));
-    if shares { rekey::check(tx) } else { Ok(()) }
+    if shares { recovery_shares::check(tx) } else { Ok(()) }
 }

@@ -4,17 +4,10 @@ use base64::prelude::*;
 use crypto::{Digest, PublicKey, cose};
 use kv::{Tx, TxId, UNIT_KEY};
 use ledger::tables;
-use protocol::tables::{
-    CONTRACT_TERMS, RECOVERY_CONFIRMATIONS as CONFIRMATIONS, TRANSPARENCY_LEDGERS, UNCONFIRMED_RECOVERY as UNCONFIRMED,
-};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-use super::{CompleteInput, rollback};
-use crate::{
-    GovernanceError, Result, service,
-    stored::{self, sorted_text},
-};
+use super::CompleteInput;
+use crate::{GovernanceError, Result, stored};
 
 const TABLE: &str = tables::PREVIOUS_SERVICE_IDENTITY_ENDORSEMENT;
 
@@ -98,67 +91,4 @@ fn last_signed_root(tx: &mut Tx) -> Result<Digest> {
 
 fn failed(why: impl std::fmt::Display) -> GovernanceError {
     GovernanceError::Recovery(format!("endorsement of the previous service identity: {why}"))
-}
-
-// Members who have signed a state of the recovered service. Releases under limits wait for them, since what was released after the last
-// recovered transaction is not counted; and so do releases to software that its maker signs, since a party may have withdrawn it.
-
-/// Notes that a member takes part in the recovered service. That confirms the recovery, unless the member has accepted a rollback.
-pub(super) fn end_absence(tx: &mut Tx, member_id: &str) {
-    if tx.has(UNCONFIRMED, member_id.as_bytes()) && !rollback::stays_unconfirmed(tx, member_id) {
-        tx.remove(UNCONFIRMED, member_id.to_owned());
-    }
-}
-
-/// Notes a ballot. The id of a proposal depends on all transactions before it, so a ballot on one that was made after the recovery shows
-/// that the member takes part.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
-pub(crate) fn note_ballot(tx: &mut Tx, member_id: &str, proposal_id: &str) -> Result {
-    if !tx.has(UNCONFIRMED, member_id.as_bytes()) {
-        return Ok(());
-    }
-    let created = service::record(tx)?.current_service_create_txid;
-    let created = created.and_then(|id| id.parse::<TxId>().ok());
-    if tx.written(tables::PROPOSALS, proposal_id.as_bytes()) > created {
-        end_absence(tx, member_id);
-    }
-    Ok(())
-}
-
-/// Notes that a member acknowledges a state of a recovered service, and records it once contracts have terms or releases of software are
-/// believed. Call it before the acknowledgement is written.
-///
-/// A digest that the member requested before the recovery does not count, as it says nothing about where the ledger was cut.
-///
-/// # Errors
-/// [`GovernanceError::Stored`]
-pub(crate) fn confirm(tx: &mut Tx, member_id: &str) -> Result {
-    let info = service::record(tx)?;
-    let created = info
-        .current_service_create_txid
-        .as_deref()
-        .filter(|_| info.recovery_count > 0);
-    let Some(created) = created.and_then(|id| id.parse::<TxId>().ok()) else {
-        return Ok(());
-    };
-    let requested = tx.written(tables::MEMBERS_ACKS, member_id.as_bytes());
-    let is_early = requested.is_none_or(|requested| requested.seqno <= created.seqno);
-    if is_early {
-        return Ok(());
-    }
-    end_absence(tx, member_id);
-    let mut reasons = [CONTRACT_TERMS, TRANSPARENCY_LEDGERS].into_iter();
-    if !reasons.any(|table| !tx.is_empty(table)) {
-        return Ok(());
-    }
-    let record = sorted_text(&json!({ "createTransactionId": created.to_string() }));
-    if tx
-        .get(CONFIRMATIONS, member_id.as_bytes())
-        .is_none_or(|known| *known != *record.as_bytes())
-    {
-        tx.put(CONFIRMATIONS, member_id.to_owned(), record);
-    }
-    Ok(())
 }

@@ -4,6 +4,8 @@
 //! The proof is a digest of the share, and the service has recorded what it must be when it issued the share
 //! ([`SHARE_PROOFS`](super::SHARE_PROOFS)). A proof counts once, since new shares are issued in the same transaction.
 
+pub use protocol::{Rehearsal, tables::RECOVERY_REHEARSALS as REHEARSALS};
+
 use std::collections::BTreeMap;
 
 use base64::prelude::*;
@@ -11,7 +13,6 @@ use crypto::{Digest, sha256};
 use handler::{ApiError, Output};
 use kv::Tx;
 use ledger::{shares::expected_proof, tables};
-pub use protocol::{Rehearsal, tables::RECOVERY_REHEARSALS as REHEARSALS};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -21,7 +22,7 @@ use crate::{
     envelope::Signed,
     members::{self, Status},
     proposals::note_request,
-    rekey,
+    recovery_shares,
     service::{self, ServiceStatus},
     stored::{self, answer},
 };
@@ -56,7 +57,7 @@ pub fn rehearse(
         let message = format!("Member m[{member_id}] holds no recovery share, so it cannot run a recovery drill.");
         return Err(ApiError::forbidden("NoRecoveryShare", message));
     }
-    let expected = rekey::expected_proofs(tx)?;
+    let expected = recovery_shares::expected_proofs(tx)?;
     let only_renewed = expected.is_none();
     let proof = hex::encode(expected_proof(&proof));
     if expected.is_some_and(|expected| expected.get(member_id) != Some(&proof)) {
@@ -72,7 +73,7 @@ pub fn rehearse(
     };
     tx.put(REHEARSALS, member_id.to_owned(), serde_json::json!(record).to_string());
     note_request(tx, signed)?;
-    rekey::issue(tx, context)?;
+    recovery_shares::issue(tx, context)?;
     let state = if only_renewed { "SharesRenewed" } else { "Rehearsed" };
     Ok(answer(&Rehearsed { state }).untyped())
 }
@@ -95,7 +96,7 @@ pub fn is_known_rehearsal(tx: &mut Tx, signed: &Signed) -> Result<bool, ApiError
     let Ok(proof) = parse(&signed.payload) else {
         return Ok(true);
     };
-    let Some(expected) = rekey::expected_proofs(tx)? else {
+    let Some(expected) = recovery_shares::expected_proofs(tx)? else {
         return Ok(false);
     };
     Ok(expected.get(&signed.member_id) != Some(&hex::encode(expected_proof(&proof))))

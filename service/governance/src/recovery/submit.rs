@@ -19,7 +19,7 @@ use crate::{
     GovernanceError, Result, ServiceContext,
     envelope::Signed,
     proposals::{ProposalInfo, ProposalState},
-    rekey,
+    recovery_shares,
     service::{self, ServiceStatus},
     stored::{self, answer},
 };
@@ -118,8 +118,8 @@ fn check_issued(tx: &mut Tx, member_id: &str, share: &Share) -> Result<(), ApiEr
         );
         return Err(ApiError::bad_request("InvalidRecoveryShare", message));
     }
-    let digests = rekey::digests(tx)?;
-    if digests.is_none_or(|digests| digests.get(member_id) == Some(&rekey::digest(&share.to_bytes()))) {
+    let digests = recovery_shares::digests(tx)?;
+    if digests.is_none_or(|digests| digests.get(member_id) == Some(&recovery_shares::digest(&share.to_bytes()))) {
         return Ok(());
     }
     Err(not_current(member_id))

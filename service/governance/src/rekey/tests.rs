@@ -3,11 +3,12 @@ use ledger::{
     shares::{RecoveryShares, Share, SharedSecret, combine},
 };
 use sandbox::Effect;
+use serde_json::Value;
 
 use super::*;
 use crate::{
     effects::apply,
-    rekey, state_digests,
+    recovery_shares, state_digests,
     testing::{Consortium, context, encryption_keys, ledger_secret, next_secret, service_certificate},
 };
 
@@ -162,7 +163,7 @@ fn a_rekey_requires_an_open_service() {
 fn a_rekey_conflicts_with_concurrent_shares() {
     let rekey: fn(&mut Tx) = |tx| drop(do_rekey(tx, &context()));
     let refresh: fn(&mut Tx) = |tx| drop(apply(tx, Effect::RefreshRecoveryShares, &context()).unwrap());
-    let ack: fn(&mut Tx) = |tx| rekey::issue(tx, &context()).unwrap();
+    let ack: fn(&mut Tx) = |tx| recovery_shares::issue(tx, &context()).unwrap();
     for late in [rekey, refresh, ack] {
         let mut consortium = open();
         let mut first = consortium.tx();

@@ -15,7 +15,7 @@ use replication::CommittedState;
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    authn::Actor,
+    actor::Actor,
     context::{ApiReply, HandlerResult},
     history::Subscriber,
 };

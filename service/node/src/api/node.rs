@@ -4,7 +4,9 @@ mod files;
 mod ledger;
 mod network;
 mod process;
+mod restart;
 pub(crate) mod statements;
+mod witnesses;
 
 use std::future::ready;
 
@@ -28,7 +30,7 @@ pub(crate) use self::{
     process::{jwt_refresh, memory, metrics, recoveries, self_signed_certificate, state, version},
 };
 use super::{
-    authn::Actor,
+    actor::Actor,
     context::{ApiReply, HandlerResult, NodeContext, json, not_found, with_tx_id, without_tx_id},
     routes::{Answering, WaitingRequest},
 };
@@ -37,7 +39,10 @@ use crate::{
     info::APPLICATION_NAME,
 };
 pub(crate) use network::{JoinEndpoint, join};
-pub(crate) use process::{public_recoveries, public_witnesses, resumed, witnesses};
+pub(crate) use process::public_recoveries;
+
+pub(crate) use restart::resumed;
+pub(crate) use witnesses::{public_witnesses, witnesses};
 
 const CODE: &str = "InvalidQueryParameterValue";
 

@@ -13,7 +13,7 @@ use schemars::{
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::authn::Actor;
+use super::actor::Actor;
 use crate::api::{
     authn::AuthnPolicy,
     routes::{

@@ -25,7 +25,8 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 
 use super::{
-    authn::{Actor, AuthnPolicy},
+    actor::Actor,
+    authn::AuthnPolicy,
     context::{ApiReply, HandlerResult, NodeContext},
     node::{FileEndpoint, JoinEndpoint, ReceiptFormat},
 };

@@ -12,7 +12,8 @@ use serde::{
 };
 use serde_json::Value;
 
-use super::{ConfigError, values};
+use super::ConfigError;
+use crate::config::unsupported;
 
 /// Deserializes a configuration. Returns it with warnings about members that have no effect.
 pub(super) fn read<T: DeserializeOwned>(value: &Value) -> Result<(T, Vec<String>), ConfigError> {
@@ -89,7 +90,7 @@ impl<'de> Setting<'de> {
     /// Notes a member that no setting reads.
     fn skip(&self) -> Result<(), Problem> {
         let is_absent = self.value.is_null();
-        if let Some(why) = values::why_refused(&self.pattern) {
+        if let Some(why) = unsupported::why_refused(&self.pattern) {
             let is_empty = is_absent || self.value.as_array().is_some_and(Vec::is_empty);
             return if is_empty {
                 Ok(())
@@ -98,7 +99,7 @@ impl<'de> Setting<'de> {
             };
         }
         let mut findings = self.findings.borrow_mut();
-        match values::why_ignored(&self.pattern) {
+        match unsupported::why_ignored(&self.pattern) {
             Some(_) if is_absent => {}
             Some(why) => findings.warnings.push(format!("{} has no effect: {why}", self.path)),
             None => _ = findings.unknown.get_or_insert_with(|| self.path.clone()),

@@ -10,7 +10,7 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::api::authn::Actor;
+use crate::api::actor::Actor;
 
 /// Buckets of durations, in seconds: from a read to a script that exhausts its budget.
 const SECONDS: [f64; 12] = [

@@ -2,21 +2,23 @@
 //!
 //! After a boot, an address of the machine may come late (DHCP, VPN, a virtual address). The node waits for it.
 
+mod open_files;
+
 use std::{
     io::{self, ErrorKind},
     task::Poll,
     time::{Duration, Instant},
 };
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::{net::TcpListener, time::sleep};
 
 use crate::{
     NodeError, Result,
     cluster::links::Socket,
-    config::{Address, CommandKind, Config, ConfigError, Network},
+    config::{Address, CommandKind, Config},
     readiness,
 };
+pub(crate) use open_files::raise_file_limit;
 
 /// How long to wait for an address that an ending process still uses, and the pause between attempts.
 const BIND_TIMEOUT: Duration = Duration::from_secs(1);
@@ -27,9 +29,6 @@ const BIND_RETRY_PAUSE: Duration = Duration::from_millis(20);
 const MISSING_RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 const MISSING_LOG_INTERVAL: Duration = Duration::from_secs(60);
-
-/// Open files for ledger, raft log, script hosts and runtime.
-const RESERVE: u64 = 128;
 
 /// Listens on all interfaces for clients, and stores the ports that the operating system chose in the configuration.
 pub(super) async fn for_clients(config: &mut Config) -> Result<Vec<TcpListener>> {
@@ -177,53 +176,6 @@ async fn bind(address: &str) -> io::Result<TcpListener> {
             bound => return bound,
         }
     }
-}
-
-// The limit on open files. Sessions use one each and must leave enough for the ledger: otherwise unauthenticated
-// connections could prevent the node from opening its next ledger file, and stop it.
-
-/// Raises the limit of this process to the number of configured sessions and the reserve.
-///
-/// # Errors
-/// [`ConfigError::Field`] if the operating system does not allow it.
-pub(super) fn raise_file_limit(network: &Network) -> Result<(), ConfigError> {
-    let limit = getrlimit(Resource::Nofile);
-    let needed = needed(network);
-    if limit.current.is_none_or(|current| current >= needed) {
-        return Ok(());
-    }
-    let wanted = Rlimit {
-        current: Some(needed),
-        maximum: limit.maximum,
-    };
-    let allowed = limit.maximum.is_none_or(|maximum| maximum >= needed);
-    if allowed && setrlimit(Resource::Nofile, wanted).is_ok() {
-        return Ok(());
-    }
-    let maximum = limit.maximum.unwrap_or(u64::MAX);
-    let why = format!(
-        "requires {needed} open files, including the other interfaces and the ledger, but this process is limited to \
-         {maximum}. Lower the setting or raise the limit (`ulimit -n`, LimitNOFILE)"
-    );
-    let name = network
-        .rpc_interfaces
-        .first()
-        .map(|interface| interface.name.as_str())
-        .unwrap_or_default();
-    Err(ConfigError::wrong(
-        &format!("network.rpc_interfaces.{name}.max_open_sessions_hard"),
-        &why,
-    ))
-}
-
-fn needed(network: &Network) -> u64 {
-    let sessions = network
-        .rpc_interfaces
-        .iter()
-        .map(|interface| interface.max_open_sessions_hard);
-    sessions
-        .map(|most| u64::try_from(most).unwrap_or(u64::MAX))
-        .fold(RESERVE, u64::saturating_add)
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ use crate::{
     NodeError, Result,
     config::{Config, CoseSignatures, Join},
     info::Quote,
-    keys::{certificates, keystore::Identity, ledger_secrets::EncryptionKey},
+    keys::{certificates, encryption_key::EncryptionKey, keystore::Identity},
     readiness,
     startup::{
         attestation::{Attested, Guest},

@@ -25,8 +25,9 @@ use crate::{
     info::NodeInfo,
     keys::{
         certificates,
+        encryption_key::EncryptionKey,
         keystore::{Identity, Keystore, StoredLedgerSecrets},
-        ledger_secrets::{EncryptionKey, ReceivedSecrets, StoredSecrets},
+        ledger_secrets::{ReceivedSecrets, StoredSecrets},
     },
     readiness,
     startup::{files, plan::Machine},

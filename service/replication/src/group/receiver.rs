@@ -16,7 +16,7 @@ use openraft::{
 use super::{
     Group, Timing,
     links::{GroupLinks, Peer, Seat, Task},
-    status::Progress,
+    message_parts::Progress,
 };
 use crate::{
     MessageError, Unreachable,

@@ -1,32 +1,15 @@
 //! The status of a group as this node knows it, and large messages that arrive in parts.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::Mutex,
+    collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use bytes::Bytes;
 use openraft::{BasicNode, Membership, ServerState, metrics::RaftServerMetrics};
 use tokio::time::Instant;
 
 use super::Group;
-use crate::{
-    MessageError,
-    background::lock,
-    log::MAX_FRAME_BYTES,
-    message::{self, Part},
-    sealer::view_of,
-};
-
-/// Maximum size of a large message, in bytes: a log entry of maximum size with its head.
-const MAX_TOTAL: usize = MAX_FRAME_BYTES + (1 << 20);
-
-/// Maximum number of senders whose large messages are kept at the same time.
-const MAX_SENDERS: usize = 2;
-
-/// Time after which a message without further parts is dropped.
-const MAX_AGE: Duration = Duration::from_secs(30);
+use crate::sealer::view_of;
 
 /// Role of a node in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -194,155 +177,5 @@ impl Group {
             hears_leader,
             is_changing: members.get_joint_config().len() > 1,
         }
-    }
-}
-
-// Messages in parts.
-
-/// Large messages that arrive in parts: one for each sender, and only of the latest senders.
-///
-/// A complete message is kept for a while. Its sender repeats the last part if there is no response in time, and then all
-/// of it is handled again.
-#[derive(Default)]
-pub(super) struct Parts(Mutex<VecDeque<PartialMessage>>);
-
-struct PartialMessage {
-    from: u64,
-    number: u64,
-    total: usize,
-    content: Content,
-    changed: Instant,
-}
-
-enum Content {
-    Incomplete(Vec<u8>),
-    Complete(Bytes),
-}
-
-impl PartialMessage {
-    fn received(&self) -> usize {
-        match &self.content {
-            Content::Incomplete(bytes) => bytes.len(),
-            Content::Complete(bytes) => bytes.len(),
-        }
-    }
-
-    fn add(&mut self, offset: usize, body: &[u8]) {
-        if let Content::Incomplete(bytes) = &mut self.content
-            && bytes.len() == offset
-            && body.len() <= self.total - offset
-        {
-            bytes.extend_from_slice(body);
-            if bytes.len() == self.total {
-                self.content = Content::Complete(std::mem::take(bytes).into());
-            }
-        }
-    }
-}
-
-/// Progress of a large message.
-pub(super) enum Progress {
-    /// This number of bytes has arrived.
-    Received(usize),
-    /// All has arrived.
-    Complete(Bytes),
-}
-
-impl Parts {
-    /// Adds a part. A part that does not continue the message is ignored: the sender continues after the bytes that
-    /// have arrived.
-    pub(super) fn add(&self, from: u64, part: Part, body: &[u8]) -> Result<Progress, MessageError> {
-        let Part { number, offset, total } = part;
-        if total > MAX_TOTAL {
-            return Err(message::invalid(format!(
-                "the message is {total} bytes long, but the limit is {MAX_TOTAL} bytes"
-            )));
-        }
-        let mut all = lock(&self.0);
-        all.retain(|one| one.changed.elapsed() < MAX_AGE);
-        let known = all
-            .iter()
-            .position(|one| one.from == from)
-            .and_then(|at| all.remove(at));
-        let fresh = || PartialMessage {
-            from,
-            number,
-            total,
-            content: Content::Incomplete(Vec::new()),
-            changed: Instant::now(),
-        };
-        // A message with a smaller number was given up by its sender.
-        let mut message = known.filter(|one| one.number >= number).unwrap_or_else(fresh);
-        let is_current = message.number == number && message.total == total;
-        if is_current {
-            message.add(offset, body);
-            message.changed = Instant::now();
-        }
-        let progress = match &message.content {
-            _ if !is_current => Progress::Received(0),
-            Content::Complete(bytes) if offset + body.len() == total => Progress::Complete(bytes.clone()),
-            _ => Progress::Received(message.received()),
-        };
-        if all.len() >= MAX_SENDERS {
-            all.pop_front();
-        }
-        all.push_back(message);
-        Ok(progress)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn add(parts: &Parts, from: u64, number: u64, offset: usize, body: &[u8]) -> Result<usize, Bytes> {
-        match parts
-            .add(
-                from,
-                Part {
-                    number,
-                    offset,
-                    total: 6,
-                },
-                body,
-            )
-            .unwrap()
-        {
-            Progress::Received(received) => Ok(received),
-            Progress::Complete(bytes) => Err(bytes),
-        }
-    }
-
-    #[tokio::test]
-    async fn a_message_is_complete_once_all_parts_arrived() {
-        let parts = Parts::default();
-        assert_eq!(add(&parts, 1, 0, 0, b"ab"), Ok(2));
-        assert_eq!(add(&parts, 1, 0, 0, b"ab"), Ok(2), "repeated");
-        assert_eq!(add(&parts, 1, 0, 4, b"ef"), Ok(2), "too early");
-        assert_eq!(add(&parts, 1, 0, 2, b"cdef"), Err(Bytes::from_static(b"abcdef")));
-        assert_eq!(add(&parts, 1, 0, 0, b"ab"), Ok(6), "an early part is late");
-        assert_eq!(
-            add(&parts, 1, 0, 4, b"ef"),
-            Err(Bytes::from_static(b"abcdef")),
-            "the last part is repeated"
-        );
-    }
-
-    #[tokio::test]
-    async fn only_one_message_of_each_latest_sender_is_kept() {
-        let parts = Parts::default();
-        for from in 0..10 {
-            assert_eq!(add(&parts, from, 0, 0, b"ab"), Ok(2));
-        }
-        assert_eq!(lock(&parts.0).len(), MAX_SENDERS);
-        assert_eq!(add(&parts, 9, 1, 0, b"x"), Ok(1), "the next message replaces it");
-        assert_eq!(add(&parts, 9, 0, 2, b"cd"), Ok(0), "the sender gave it up");
-        assert_eq!(add(&parts, 9, 1, 1, b"y"), Ok(2));
-        let large = Part {
-            number: 0,
-            offset: 0,
-            total: MAX_TOTAL + 1,
-        };
-        assert!(parts.add(1, large, b"x").is_err());
     }
 }

@@ -1,11 +1,6 @@
 //! Resource limits and privileges of a script host, set before it receives a script.
 
-use std::{
-    cell::{Cell, RefCell},
-    io::{self, BufReader, ErrorKind, Stdin, Stdout},
-    rc::Rc,
-    time::Duration,
-};
+use std::time::Duration;
 
 use rustix::{
     io::Result,
@@ -14,10 +9,7 @@ use rustix::{
     time::{ClockId, clock_gettime},
 };
 
-use crate::{
-    limits,
-    wire::{self, Failure, Finished, FromHost, PROTOCOL, Question, ToHost},
-};
+use crate::limits;
 
 /// Increment of the nice value: the service has priority over its script hosts.
 const NICE: i32 = 10;
@@ -77,70 +69,6 @@ fn used() -> Duration {
     let time = clock_gettime(ClockId::ProcessCPUTime);
     let nanoseconds = u32::try_from(time.tv_nsec).unwrap_or_default();
     Duration::new(u64::try_from(time.tv_sec).unwrap_or_default(), nanoseconds)
-}
-
-// The script host's side of the pipe protocol ([`wire`]).
-
-/// Standard input and output. Clones share them: table functions send requests while the main loop runs a script.
-#[derive(Clone)]
-pub(super) struct Pipe {
-    ends: Rc<RefCell<(BufReader<Stdin>, Stdout)>>,
-    broken: Rc<Cell<bool>>,
-}
-
-impl Pipe {
-    pub(super) fn standard() -> Self {
-        let ends = (BufReader::new(io::stdin()), io::stdout());
-        Self {
-            ends: Rc::new(RefCell::new(ends)),
-            broken: Rc::default(),
-        }
-    }
-
-    pub(super) fn greet(&self) -> io::Result<()> {
-        self.send(&FromHost::Hello { protocol: PROTOCOL })
-    }
-
-    /// Receives the next call, or `None` at the end of the input.
-    pub(super) fn next(&self) -> io::Result<Option<ToHost>> {
-        match self.receive() {
-            Ok(message) => Ok(Some(message)),
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    pub(super) fn answer(&self, answer: std::result::Result<Finished, Failure>) -> io::Result<()> {
-        if self.broken.get() {
-            return Err(ErrorKind::BrokenPipe.into());
-        }
-        self.send(&answer.map_or_else(FromHost::Failed, FromHost::Done))
-    }
-
-    /// Sends a request and receives the answer. After an error the pipe stays broken.
-    pub(super) fn ask(&self, question: Question) -> io::Result<ToHost> {
-        self.track(self.send(&FromHost::Ask(question)).and_then(|()| self.receive()))
-    }
-
-    /// Receives the next page of a table.
-    pub(super) fn more(&self) -> io::Result<ToHost> {
-        self.track(self.receive())
-    }
-
-    fn track<T>(&self, result: io::Result<T>) -> io::Result<T> {
-        if result.is_err() {
-            self.broken.set(true);
-        }
-        result
-    }
-
-    fn send(&self, message: &FromHost) -> io::Result<()> {
-        wire::send(&mut self.ends.borrow_mut().1, message)
-    }
-
-    fn receive(&self) -> io::Result<ToHost> {
-        wire::receive(&mut self.ends.borrow_mut().0)
-    }
 }
 
 #[cfg(test)]

@@ -8,14 +8,14 @@ use rquickjs::{
     prelude::Func,
 };
 
-use crate::{CertificateRequest, Context, Effect, RuntimeLimits};
-
 use super::{
     Session,
     confine::CpuDeadline,
-    crypto_checks::{self, TcbPolicy},
+    crypto_checks,
     tables::{Refusal, Tables},
+    tcb::TcbPolicy,
 };
+use crate::{CertificateRequest, Context, Effect, RuntimeLimits, host::jwk};
 
 /// Checks the text of a constitution, at a time in milliseconds since 1970 and until a deadline. The error is for the
 /// script.
@@ -144,11 +144,11 @@ fn set_conversions<'js>(host: &Object<'js>, session: &Session) -> Result<()> {
             script.unless_failed(TcbPolicy::of(&cpuid, &version))?.to_object(&script.ctx)
         };
         "pemToJwk" (kty: String, pem: String, kid: Value<'js>) => {
-            let jwk = crypto_checks::from_pem(&kty, &pem, optional(&kid)?);
+            let jwk = jwk::from_pem(&kty, &pem, optional(&kid)?);
             script.unless_failed(jwk.map_err(|text| format!("Failed to convert pem to jwk: {text}")))
         };
         "jwkToPem" (kty: String, jwk: String) => {
-            let pem = crypto_checks::to_pem(&kty, &jwk);
+            let pem = jwk::to_pem(&kty, &jwk);
             script.unless_failed(pem.map_err(|text| format!("Failed to convert jwk to pem: {text}")))
         };
         "verify" (scheme: String, key: String, signature: Bytes, message: Bytes) => {

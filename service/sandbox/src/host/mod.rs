@@ -1,10 +1,14 @@
 //! The script host: a child process that runs the scripts it receives on standard input.
 
+mod channel;
 mod confine;
 mod crypto_checks;
 mod globals;
+mod jwk;
+mod random;
 mod script;
 mod tables;
+mod tcb;
 
 use std::{cell::RefCell, process::ExitCode, rc::Rc, thread, time::Duration};
 
@@ -18,8 +22,9 @@ use crate::{
     Call, Context, DEFAULT_CONSTITUTION, Effect, is_earlier_constitution, limits,
     wire::{Failure, ToHost},
 };
-use confine::{CpuDeadline, Pipe};
-use crypto_checks::Random;
+use channel::Pipe;
+use confine::CpuDeadline;
+use random::Random;
 use script::{EvaluatedModule, Interpreter};
 use tables::Tables;
 

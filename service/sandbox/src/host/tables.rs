@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    CertificateRequest, Context,
-    call::{access, context_name, reserved_prefix},
-    limits,
+    CertificateRequest, Context, limits,
+    table_access::{access, context_name, reserved_prefix},
     wire::{Blob, Question, ToHost},
 };
 
-use super::confine::Pipe;
+use super::channel::Pipe;
 
 /// Key and value of each entry.
 type Entries<'a> = Vec<(&'a [u8], &'a [u8])>;

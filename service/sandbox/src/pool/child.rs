@@ -9,15 +9,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use super::{
+    PoolOptions,
+    cpu_time::CpuClock,
+    protocol::{self, LastQuestions, ProtocolError},
+    watchdog::{KillReason, Process, Shared, Watchdog, lock},
+};
 use crate::{
     Budget, Call, ScriptError, ScriptOutcome, Tables, limits,
     wire::{self, FromHost, PROTOCOL},
-};
-
-use super::{
-    PoolOptions,
-    protocol::{self, LastQuestions, ProtocolError},
-    watchdog::{self, CpuClock, KillReason, Process, Shared, Watchdog, lock},
 };
 
 /// Time in which a new process must send its greeting.
@@ -196,7 +196,7 @@ impl Drop for ScriptHost {
 fn time_used(elapsed: Duration, before: Option<Duration>, after: Option<Duration>) -> Duration {
     let cpu = before
         .zip(after)
-        .map(|(before, after)| after.saturating_sub(before) + watchdog::TICK * 2);
+        .map(|(before, after)| after.saturating_sub(before) + crate::pool::cpu_time::TICK * 2);
     cpu.map_or(elapsed, |cpu| cpu.min(elapsed))
 }
 

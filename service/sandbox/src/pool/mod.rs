@@ -1,6 +1,7 @@
 //! The service's side of the sandbox: a pool of script hosts with a fair queue and a watchdog.
 
 mod child;
+mod cpu_time;
 mod protocol;
 mod queue;
 mod watchdog;

@@ -6,9 +6,8 @@ use std::{
 };
 
 use crate::{
-    Call, CertificateRequest, Context, ScriptOutcome, TableWrite, Tables,
-    call::access,
-    limits,
+    Call, CertificateRequest, Context, ScriptOutcome, TableWrite, Tables, limits,
+    table_access::access,
     wire::{self, Blob, CallToHost, Failure, Finished, FromHost, Question, ToHost},
 };
 

@@ -2,8 +2,6 @@
 
 use std::{
     collections::HashMap,
-    fs::File,
-    os::unix::fs::FileExt,
     panic::{AssertUnwindSafe, catch_unwind},
     process::Child,
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
@@ -11,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use super::cpu_time::{CpuClock, TICK};
 use crate::ScriptError;
 
 /// Limit of a process's wall-clock time, as a multiple of its CPU time limit.
@@ -303,39 +302,6 @@ impl Drop for Watchdog {
     }
 }
 
-// CPU time of other processes, from `/proc/PID/stat` (proc(5)).
-
-/// Unit of the times in that file: `USER_HZ` is 100 on all supported architectures.
-pub(super) const TICK: Duration = Duration::from_millis(10);
-
-/// Bytes to read of that file, which has at most a thousand. The times are in the first 200.
-const STAT_BYTES: usize = 1024;
-
-/// Measures the CPU time of a process. The file stays open: it is read after each call, and many last less than a millisecond.
-pub(super) struct CpuClock(Option<File>);
-
-impl CpuClock {
-    pub(super) fn of(pid: u32) -> Self {
-        Self(File::open(format!("/proc/{pid}/stat")).ok())
-    }
-
-    /// Returns the CPU time that the process has used, accurate to two [`TICK`]s; `None` if the process is gone or the file
-    /// cannot be parsed.
-    pub(super) fn used(&self) -> Option<Duration> {
-        let mut stat = [0; STAT_BYTES];
-        let length = self.0.as_ref()?.read_at(&mut stat, 0).ok()?;
-        parse(std::str::from_utf8(stat.get(..length)?).ok()?)
-    }
-}
-
-/// Adds fields 14 (`utime`) and 15 (`stime`). Field 2 is a name in parentheses that may contain any character.
-fn parse(stat: &str) -> Option<Duration> {
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut times = fields.split_ascii_whitespace().skip(11).map(str::parse::<u32>);
-    let ticks = times.next()?.ok()?.checked_add(times.next()?.ok()?)?;
-    Some(TICK * ticks)
-}
-
 #[cfg(test)]
 mod tests {
     use std::process::Command;
@@ -361,39 +327,5 @@ mod tests {
         for process in [&patient, &hasty] {
             shared.kill(process);
         }
-    }
-
-    #[test]
-    fn process_names_may_contain_parentheses_and_spaces() {
-        let line = "7 (a) R 1 (b) S 2 2 2 0 -1 0 99 0 0 0 250 17 0 0 20 0 1";
-        assert_eq!(parse(line), Some(Duration::from_millis(2670)));
-        assert_eq!(
-            (
-                parse(""),
-                parse("7 (a) S 1 2"),
-                parse("7 (a) S 2 2 2 0 -1 0 99 0 0 0 x 17")
-            ),
-            (None, None, None)
-        );
-    }
-
-    #[test]
-    fn cpu_time_of_a_busy_process_grows() {
-        let clock = CpuClock::of(std::process::id());
-        let before = clock.used().unwrap();
-        while clock.used().unwrap() < before + TICK * 3 {
-            std::hint::black_box((0..100_000_u64).sum::<u64>());
-        }
-        assert_eq!(CpuClock::of(u32::MAX).used(), None);
-    }
-
-    #[test]
-    fn a_process_that_is_gone_has_no_cpu_time() {
-        let mut process = Command::new("sleep").arg("60").spawn().unwrap();
-        let clock = CpuClock::of(process.id());
-        assert!(clock.used().is_some());
-        process.kill().unwrap();
-        process.wait().unwrap();
-        assert_eq!(clock.used(), None);
     }
 }

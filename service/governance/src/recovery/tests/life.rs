@@ -2,6 +2,7 @@ use ledger::secrets::{HistoricalSecret, decrypt_chain};
 
 use super::*;
 use crate::{
+    recovery_shares,
     service::ServiceStatus,
     state_digests::{self, acknowledge},
 };
@@ -305,7 +306,10 @@ fn a_recovering_service_issues_no_shares_and_keeps_their_holders_and_threshold()
         for member in &consortium.by_id()[..2] {
             tx.remove(tables::MEMBERS_ENCRYPTION_PUBLIC_KEYS, member.id.clone());
         }
-        assert!(matches!(crate::rekey::check(&mut tx), Err(GovernanceError::Shares(_))));
+        assert!(matches!(
+            recovery_shares::check(&mut tx),
+            Err(GovernanceError::Shares(_))
+        ));
     }
     let mut tx = waiting.tx();
     let id = waiting.member(0).id.clone();

@@ -1,5 +1,5 @@
 use super::*;
-use crate::testing::body;
+use crate::{recovery_shares, testing::body};
 
 #[test]
 fn only_share_holders_get_a_share() {
@@ -188,7 +188,7 @@ fn digests_of_other_shares_are_ignored() {
     commit(&mut consortium, tx, created.view);
     let mut tx = consortium.tx();
     assert!(tx.has(SHARE_DIGESTS, &UNIT_KEY));
-    assert_eq!(crate::rekey::digests(&mut tx), Ok(None));
+    assert_eq!(recovery_shares::digests(&mut tx), Ok(None));
 }
 
 #[test]

@@ -2,29 +2,18 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use base64::prelude::*;
-use crypto::cose::sign_governance;
 use governance::{
     genesis::ResumeMode,
-    members::{self, Status},
-    recovery,
-    resume::{self, Confirmation},
+    recovery, resume,
     service::{self, ServiceStatus},
 };
-use handler::{ApiError, Body, Input, Output};
-use kv::Tx;
-use ledger::tables;
+use handler::{Input, Output};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::ledger::{ReceiptFormat, receipt_of, transaction_id};
 use crate::{
-    api::{
-        context::{ApiReply, HandlerResult, NodeContext, json, with_tx_id, without_tx_id},
-        routes::{Answering, WaitingRequest},
-    },
-    clock,
+    api::context::{HandlerResult, NodeContext, json, with_tx_id, without_tx_id},
     execute::signed::ReadProgress,
     info::Quote,
     server::http::HttpInterface,
@@ -54,7 +43,7 @@ pub(crate) fn version(_: &NodeContext, _: &Input) -> HandlerResult<NodeVersion> 
 pub(crate) struct NodeState {
     last_signed_seqno: u64,
     #[schemars(extend("pattern" = "^[0-9a-f]*$"))]
-    node_id: String,
+    pub(super) node_id: String,
     resume: RestartMode,
     startup_seqno: u64,
     state: &'static str,
@@ -273,128 +262,6 @@ fn kilobytes(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let number = line.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
     number.map_or(0, |number| number.saturating_mul(1024))
-}
-
-// The last restart, which the members confirm (D31).
-
-/// `GET /node/service/resume?seen=`: the statement that members sign, and the receipt of the last transaction that the caller
-/// has seen. One response has both: a host that runs two copies of the service cannot have one show the receipt and the
-/// statement of the other signed.
-pub(crate) fn resumed(request: WaitingRequest<'_>) -> Answering<'_> {
-    Box::pin(describe_restart(request.context, request.input))
-}
-
-async fn describe_restart(context: &NodeContext, input: &Input) -> HandlerResult {
-    let seen = match input.query.get("seen") {
-        None => None,
-        Some(text) => {
-            let id = transaction_id(Some(text))?;
-            let receipt = receipt_of(context, id, ReceiptFormat::Json).await?;
-            let Output {
-                status: 200,
-                body: Body::Json(text),
-                ..
-            } = &receipt
-            else {
-                return Ok(ApiReply {
-                    output: receipt,
-                    tx_id: Some(input.committed),
-                });
-            };
-            let receipt: Value = serde_json::from_str(text).map_err(ApiError::internal)?;
-            Some(json!({ "transactionId": id.to_string(), "receipt": receipt }))
-        }
-    };
-    let mut tx = context.committed_tx();
-    let mut body = Map::new();
-    body.insert(
-        "resume".into(),
-        resume::confirmation(&mut tx)?.map_or(Value::Null, describe_confirmation),
-    );
-    body.extend(seen.map(|seen| ("seen".to_owned(), seen)));
-    with_tx_id(json(&Value::from(body)).untyped(), &tx)
-}
-
-fn describe_confirmation(confirmation: Confirmation) -> Value {
-    let Confirmation {
-        counter,
-        statement,
-        awaited,
-        leaving,
-        signed,
-    } = confirmation;
-    json!({ "counter": counter, "statement": statement, "awaited": awaited, "leaving": leaving, "signed": signed })
-}
-
-// The members, signed for clients that keep them.
-
-/// The list of active members, signed by a node.
-#[derive(Debug, Serialize, JsonSchema)]
-pub(crate) struct Witnesses {
-    /// The node's PEM-encoded certificate.
-    certificate: String,
-    /// A base64-encoded COSE_Sign1 message. Its JSON payload contains `serviceKey`, `recoveryThreshold` and `members`.
-    #[schemars(extend("format" = "byte"))]
-    message: String,
-}
-
-/// `GET /node/service/witnesses`. A clean room receives them through its host, and recognises the service by them after a recovery.
-pub(crate) fn witnesses(context: &NodeContext, _: &Input) -> HandlerResult<Witnesses> {
-    sign_witnesses(context, true)
-}
-
-/// `GET /node/service/witnesses` under members-only governance, for callers that have not signed in. Verification needs the members'
-/// certificates, but not their names.
-pub(crate) fn public_witnesses(context: &NodeContext, _: &Input) -> HandlerResult {
-    sign_witnesses(context, false).map(ApiReply::untyped)
-}
-
-fn sign_witnesses(context: &NodeContext, with_names: bool) -> HandlerResult<Witnesses> {
-    let mut tx = context.committed_tx();
-    let node = context.service.node();
-    let certificates = node.certificates.current();
-    let list = json!({
-        "serviceKey": certificates.service.public_key().map_err(ApiError::internal)?.id(),
-        "recoveryThreshold": service::configuration(&mut tx)?.recovery_threshold,
-        "members": active_members(&mut tx, with_names)?,
-    });
-    let key = &context.service.identity().node_key;
-    let signed = sign_governance(
-        key,
-        &node.node_id,
-        "witnesses",
-        clock::now(),
-        None,
-        list.to_string().as_bytes(),
-    );
-    let witnesses = Witnesses {
-        certificate: certificates.endorsed.to_pem(),
-        message: BASE64_STANDARD.encode(signed.map_err(ApiError::internal)?),
-    };
-    with_tx_id(json(&witnesses), &tx)
-}
-
-fn active_members(tx: &mut Tx, with_names: bool) -> Result<Vec<Value>, ApiError> {
-    let mut active = Vec::new();
-    for (id, info) in members::all(tx)?
-        .into_iter()
-        .filter(|(_, info)| info.status == Status::Active)
-    {
-        let certificate = tx.get(tables::MEMBERS_CERTS, id.as_bytes()).unwrap_or_default();
-        let has = |flag: &str| info.member_data.get(flag).is_some_and(protocol::is_truthy);
-        let mut member = Map::new();
-        member.insert("id".into(), id.into());
-        member.insert("certificate".into(), String::from_utf8_lossy(&certificate).into());
-        member.insert("isOperator".into(), has("isOperator").into());
-        member.insert("isCounted".into(), info.is_counted().into());
-        member.extend(
-            info.name()
-                .filter(|_| with_names)
-                .map(|name| ("name".to_owned(), name.into())),
-        );
-        active.push(member.into());
-    }
-    Ok(active)
 }
 
 #[cfg(test)]

@@ -187,10 +187,10 @@ pub(super) static ROUTES: LazyLock<Vec<ApiRoute>> =
             )
         })
         .summary("Returns a member."),
-        read("/service/users", |tx, _, _| members::list_users(tx))
+        read("/service/users", |tx, _, _| governance::users::list_users(tx))
             .summary("Lists the users who authenticate with certificates."),
         read("/service/users/{userId}", |tx, _, input| {
-            members::read_user(tx, input.param("userId"))
+            governance::users::read_user(tx, input.param("userId"))
         })
         .summary("Returns a user."),
         read("/service/nodes", |tx, _, _| nodes::list(tx))

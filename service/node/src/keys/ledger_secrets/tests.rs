@@ -372,17 +372,6 @@ async fn an_outdated_or_foreign_file_of_secrets_is_refused_by_name() {
 }
 
 #[test]
-fn a_process_has_one_key() {
-    let key = EncryptionKey::default();
-    let one = key.pair().unwrap();
-    let two = key.pair().unwrap();
-    assert_eq!(one.public, two.public);
-    let encrypted = crypto::wrap::rsa_oaep_encrypt(&one.public, b"secret").unwrap();
-    assert_eq!(&**two.decrypt(&encrypted).unwrap(), b"secret");
-    assert!(!format!("{key:?}").contains("KEY"));
-}
-
-#[test]
 fn a_later_process_has_the_same_key() {
     let directory = tempfile::tempdir().unwrap();
     let keystore = || Arc::new(Keystore::open(Arc::new(disk::RealDisk), directory.path().to_owned()).unwrap());

@@ -1,10 +1,8 @@
 //! Fetches JSON from the issuers of tokens, and only from addresses that an issuer may name.
 
-use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    sync::Arc,
-    time::Duration,
-};
+mod allowed_addresses;
+
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use governance::jwt::Bundle;
@@ -23,6 +21,9 @@ use tokio::{
     time::timeout,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
+
+pub(super) use allowed_addresses::Chosen;
+use allowed_addresses::allowed_addresses;
 
 /// Timeout from name resolution to the last byte of the response.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -217,76 +218,6 @@ impl Target {
             .header(header::CONNECTION, "close");
         request.body(Empty::new()).map_err(|why| why.to_string())
     }
-}
-
-// Allowed addresses: protection against server-side request forgery.
-//
-// The node may be in a network that the issuer cannot reach, and an issuer can point anywhere, through its discovery
-// document or its DNS records. Nothing is requested before the voted certificates have authenticated the server, but even
-// connection attempts can do harm.
-
-/// The origin of a URL's host.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Chosen {
-    /// Voted by the members: the host of the issuer.
-    ByMembers,
-    /// Named by the issuer in its discovery document.
-    ByIssuer,
-}
-
-/// Returns the addresses of a host to which connections are allowed.
-///
-/// # Errors
-/// No address is allowed.
-fn allowed_addresses(
-    host: &str,
-    chosen: Chosen,
-    addresses: impl Iterator<Item = SocketAddr>,
-) -> Result<Vec<SocketAddr>, String> {
-    let (good, bad): (Vec<_>, Vec<_>) = addresses.partition(|address| is_allowed(host, chosen, address.ip()));
-    match (good.is_empty(), bad.first()) {
-        (false, _) => Ok(good),
-        (true, Some(bad)) => Err(format!(
-            "{host} resolves to {}, and fetching keys from that address is not allowed",
-            bad.ip()
-        )),
-        (true, None) => Err(format!("{host} does not resolve to any address")),
-    }
-}
-
-fn is_allowed(host: &str, chosen: Chosen, address: IpAddr) -> bool {
-    let by_members = chosen == Chosen::ByMembers;
-    match address.to_canonical() {
-        address if address.is_unspecified() || address.is_multicast() || is_link_local(address) => false,
-        address if address.is_loopback() => by_members && names_loopback(host),
-        address => by_members || !is_private(address),
-    }
-}
-
-/// Returns whether an address is link-local, like the metadata services of clouds, broadcast, or in 0.0.0.0/8.
-fn is_link_local(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => address.is_link_local() || address.is_broadcast() || address.octets()[0] == 0,
-        IpAddr::V6(address) => address.is_unicast_link_local(),
-    }
-}
-
-/// Returns whether an address is in a private network.
-fn is_private(address: IpAddr) -> bool {
-    match address {
-        IpAddr::V4(address) => address.is_private() || is_shared(address),
-        IpAddr::V6(address) => address.is_unique_local(),
-    }
-}
-
-/// The shared address space 100.64.0.0/10 (RFC 6598).
-fn is_shared(address: Ipv4Addr) -> bool {
-    matches!(address.octets(), [100, 64..=127, ..])
-}
-
-/// Returns whether a host name explicitly denotes this machine.
-fn names_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]

@@ -1,0 +1,110 @@
+//! Endpoints for a contract's deployment specification and deployment information, both set by vote.
+
+use handler::{Caller, Input, Output, Result, Stored};
+use kv::Tx;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{proposals::proposals_for, records};
+
+const DEPLOYMENT_SPECS: &str = "public:ccf.gov.deployment_specs";
+
+const DEPLOYMENT_INFO: &str = "public:ccf.gov.deployment_info";
+
+/// The approved deployment data for a contract.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Deployment")]
+pub struct VotedDeployment {
+    /// Open proposals that would replace the data.
+    proposal_ids: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<Stored>,
+}
+
+/// `POST /app/contracts/{contractId}/deploymentspec`: the voted specification, and the Open proposals that would replace it.
+///
+/// # Errors
+/// 500 if a record is invalid.
+pub fn get_spec(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
+    voted_data(tx, input.param("contractId"), DEPLOYMENT_SPECS, "set_deployment_spec")
+}
+
+/// `POST /app/contracts/{contractId}/deploymentinfo`: the voted information, and the Open proposals that would
+/// replace it.
+///
+/// # Errors
+/// As [`get_spec`].
+pub fn get_info(tx: &mut Tx, _: &Caller, input: &Input) -> Result<Output<VotedDeployment>> {
+    voted_data(tx, input.param("contractId"), DEPLOYMENT_INFO, "set_deployment_info")
+}
+
+fn voted_data(tx: &mut Tx, contract: &str, table: &str, action: &str) -> Result<Output<VotedDeployment>> {
+    let proposal_ids = proposals_for(tx, action, contract)?;
+    let data = match records::get(tx, table, contract.as_bytes())? {
+        // The reference leaves out `data` if the record has none, since JSON.stringify omits undefined fields.
+        Some(record) => record.get("data").map(Stored::from),
+        None => Some(Stored::from(&json!({}))),
+    };
+    Output::of(&VotedDeployment { proposal_ids, data })
+}
+
+#[cfg(test)]
+mod tests {
+    use handler::Body;
+    use serde_json::Value;
+
+    use super::*;
+    use crate::testing::{propose, world};
+
+    fn read(tx: &mut Tx, contract: &str) -> String {
+        let input = Input {
+            params: vec![("contractId", contract.into())],
+            ..Input::default()
+        };
+        match get_spec(tx, &Caller::anonymous(), &input).unwrap().body {
+            Body::Json(text) => text,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[test]
+    fn responses_have_the_voted_specification_and_open_proposals() {
+        let mut tx = world();
+        let action = |name: &str, contract: &str| json!({"name": name, "args": {"contractId": contract}});
+        let proposal = |actions: Vec<Value>| json!({ "actions": actions }).to_string();
+        let twice = proposal(vec![
+            action("set_deployment_spec", "c"),
+            action("set_deployment_spec", "c"),
+        ]);
+        propose(&mut tx, "p1", "Open", &twice);
+        propose(
+            &mut tx,
+            "p2",
+            "Open",
+            &proposal(vec![action("set_deployment_spec", "other")]),
+        );
+        propose(
+            &mut tx,
+            "p3",
+            "Open",
+            &proposal(vec![action("set_deployment_info", "c")]),
+        );
+        propose(
+            &mut tx,
+            "p4",
+            "Accepted",
+            &proposal(vec![action("set_deployment_spec", "c")]),
+        );
+        assert_eq!(read(&mut tx, "c"), r#"{"proposalIds":["p1"],"data":{}}"#);
+        tx.put(DEPLOYMENT_SPECS, "c", r#"{"data":{"image":"x","n":1.0}}"#);
+        assert_eq!(
+            read(&mut tx, "c"),
+            r#"{"proposalIds":["p1"],"data":{"image":"x","n":1}}"#
+        );
+        assert_eq!(read(&mut tx, "nope"), r#"{"proposalIds":[],"data":{}}"#);
+        tx.put(DEPLOYMENT_SPECS, "c", "{}");
+        assert_eq!(read(&mut tx, "c"), r#"{"proposalIds":["p1"]}"#);
+    }
+}

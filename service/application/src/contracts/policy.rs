@@ -1,0 +1,206 @@
+//! Endpoints for a contract's clean room policy: the voted claims, and why given evidence does or does not meet them.
+
+use attestation::{
+    Claims, EvidenceKind, Rejection,
+    policy::{Policy, explain},
+};
+use handler::{ApiError, Caller, Input, Output, Request, Result, Stored};
+use kv::Tx;
+use protocol::{FailedCheck, actions_in};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::{
+    attested::{
+        AttestedContext, AttestedRequest, AttestedResult, admission,
+        bodies::WithEvidence,
+        matching::{self, AnnouncedPolicy, PolicyMismatch},
+        statements,
+    },
+    authorisation::authorise,
+    proposals::proposals_for,
+    schemas::AcceptedClaims,
+    software, terms,
+};
+
+/// A contract's attestation policy.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Policy")]
+pub struct ContractPolicy {
+    /// Open proposals that would change the policy.
+    proposal_ids: Vec<String>,
+    policy: Stored<AcceptedClaims>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<AnnouncedPolicy>,
+}
+
+/// `POST /app/contracts/{contractId}/cleanroompolicy`: the policy in force, the one that will replace it, and the Open proposals
+/// that would change it.
+///
+/// # Errors
+/// As [`authorise`].
+pub fn get_policy(tx: &mut Tx, caller: &Caller, input: &Input) -> Result<Output<ContractPolicy>> {
+    authorise(tx, caller)?;
+    let contract = input.param("contractId");
+    let proposal_ids = proposals_for(tx, "set_clean_room_policy", contract)?;
+    let policy = matching::of_contract(tx, contract, input.now)?;
+    Output::of(&ContractPolicy {
+        proposal_ids,
+        policy: Stored::from(&Value::from(policy)),
+        next: matching::next(tx, contract, input.now)?.map(|next| next.shown()),
+    })
+}
+
+/// Refuses a proposal to keep a policy that was replaced already (`keep_clean_room_policy`). The rules judge that by the date of the
+/// request, which its signer chooses. `clock` is that of the node, in milliseconds since 1970.
+///
+/// # Errors
+/// 400 `ProposalFailedToValidate`
+pub fn check_proposal(tx: &mut Tx, proposal: &Value, clock: u64) -> Result {
+    for (at, action) in actions_in(proposal).enumerate() {
+        let contract = action.text("contractId").unwrap_or_default();
+        if action.name == "keep_clean_room_policy" && matching::next(tx, contract, clock)?.is_none() {
+            let message = format!(
+                "Proposal failed to validate: actions[{at}]: the policy for contract '{contract}' has already been \
+                 replaced. To restore the previous policy, propose it with type \"replace\"."
+            );
+            return Err(ApiError::bad_request("ProposalFailedToValidate", message));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the evidence is valid and satisfies the policy.
+#[derive(Debug, Default, Serialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(rename = "Explanation")]
+pub struct ExplainedEvidence {
+    verified: bool,
+    /// The check that failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failed: Option<FailedCheck>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    platform: Option<String>,
+    /// The hex-encoded digest that identifies the evidence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    evidence_digest: Option<String>,
+    /// The result for each claim in each policy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    policy: Option<Stored>,
+}
+
+/// `POST /app/contracts/{contractId}/cleanroompolicy/explain`, for members and users: verifies the evidence in the body and
+/// compares it, claim by claim, with the policy of the contract and those of its delegates. For invalid evidence, and for software
+/// that a party has stopped, the response names the check that failed.
+///
+/// # Errors
+/// As [`authorise`]; 400 `AttestationMissing`, `UnsupportedPlatform` or `VerifySnpAttestationFailed` for a body without
+/// evidence that can be parsed.
+pub fn explain_policy(
+    tx: &mut Tx,
+    caller: &Caller,
+    input: Request<'_, WithEvidence>,
+    context: &mut AttestedContext,
+) -> AttestedResult<ExplainedEvidence> {
+    authorise(tx, caller)?;
+    let request = AttestedRequest::read(caller, &input)?;
+    let evidence = request.evidence(context)?;
+    let kind = evidence.kind;
+    let proven = match evidence.verified.outcome {
+        Ok(proven) => proven,
+        Err(why) => return invalid_evidence(why),
+    };
+    let is_fresh = evidence
+        .verified
+        .nonce
+        .is_some_and(|nonce| proven.bound.check_nonce(&nonce).is_ok());
+    let signed = statements::add_claims(tx, context, &request, (kind, &proven.claims))?;
+    let claims = kind.claims(&signed.claims, is_fresh);
+    let contract = input.param("contractId");
+    let policy = explanation(tx, contract, (kind, &claims), context.now())?;
+    let matched = admission::find_match(tx, contract, None, (kind, &claims), context.now())?;
+    match (matched.err(), signed.refusal) {
+        (Some(PolicyMismatch::ClaimsDiffer), Some(why))
+            if software::demands_release(&matching::of_contract(tx, contract, context.now())?, kind) =>
+        {
+            return invalid_evidence(why);
+        }
+        (Some(why @ (PolicyMismatch::Withdrawn | PolicyMismatch::NotIdentified(_) | PolicyMismatch::Held)), _) => {
+            let stopped = FailedCheck {
+                check: "software".into(),
+                expected: "software that all parties allow".into(),
+                found: why.message(false),
+            };
+            return refused_evidence(stopped);
+        }
+        _ => {}
+    }
+    Ok(Output::of(&ExplainedEvidence {
+        verified: true,
+        failed: None,
+        platform: Some(kind.name.to_owned()),
+        evidence_digest: Some(hex::encode(proven.identity)),
+        policy: Some(Stored::from(&policy)),
+    })?
+    .into())
+}
+
+fn invalid_evidence(why: Rejection) -> AttestedResult<ExplainedEvidence> {
+    refused_evidence(FailedCheck {
+        check: why.check.to_string(),
+        expected: why.expected,
+        found: why.found,
+    })
+}
+
+fn refused_evidence(failed: FailedCheck) -> AttestedResult<ExplainedEvidence> {
+    let answer = ExplainedEvidence {
+        failed: Some(failed),
+        ..ExplainedEvidence::default()
+    };
+    Ok(Output::of(&answer)?.into())
+}
+
+fn explanation(tx: &mut Tx, contract: &str, (kind, claims): (&EvidenceKind, &Claims), clock: u64) -> Result<Value> {
+    let mut policies = Vec::new();
+    for (name, claims) in admission::all_policies(tx, contract, clock)? {
+        policies.push((name, matching::for_kind(&claims, kind)?));
+    }
+    let policies: Vec<(&str, &Policy)> = policies.iter().map(|(name, policy)| (name.as_str(), policy)).collect();
+    let claims = kind.claims_at(claims, terms::time(tx, contract, clock)?.0);
+    serde_json::to_value(explain(&policies, &claims)).map_err(ApiError::internal)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use base64::{Engine as _, engine::general_purpose::STANDARD};
+
+    use super::*;
+    use crate::{
+        attested::{Resolved, VerifiedEvidence},
+        testing::{body, bound_to, container, input, member, with_policy},
+    };
+
+    #[test]
+    fn d28_a_nonce_counts_only_if_the_evidence_binds_it() {
+        let mut tx = with_policy();
+        tx.put("public:ccf.gov.policies.cleanroom-c", "container-nonce-bound", "[true]");
+        let mut request = container().request();
+        request["nonce"] = STANDARD.encode([5; 32]).into();
+        let input = input("contractId", "c", "", request.to_string().as_bytes());
+        for (bound, met) in [([5; 32], true), ([6; 32], false)] {
+            let mut context = AttestedContext::new(0, [0; 32], Arc::default());
+            let outcome = Ok(Arc::new(bound_to(bound)));
+            context.supply(Resolved::Evidence(Ok(VerifiedEvidence {
+                outcome,
+                nonce: Some([5; 32]),
+            })));
+            let outcome = explain_policy(&mut tx, &member("active"), (&input).into(), &mut context).unwrap();
+            assert_eq!(body(outcome.output())["policy"]["met"], met);
+        }
+    }
+}

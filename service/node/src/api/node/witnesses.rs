@@ -1,0 +1,88 @@
+//! The signed member list that clients store.
+
+use base64::prelude::*;
+use crypto::cose::sign_governance;
+use governance::{
+    members::{self, Status},
+    service,
+};
+use handler::{ApiError, Input};
+use kv::Tx;
+use ledger::tables;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Map, Value, json};
+
+use crate::{
+    api::context::{ApiReply, HandlerResult, NodeContext, json, with_tx_id},
+    clock,
+};
+
+/// The list of active members, signed by a node.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct Witnesses {
+    /// The node's PEM-encoded certificate.
+    certificate: String,
+    /// A base64-encoded COSE_Sign1 message. Its JSON payload contains `serviceKey`, `recoveryThreshold` and `members`.
+    #[schemars(extend("format" = "byte"))]
+    message: String,
+}
+
+/// `GET /node/service/witnesses`. A clean room receives them through its host, and recognises the service by them after a recovery.
+pub(crate) fn witnesses(context: &NodeContext, _: &Input) -> HandlerResult<Witnesses> {
+    sign_witnesses(context, true)
+}
+
+/// `GET /node/service/witnesses` under members-only governance, for callers that have not signed in. Verification needs the members'
+/// certificates, but not their names.
+pub(crate) fn public_witnesses(context: &NodeContext, _: &Input) -> HandlerResult {
+    sign_witnesses(context, false).map(ApiReply::untyped)
+}
+
+fn sign_witnesses(context: &NodeContext, with_names: bool) -> HandlerResult<Witnesses> {
+    let mut tx = context.committed_tx();
+    let node = context.service.node();
+    let certificates = node.certificates.current();
+    let list = json!({
+        "serviceKey": certificates.service.public_key().map_err(ApiError::internal)?.id(),
+        "recoveryThreshold": service::configuration(&mut tx)?.recovery_threshold,
+        "members": active_members(&mut tx, with_names)?,
+    });
+    let key = &context.service.identity().node_key;
+    let signed = sign_governance(
+        key,
+        &node.node_id,
+        "witnesses",
+        clock::now(),
+        None,
+        list.to_string().as_bytes(),
+    );
+    let witnesses = Witnesses {
+        certificate: certificates.endorsed.to_pem(),
+        message: BASE64_STANDARD.encode(signed.map_err(ApiError::internal)?),
+    };
+    with_tx_id(json(&witnesses), &tx)
+}
+
+fn active_members(tx: &mut Tx, with_names: bool) -> Result<Vec<Value>, ApiError> {
+    let mut active = Vec::new();
+    for (id, info) in members::all(tx)?
+        .into_iter()
+        .filter(|(_, info)| info.status == Status::Active)
+    {
+        let certificate = tx.get(tables::MEMBERS_CERTS, id.as_bytes()).unwrap_or_default();
+        let has = |flag: &str| info.member_data.get(flag).is_some_and(protocol::is_truthy);
+        let mut member = Map::new();
+        member.insert("id".into(), id.into());
+        member.insert("certificate".into(), String::from_utf8_lossy(&certificate).into());
+        member.insert("isOperator".into(), has("isOperator").into());
+        member.insert("isCounted".into(), info.is_counted().into());
+        member.extend(
+            info.name()
+                .filter(|_| with_names)
+                .map(|name| ("name".to_owned(), name.into())),
+        );
+        active.push(member.into());
+    }
+    Ok(active)
+}

@@ -1,0 +1,58 @@
+//! The `snapshots` section of the configuration.
+
+use std::path::{Path, PathBuf};
+
+use serde::Deserialize;
+
+use super::{
+    ConfigError, lies_in,
+    values::{file, integer, optional_file},
+};
+
+/// `snapshots`
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Snapshots {
+    /// Where snapshots are written, and where a start looks for one.
+    #[serde(deserialize_with = "file")]
+    pub directory: PathBuf,
+    /// Another directory where a start looks for a snapshot.
+    #[serde(deserialize_with = "optional_file")]
+    pub read_only_directory: Option<PathBuf>,
+    /// The minimum number of transactions between two snapshots (D34).
+    #[serde(deserialize_with = "integer::<_, _, 1, 18446744073709551615>")]
+    pub tx_count: u64,
+    /// Whether snapshots end with a receipt in COSE, as CCF 8 demands it, and not in JSON.
+    pub cose_receipts: bool,
+}
+
+impl Default for Snapshots {
+    /// CCF's defaults.
+    fn default() -> Self {
+        Self {
+            directory: "snapshots".into(),
+            read_only_directory: None,
+            tx_count: 10_000,
+            cose_receipts: false,
+        }
+    }
+}
+
+impl Snapshots {
+    /// Checks that the snapshots are not in `reserved` directories, which are given with the settings that name them.
+    pub(super) fn check(&self, reserved: &[(&str, &Path)]) -> Result<(), ConfigError> {
+        let read_only = self.read_only_directory.as_ref();
+        let both = [
+            Some(("snapshots.directory", &self.directory)),
+            read_only.map(|directory| ("snapshots.read_only_directory", directory)),
+        ];
+        for (setting, directory) in both.into_iter().flatten() {
+            if let Some((other, _)) = reserved.iter().find(|(_, other)| lies_in(directory, other)) {
+                let why =
+                    format!("is inside {other}, which must not contain anything else. Choose a different directory");
+                return Err(ConfigError::wrong(setting, &why));
+            }
+        }
+        Ok(())
+    }
+}

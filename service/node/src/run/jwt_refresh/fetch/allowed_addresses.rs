@@ -1,0 +1,132 @@
+//! Restricts the addresses that may be fetched, to prevent server-side request forgery.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+/// The origin of a URL's host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Chosen {
+    /// Voted by the members: the host of the issuer.
+    ByMembers,
+    /// Named by the issuer in its discovery document.
+    ByIssuer,
+}
+
+/// Returns the addresses of a host to which connections are allowed.
+///
+/// # Errors
+/// No address is allowed.
+pub(super) fn allowed_addresses(
+    host: &str,
+    chosen: Chosen,
+    addresses: impl Iterator<Item = SocketAddr>,
+) -> Result<Vec<SocketAddr>, String> {
+    let (good, bad): (Vec<_>, Vec<_>) = addresses.partition(|address| is_allowed(host, chosen, address.ip()));
+    match (good.is_empty(), bad.first()) {
+        (false, _) => Ok(good),
+        (true, Some(bad)) => Err(format!(
+            "{host} resolves to {}, and fetching keys from that address is not allowed",
+            bad.ip()
+        )),
+        (true, None) => Err(format!("{host} does not resolve to any address")),
+    }
+}
+
+fn is_allowed(host: &str, chosen: Chosen, address: IpAddr) -> bool {
+    let by_members = chosen == Chosen::ByMembers;
+    match address.to_canonical() {
+        address if address.is_unspecified() || address.is_multicast() || is_link_local(address) => false,
+        address if address.is_loopback() => by_members && names_loopback(host),
+        address => by_members || !is_private(address),
+    }
+}
+
+/// Returns whether an address is link-local, like the metadata services of clouds, broadcast, or in 0.0.0.0/8.
+fn is_link_local(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => address.is_link_local() || address.is_broadcast() || address.octets()[0] == 0,
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    }
+}
+
+/// Returns whether an address is in a private network.
+fn is_private(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => address.is_private() || is_shared(address),
+        IpAddr::V6(address) => address.is_unique_local(),
+    }
+}
+
+/// The shared address space 100.64.0.0/10 (RFC 6598).
+fn is_shared(address: Ipv4Addr) -> bool {
+    matches!(address.octets(), [100, 64..=127, ..])
+}
+
+/// Returns whether a host name explicitly denotes this machine.
+fn names_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn may(host: &str, chosen: Chosen, address: &str) -> bool {
+        let address = SocketAddr::new(address.parse().unwrap(), 443);
+        allowed_addresses(host, chosen, std::iter::once(address)).is_ok()
+    }
+
+    #[test]
+    fn an_issuer_cannot_choose_internal_addresses() {
+        for address in [
+            "127.0.0.1",
+            "10.0.0.1",
+            "192.168.1.1",
+            "100.64.0.1",
+            "fd00:ec2::254",
+            "::1",
+            "::ffff:10.0.0.1",
+        ] {
+            assert!(!may("keys.example.net", Chosen::ByIssuer, address), "{address}");
+        }
+        assert!(!may("localhost", Chosen::ByIssuer, "127.0.0.1"));
+        for address in ["203.0.113.7", "2001:db8::1", "100.128.0.1"] {
+            assert!(may("keys.example.net", Chosen::ByIssuer, address), "{address}");
+        }
+    }
+
+    #[test]
+    fn members_can_choose_private_networks_but_not_metadata_services() {
+        for address in ["10.0.0.1", "fd12::1", "203.0.113.7"] {
+            assert!(may("idp.example.com", Chosen::ByMembers, address), "{address}");
+        }
+        for address in [
+            "169.254.169.254",
+            "::ffff:169.254.169.254",
+            "fe80::1",
+            "0.0.0.0",
+            "::",
+            "224.0.0.1",
+            "0.1.2.3",
+        ] {
+            assert!(!may("idp.example.com", Chosen::ByMembers, address), "{address}");
+        }
+        // DNS must not redirect a voted name to this machine; members who want that name it explicitly.
+        assert!(!may("idp.example.com", Chosen::ByMembers, "127.0.0.1"));
+        assert!(may("localhost", Chosen::ByMembers, "127.0.0.1") && may("::1", Chosen::ByMembers, "::1"));
+    }
+
+    #[test]
+    fn allowed_addresses_are_used_and_refused_ones_reported() {
+        let addresses = ["10.0.0.1", "203.0.113.7"].map(|one| SocketAddr::new(one.parse().unwrap(), 443));
+        assert_eq!(
+            allowed_addresses("a", Chosen::ByIssuer, addresses.into_iter()).unwrap(),
+            addresses[1..]
+        );
+        let why = allowed_addresses("a", Chosen::ByIssuer, addresses.into_iter().take(1)).unwrap_err();
+        assert_eq!(
+            why,
+            "a resolves to 10.0.0.1, and fetching keys from that address is not allowed"
+        );
+        assert!(allowed_addresses("a", Chosen::ByMembers, std::iter::empty()).is_err());
+    }
+}

@@ -1,0 +1,71 @@
+//! The script host's side of the pipe protocol ([`wire`]).
+
+use std::{
+    cell::{Cell, RefCell},
+    io::{self, BufReader, ErrorKind, Stdin, Stdout},
+    rc::Rc,
+};
+
+use crate::wire::{self, Failure, Finished, FromHost, PROTOCOL, Question, ToHost};
+
+/// Standard input and output. Clones share them: table functions send requests while the main loop runs a script.
+#[derive(Clone)]
+pub(super) struct Pipe {
+    ends: Rc<RefCell<(BufReader<Stdin>, Stdout)>>,
+    broken: Rc<Cell<bool>>,
+}
+
+impl Pipe {
+    pub(super) fn standard() -> Self {
+        let ends = (BufReader::new(io::stdin()), io::stdout());
+        Self {
+            ends: Rc::new(RefCell::new(ends)),
+            broken: Rc::default(),
+        }
+    }
+
+    pub(super) fn greet(&self) -> io::Result<()> {
+        self.send(&FromHost::Hello { protocol: PROTOCOL })
+    }
+
+    /// Receives the next call, or `None` at the end of the input.
+    pub(super) fn next(&self) -> io::Result<Option<ToHost>> {
+        match self.receive() {
+            Ok(message) => Ok(Some(message)),
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    pub(super) fn answer(&self, answer: std::result::Result<Finished, Failure>) -> io::Result<()> {
+        if self.broken.get() {
+            return Err(ErrorKind::BrokenPipe.into());
+        }
+        self.send(&answer.map_or_else(FromHost::Failed, FromHost::Done))
+    }
+
+    /// Sends a request and receives the answer. After an error the pipe stays broken.
+    pub(super) fn ask(&self, question: Question) -> io::Result<ToHost> {
+        self.track(self.send(&FromHost::Ask(question)).and_then(|()| self.receive()))
+    }
+
+    /// Receives the next page of a table.
+    pub(super) fn more(&self) -> io::Result<ToHost> {
+        self.track(self.receive())
+    }
+
+    fn track<T>(&self, result: io::Result<T>) -> io::Result<T> {
+        if result.is_err() {
+            self.broken.set(true);
+        }
+        result
+    }
+
+    fn send(&self, message: &FromHost) -> io::Result<()> {
+        wire::send(&mut self.ends.borrow_mut().1, message)
+    }
+
+    fn receive(&self) -> io::Result<ToHost> {
+        wire::receive(&mut self.ends.borrow_mut().0)
+    }
+}
