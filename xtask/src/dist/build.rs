@@ -8,7 +8,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use super::{libraries::Needs, said};
+use super::{elf::Needs, said};
 use crate::{
     Result,
     binaries::{self, Binary, RELEASE_FEATURE},

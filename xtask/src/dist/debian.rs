@@ -2,8 +2,8 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
-use super::{Release, bundled, elf::Needs, said, set_mode};
-use crate::{Result, binaries::Binary, places::repository};
+use super::{Release, elf::Needs, said, set_mode};
+use crate::{Result, binaries::Binary, dist::notices, places::repository};
 
 const CONTROL: &str = include_str!("../../../deploy/debian/control");
 /// Files of `deploy/debian` and their places.
@@ -71,10 +71,7 @@ fn fill(tree: &Path, binary: &Path, node: &Path) -> Result<()> {
         fs::copy(repository().join("deploy/debian").join(file), place(to)?)?;
     }
     // The full binary links every crate that `cgs-node` does.
-    fs::write(
-        place("usr/share/doc/cgs/copyright")?,
-        crate::dist::notices::notices(Binary::Full)?,
-    )?;
+    fs::write(place("usr/share/doc/cgs/copyright")?, notices::notices(Binary::Full)?)?;
     for (shell, to) in COMPLETIONS {
         fs::write(
             place(to)?,

@@ -9,9 +9,6 @@ use std::{
 use super::said;
 use crate::Result;
 
-/// The newest glibc that the binary may need: that of RHEL 9. Debian 12 and Ubuntu 22.04 have later ones.
-const GLIBC: [u32; 2] = [2, 34];
-
 /// A package of Debian with files that are needed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Package {
@@ -136,97 +133,6 @@ fn dpkg_query() -> Command {
     command
 }
 
-// ELF: the libraries and versions that the binary needs.
-
-/// Needed libraries and symbol versions.
-#[derive(Debug, Default, PartialEq)]
-pub(super) struct Needs {
-    libraries: Vec<String>,
-    /// The highest version of each family of symbols: `GLIBC`, `GCC`.
-    versions: BTreeMap<String, Vec<u32>>,
-}
-
-impl Needs {
-    pub(super) fn of(binary: &Path) -> Result<Self> {
-        Self::parse(&said(
-            Command::new("objdump")
-                .env("LC_ALL", "C")
-                .arg("--private-headers")
-                .arg(binary),
-        )?)
-    }
-
-    /// Reads the text of `objdump --private-headers`.
-    fn parse(text: &str) -> Result<Self> {
-        let mut needs = Self::default();
-        for line in text.lines() {
-            match line.split_whitespace().collect::<Vec<_>>().as_slice() {
-                ["NEEDED", library] => needs.libraries.push((*library).to_owned()),
-                // Hash, flags, index and name of a symbol version.
-                [hash, _, _, symbols] if hash.starts_with("0x") && symbols.contains('_') => needs.add(symbols)?,
-                _ => {}
-            }
-        }
-        if needs.libraries.is_empty() {
-            Err("no dynamically linked ELF file".into())
-        } else {
-            Ok(needs)
-        }
-    }
-
-    fn add(&mut self, symbols: &str) -> Result<()> {
-        let (family, version) = symbols.rsplit_once('_').unwrap_or_default();
-        let version: std::result::Result<Vec<u32>, _> = version.split('.').map(str::parse).collect();
-        let version = version.map_err(|_| format!("symbols {symbols} are private to their library"))?;
-        let highest = self.versions.entry(family.to_owned()).or_default();
-        if *highest < version {
-            *highest = version;
-        }
-        Ok(())
-    }
-
-    /// Fails if the binary does not run on all supported systems.
-    pub(super) fn check(&self) -> Result<()> {
-        match self.versions.get("GLIBC") {
-            Some(needed) if needed.as_slice() > GLIBC.as_slice() => {
-                let needed = dotted(needed);
-                let allowed = dotted(&GLIBC);
-                Err(format!(
-                    "the binary needs glibc {needed}, and may need {allowed} at most: `objdump -T` lists the symbols, and \
-                     xtask/src/dist/baseline.c can choose earlier ones"
-                )
-                .into())
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// The dependencies of a Debian package.
-    pub(super) fn debian(&self) -> Result<String> {
-        let mut packages = BTreeMap::new();
-        for library in &self.libraries {
-            let (package, family) = match library.split('.').next().unwrap_or_default() {
-                "libc" | "libm" | "libdl" | "libpthread" | "librt" => ("libc6", "GLIBC"),
-                loader if loader.starts_with("ld-linux") => ("libc6", "GLIBC"),
-                "libgcc_s" => ("libgcc-s1", "GCC"),
-                _ => return Err(format!("the Debian package of {library} is not known").into()),
-            };
-            packages.insert(package, family);
-        }
-        let depends = packages
-            .into_iter()
-            .map(|(package, family)| match self.versions.get(family) {
-                Some(version) => format!("{package} (>= {})", dotted(version)),
-                None => package.to_owned(),
-            });
-        Ok(depends.collect::<Vec<_>>().join(", "))
-    }
-}
-
-fn dotted(version: &[u32]) -> String {
-    version.iter().map(u32::to_string).collect::<Vec<_>>().join(".")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -246,51 +152,5 @@ mod tests {
         let authorities = authorities().unwrap();
         assert!(authorities.files.len() > 50, "{}", authorities.files.len());
         assert!(!authorities.files.iter().any(|file| file.starts_with("/usr/share/doc")));
-    }
-
-    const HEADERS: &str = "
-Program Header:
-    LOAD off    0x0000000000000000 vaddr 0x0000000000000000 paddr 0x0000000000000000 align 2**12
-
-Dynamic Section:
-  NEEDED               libgcc_s.so.1
-  NEEDED               libm.so.6
-  NEEDED               ld-linux-x86-64.so.2
-  INIT                 0x0000000000001000
-
-Version References:
-  required from libgcc_s.so.1:
-    0x0b792650 0x00 06 GCC_3.0
-    0x0b792653 0x00 05 GCC_4.2.0
-  required from libm.so.6:
-    0x09691a75 0x00 03 GLIBC_2.2.5
-    0x069691b4 0x00 02 GLIBC_2.34
-    0x06969189 0x00 02 GLIBC_2.9
-";
-
-    #[test]
-
-    fn packages_follow_from_libraries_and_symbols() {
-        let needs = Needs::parse(HEADERS).unwrap();
-        assert_eq!(needs.debian().unwrap(), "libc6 (>= 2.34), libgcc-s1 (>= 4.2.0)");
-        needs.check().unwrap();
-        let other = HEADERS.replace("libm.so.6", "libssl.so.3");
-        assert!(
-            Needs::parse(&other)
-                .unwrap()
-                .debian()
-                .unwrap_err()
-                .to_string()
-                .contains("libssl.so.3")
-        );
-    }
-
-    #[test]
-
-    fn symbols_of_a_later_glibc_are_refused() {
-        let needs = Needs::parse(&HEADERS.replace("GLIBC_2.9", "GLIBC_2.35")).unwrap();
-        assert!(needs.check().unwrap_err().to_string().contains("needs glibc 2.35"));
-        assert!(Needs::parse(&HEADERS.replace("GLIBC_2.9", "GLIBC_PRIVATE")).is_err());
-        assert!(Needs::parse("").is_err());
     }
 }

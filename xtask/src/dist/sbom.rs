@@ -2,14 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt::{self, Display, Formatter, Write as _},
     path::Path,
-    process::Command,
 };
 
 use super::{
     Release, bundled, digest,
     image::{Image, Wheel},
+    json::{Json, timestamp},
     libraries::Package,
     said,
 };
@@ -313,109 +312,21 @@ fn serial_number(digest: &str) -> String {
     )
 }
 
-// JSON, written without a library.
-
-/// A JSON value. Objects keep the order of their members.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Json {
-    Number(u64),
-    Text(String),
-    List(Vec<Json>),
-    Object(Vec<(String, Json)>),
-}
-
-impl Json {
-    /// Returns an object with these members.
-    pub(super) fn object<'a>(members: impl IntoIterator<Item = (&'a str, Json)>) -> Self {
-        Self::Object(
-            members
-                .into_iter()
-                .map(|(name, value)| (name.to_owned(), value))
-                .collect(),
-        )
-    }
-}
-
-impl From<u64> for Json {
-    fn from(number: u64) -> Self {
-        Self::Number(number)
-    }
-}
-
-impl From<&str> for Json {
-    fn from(text: &str) -> Self {
-        Self::Text(text.to_owned())
-    }
-}
-
-impl From<String> for Json {
-    fn from(text: String) -> Self {
-        Self::Text(text)
-    }
-}
-
-impl<T: Into<Json>> FromIterator<T> for Json {
-    fn from_iter<I: IntoIterator<Item = T>>(values: I) -> Self {
-        Self::List(values.into_iter().map(Into::into).collect())
-    }
-}
-
-impl Display for Json {
-    fn fmt(&self, to: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Number(number) => write!(to, "{number}"),
-            Self::Text(text) => quoted(text, to),
-            Self::List(values) => {
-                to.write_char('[')?;
-                for (at, value) in values.iter().enumerate() {
-                    write!(to, "{}{value}", if at > 0 { "," } else { "" })?;
-                }
-                to.write_char(']')
-            }
-            Self::Object(members) => {
-                to.write_char('{')?;
-                for (at, (name, value)) in members.iter().enumerate() {
-                    to.write_str(if at > 0 { "," } else { "" })?;
-                    quoted(name, to)?;
-                    write!(to, ":{value}")?;
-                }
-                to.write_char('}')
-            }
-        }
-    }
-}
-
-/// Returns a time in seconds since 1970 as documents have it (RFC 3339).
-pub(super) fn timestamp(epoch: i64) -> Result<String> {
-    said(Command::new("date").args(["--utc", &format!("--date=@{epoch}"), "+%Y-%m-%dT%H:%M:%SZ"]))
-}
-
-fn quoted(text: &str, to: &mut Formatter<'_>) -> fmt::Result {
-    to.write_char('"')?;
-    for letter in text.chars() {
-        match letter {
-            '"' | '\\' => write!(to, "\\{letter}")?,
-            '\0'..='\x1f' => write!(to, "\\u{:04x}", u32::from(letter))?,
-            _ => to.write_char(letter)?,
-        }
-    }
-    to.write_char('"')
-}
-
 #[cfg(test)]
 mod tests {
+
     use std::process::Command;
 
-    use super::{Json, *};
+    use super::*;
     use crate::dist::image;
 
     const TREE: &str = "0 cgs v0.1.0 (/src/crates/cgs)|MIT|\n\
-    1 node v0.1.0 (/src/crates/node)|MIT|\n\
-    2 hyper v1.2.3|MIT|https://example.com/hyper\n\
-    3 bytes v1.0.0|MIT/Apache-2.0|\n\
-    1 bytes v1.0.0|MIT/Apache-2.0| (*)\n\
-    1 mimalloc v0.1.0|MIT|\n\
-    2 libmimalloc-sys v0.1.0|MIT|";
+1 node v0.1.0 (/src/crates/node)|MIT|\n\
+2 hyper v1.2.3|MIT|https://example.com/hyper\n\
+3 bytes v1.0.0|MIT/Apache-2.0|\n\
+1 bytes v1.0.0|MIT/Apache-2.0| (*)\n\
+1 mimalloc v0.1.0|MIT|\n\
+2 libmimalloc-sys v0.1.0|MIT|";
 
     #[test]
     fn crates_of_this_repository_are_the_binary() {
@@ -437,7 +348,7 @@ mod tests {
     #[test]
     fn checksums_are_those_of_the_lock_file() {
         let lock = "version = 4\n\n[[package]]\nname = \"a\"\nversion = \"1.0.0\"\nchecksum = \"00ff\"\n\n\
-                [[package]]\nname = \"own\"\nversion = \"1.0.0\"\n";
+            [[package]]\nname = \"own\"\nversion = \"1.0.0\"\n";
         assert_eq!(
             checksums(lock).into_iter().collect::<Vec<_>>(),
             [(("a".into(), "1.0.0".into()), "00ff".into())]
@@ -499,23 +410,10 @@ mod tests {
 
     /// Validates a component of each form and licence, since all of them take half a minute.
     const VALIDATE: &str = "import json, sys\n\
-    from cyclonedx.schema import SchemaVersion\n\
-    from cyclonedx.validation.json import JsonStrictValidator\n\
-    document = json.load(open(sys.argv[1]))\n\
-    forms = {json.dumps([sorted(one), one['type'], one.get('licenses')]): one for one in document['components']}\n\
-    document['components'] = list(forms.values())\n\
-    print(JsonStrictValidator(SchemaVersion.V1_6).validate_str(json.dumps(document)))";
-
-    #[test]
-    fn texts_are_escaped() {
-        let value = Json::object([
-            ("a \"b\"", "c:\\d\n\u{1}é".into()),
-            ("list", [1, 2].into_iter().collect()),
-            ("empty", Json::object([])),
-        ]);
-        assert_eq!(
-            value.to_string(),
-            r#"{"a \"b\"":"c:\\d\u000a\u0001é","list":[1,2],"empty":{}}"#
-        );
-    }
+from cyclonedx.schema import SchemaVersion\n\
+from cyclonedx.validation.json import JsonStrictValidator\n\
+document = json.load(open(sys.argv[1]))\n\
+forms = {json.dumps([sorted(one), one['type'], one.get('licenses')]): one for one in document['components']}\n\
+document['components'] = list(forms.values())\n\
+print(JsonStrictValidator(SchemaVersion.V1_6).validate_str(json.dumps(document)))";
 }

@@ -10,7 +10,7 @@ use super::*;
 use crate::{
     binaries::Binary,
     bubblewrap, debian,
-    dist::{libraries, said},
+    dist::{digest, libraries, said},
     tools::UMOCI,
 };
 

@@ -1,0 +1,153 @@
+//! Writes OCI image layouts, including the index that `docker save` writes.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use super::{DATA, Image, USER, compress};
+use crate::{
+    Result,
+    dist::{
+        Release,
+        archive::Tree,
+        digest,
+        json::{Json, timestamp},
+        said,
+    },
+    places::repository,
+};
+
+const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
+
+const LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
+
+const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+
+struct Blob {
+    media_type: &'static str,
+    digest: String,
+    size: u64,
+}
+
+impl Blob {
+    /// Returns the path in the layout.
+    pub(super) fn path(&self) -> String {
+        format!("blobs/sha256/{}", self.digest)
+    }
+
+    /// Returns the members of the descriptor by which documents refer to the blob.
+    fn descriptor(&self) -> [(&'static str, Json); 3] {
+        let digest = format!("sha256:{}", self.digest);
+        [
+            ("mediaType", self.media_type.into()),
+            ("digest", digest.into()),
+            ("size", self.size.into()),
+        ]
+    }
+}
+
+impl Image {
+    /// Returns the files of a layout with the image. `parts` is a directory for those that are still to be copied.
+    pub(super) fn layout(&self, parts: &Path, release: &Release) -> Result<Tree> {
+        let archive = parts.join("layer.tar");
+        self.files.write(&archive, release.epoch)?;
+        let labels = self.labels(release)?;
+        let mut tree = Tree::default();
+        let mut add = |media_type: &'static str, file: &Path| -> Result<Blob> {
+            let blob = Blob {
+                media_type,
+                digest: digest(file)?,
+                size: std::fs::metadata(file)?.len(),
+            };
+            tree.copy(&blob.path(), file, 0o644);
+            Ok(blob)
+        };
+        let write = |name: &str, document: &Json| -> Result<PathBuf> {
+            let file = parts.join(name);
+            std::fs::write(&file, document.to_string())?;
+            Ok(file)
+        };
+        let config = self.config(&digest(&archive)?, labels.clone(), release)?;
+        let config = add(CONFIG, &write("config.json", &config)?)?;
+        let layer = add(LAYER, &compress(&archive)?)?;
+        let manifest = Json::object([
+            ("schemaVersion", 2.into()),
+            ("mediaType", MANIFEST.into()),
+            ("config", Json::object(config.descriptor())),
+            ("layers", [Json::object(layer.descriptor())].into_iter().collect()),
+            ("annotations", labels),
+        ]);
+        let manifest = add(MANIFEST, &write("manifest.json", &manifest)?)?;
+
+        let name = self.name;
+        let tag = env!("CARGO_PKG_VERSION");
+        let [media_type, digest, size] = manifest.descriptor();
+        let names = Json::object([
+            (
+                "io.containerd.image.name",
+                format!("docker.io/library/{name}:{tag}").into(),
+            ),
+            ("org.opencontainers.image.ref.name", tag.into()),
+        ]);
+        let platform = Json::object([("architecture", release.architecture.into()), ("os", "linux".into())]);
+        let listed = Json::object([media_type, digest, size, ("annotations", names), ("platform", platform)]);
+        let index = Json::object([
+            ("schemaVersion", 2.into()),
+            ("manifests", [listed].into_iter().collect()),
+        ]);
+        let saved = Json::object([
+            ("Config", config.path().into()),
+            ("RepoTags", [format!("{name}:{tag}")].into_iter().collect()),
+            ("Layers", [layer.path()].into_iter().collect()),
+        ]);
+        tree.text(
+            "oci-layout",
+            Json::object([("imageLayoutVersion", "1.0.0".into())]).to_string(),
+        );
+        tree.text("index.json", index.to_string());
+        tree.text("manifest.json", [saved].into_iter().collect::<Json>().to_string());
+        Ok(tree)
+    }
+
+    /// Returns what registries and tools show about the image.
+    fn labels(&self, release: &Release) -> Result<Json> {
+        let revision = said(
+            Command::new("git")
+                .current_dir(repository())
+                .args(["rev-parse", "HEAD"]),
+        )?;
+        Ok(Json::object([
+            ("org.opencontainers.image.created", timestamp(release.epoch)?.into()),
+            ("org.opencontainers.image.description", self.description.into()),
+            ("org.opencontainers.image.licenses", env!("CARGO_PKG_LICENSE").into()),
+            ("org.opencontainers.image.revision", revision.into()),
+            ("org.opencontainers.image.title", self.name.into()),
+            ("org.opencontainers.image.version", release.version.as_str().into()),
+        ]))
+    }
+
+    /// Returns the configuration for containers. `layer` is the digest of the uncompressed layer.
+    fn config(&self, layer: &str, labels: Json, release: &Release) -> Result<Json> {
+        let created = Json::from(timestamp(release.epoch)?);
+        let settings = Json::object([
+            // Numbers, since Kubernetes does not read the names in an image.
+            ("User", format!("{USER}:{USER}").into()),
+            ("Env", ["PATH=/usr/bin"].into_iter().collect()),
+            ("Entrypoint", self.entrypoint.iter().map(String::as_str).collect()),
+            ("WorkingDir", format!("/{DATA}").into()),
+            ("Labels", labels),
+        ]);
+        let layers = [format!("sha256:{layer}")];
+        let root = Json::object([("type", "layers".into()), ("diff_ids", layers.into_iter().collect())]);
+        let history = [Json::object([("created", created.clone())])];
+        Ok(Json::object([
+            ("created", created),
+            ("architecture", release.architecture.into()),
+            ("os", "linux".into()),
+            ("config", settings),
+            ("rootfs", root),
+            ("history", history.into_iter().collect()),
+        ]))
+    }
+}

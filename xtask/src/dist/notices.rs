@@ -1,0 +1,93 @@
+//! Collects copyright notices and licences, which most authors require with each copy.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use super::{
+    bundled::source,
+    sbom::{crates, tree},
+};
+use crate::{Result, binaries::Binary, places::repository};
+
+/// How the names of such files begin.
+const NAMES: [&str; 6] = ["license", "licence", "copying", "copyright", "notice", "unlicense"];
+
+/// Folders of crates whose content is not linked.
+const UNUSED: [&str; 6] = ["tests", "benches", "examples", "fuzz", "googletest", "wasi-libc"];
+
+const RULE: &str = "\n--------------------------------------------------------------------------------\n\n";
+
+/// Returns the project's licence, then each other text once, after the names of the crates that have it.
+pub(super) fn notices(binary: Binary) -> Result<String> {
+    let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for one in crates(&tree(binary)?).0.values() {
+        let name = format!("{} {}", one.name, one.version);
+        let mut files = Vec::new();
+        find(&source(one)?, &mut files)?;
+        let mut texts = files
+            .iter()
+            .map(fs::read_to_string)
+            .collect::<std::io::Result<Vec<_>>>()?;
+        if texts.is_empty() {
+            texts.push(format!(
+                "The crate has no text of its licence, which is {}.",
+                one.licence
+            ));
+        }
+        for text in texts {
+            let users = users.entry(text.replace('\r', "").trim().to_owned()).or_default();
+            if users.last() != Some(&name) {
+                users.push(name.clone());
+            }
+        }
+    }
+    let mut parts: Vec<(Vec<String>, String)> = users.into_iter().map(|(text, users)| (users, text)).collect();
+    parts.sort_unstable();
+    let own = fs::read_to_string(repository().join("LICENSE"))?;
+    let others = parts
+        .iter()
+        .map(|(users, text)| format!("{RULE}{}:\n\n{text}\n", users.join(", ")));
+    Ok(own
+        + "\nThe binary also contains the following, and the standard library of Rust (MIT OR Apache-2.0).\n"
+        + &others.collect::<String>())
+}
+
+/// Adds the files with licences in a directory, in the order of their names.
+fn find(directory: &Path, found: &mut Vec<PathBuf>) -> Result<()> {
+    let mut entries = fs::read_dir(directory)?.collect::<std::io::Result<Vec<_>>>()?;
+    entries.sort_unstable_by_key(fs::DirEntry::file_name);
+    for entry in entries {
+        let name = entry.file_name().to_string_lossy().to_lowercase();
+        let kind = entry.file_type()?;
+        if kind.is_dir() && !UNUSED.contains(&name.as_str()) {
+            find(&entry.path(), found)?;
+        } else if kind.is_file() && NAMES.iter().any(|start| name.starts_with(start)) && !name.ends_with(".rs") {
+            found.push(entry.path());
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notices_name_libraries_inside_crates() {
+        let text = notices(Binary::Full).unwrap();
+        assert!(text.starts_with("MIT License"));
+        for holder in ["Fabrice Bellard", "Jason Evans", "The OpenSSL Project", "Sean McArthur"] {
+            assert!(text.contains(holder), "{holder}");
+        }
+        assert!(!text.contains(env!("CARGO_MANIFEST_DIR")));
+    }
+
+    #[test]
+    fn sidecar_notices_omit_the_script_engine() {
+        let text = notices(Binary::Sidecar).unwrap();
+        assert!(text.contains("The OpenSSL Project") && !text.contains("Fabrice Bellard"));
+    }
+}
