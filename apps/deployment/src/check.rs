@@ -3,6 +3,7 @@
 mod admission;
 mod answers;
 mod contents;
+mod difference;
 mod entries;
 mod policy;
 mod release;
@@ -19,6 +20,7 @@ use crate::{
     template::{Group, is_expression},
     text::from_base64,
 };
+use difference::{differences, explain_difference};
 pub use policy::compare;
 
 const RESOURCE: [&str; 7] = [
@@ -30,12 +32,6 @@ const RESOURCE: [&str; 7] = [
     "tags",
     "type",
 ];
-
-/// Most characters of a member's name.
-const MAX_NAME_CHARS: usize = 40;
-
-/// Most differences that are named.
-const MAX_DIFFERENCES: usize = 5;
 
 /// A deployment with its contract: accepted, or as open proposals would make it.
 #[derive(Debug, Clone, Copy)]
@@ -339,65 +335,6 @@ fn judge_ports(group: &Group<'_>, is_expected: impl Fn(&Value) -> bool, findings
                 show(open.get("port"))
             ),
         );
-    }
-}
-
-// Differences between two values, in words.
-
-/// Says how a value differs from that of the contract. Values that are JSON in base64 are compared as JSON; `None` if they
-/// are the same.
-fn explain_difference(name: &str, wanted: Option<&str>, found: Option<&str>) -> Option<String> {
-    // Of members that are there twice, programs may read either.
-    let json = |text: Option<&str>| strict_input::json::from_unique_json(from_base64(text?)?.as_bytes()).ok();
-    let json = |text: Option<&str>| json(text).filter(Value::is_object);
-    if let (Some(wanted), Some(found)) = (json(wanted), json(found)) {
-        return differences(name, &wanted, &found).into_iter().next();
-    }
-    let text = |value: Option<&str>| value.map_or_else(|| "nothing".to_owned(), quote);
-    Some(format!(
-        "{name} has {}, but the contract specifies {}",
-        text(found),
-        text(wanted)
-    ))
-}
-
-/// Returns the first differences between two documents, each with its path.
-fn differences(path: &str, wanted: &Value, found: &Value) -> Vec<String> {
-    let mut all = Vec::new();
-    collect(path, Some(wanted), Some(found), &mut all);
-    all
-}
-
-fn collect(path: &str, wanted: Option<&Value>, found: Option<&Value>, all: &mut Vec<String>) {
-    if all.len() >= MAX_DIFFERENCES {
-        return;
-    }
-    match (wanted, found) {
-        (Some(Value::Object(wanted)), Some(Value::Object(found))) => {
-            for name in wanted
-                .keys()
-                .chain(found.keys().filter(|name| !wanted.contains_key(*name)))
-            {
-                let shown: String = name.escape_debug().take(MAX_NAME_CHARS).collect();
-                collect(&format!("{path}.{shown}"), wanted.get(name), found.get(name), all);
-            }
-        }
-        (Some(Value::Array(wanted)), Some(Value::Array(found))) => {
-            for number in 0..wanted.len().max(found.len()) {
-                collect(&format!("{path}[{number}]"), wanted.get(number), found.get(number), all);
-            }
-        }
-        (Some(Value::Number(wanted)), Some(Value::Number(found))) if wanted.as_f64() == found.as_f64() => {}
-        (wanted, found) if wanted == found => {}
-        // Documents leave out what is null.
-        (None | Some(Value::Null), None | Some(Value::Null)) => {}
-        (wanted, found) => {
-            all.push(format!(
-                "{path} is {}, but the contract specifies {}",
-                show(found),
-                show(wanted)
-            ));
-        }
     }
 }
 

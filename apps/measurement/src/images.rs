@@ -8,6 +8,7 @@ mod ext4;
 mod image;
 mod layer;
 mod tar;
+mod zstd;
 
 use std::io;
 

@@ -12,7 +12,6 @@ use crate::{
     finding::Level,
     samples,
     synthetic::{self, FULL_CONTRACT, SMALL_CONTRACT},
-    text::to_base64,
 };
 
 /// A proposed deployment of a sample, whose parts can be changed.
@@ -402,24 +401,4 @@ fn other_forms_are_judged_by_their_container_policy_only() {
             "{findings:#?}"
         );
     }
-}
-
-#[test]
-fn the_first_difference_is_named_with_its_path() {
-    let encoded = |value: Value| to_base64(&value.to_string());
-    let wanted = encoded(json!({"a": [1.0, {"b": "x"}], "c": null}));
-    let of = |found: Value| explain_difference("it", Some(&wanted), Some(&encoded(found)));
-    assert_eq!(of(json!({"a": [1, {"b": "x"}]})), None);
-    assert_eq!(
-        of(json!({"a": [1, {"b": "y"}]})).unwrap(),
-        r#"it.a[1].b is "y", but the contract specifies "x""#
-    );
-    assert_eq!(
-        of(json!({"a": [1, {"b": "x"}], "d": 1})).unwrap(),
-        "it.d is 1, but the contract specifies nothing"
-    );
-    assert_eq!(
-        explain_difference("it", Some("x"), None).unwrap(),
-        r#"it has nothing, but the contract specifies "x""#
-    );
 }

@@ -1,12 +1,15 @@
 //! The blocks of the image, of which only digests are kept, their tree, and the inodes. The tree is that of dm-verity with
 //! SHA-256 and a salt of 32 zero bytes.
 
+mod inode;
+
 use std::collections::BTreeMap;
 
 use crypto::{Digest, sha256_parts};
 
-use super::{Attributes, BLOCK, MAX_BLOCKS, Record, high_half, low, low_half};
-use crate::images::{Error, Result, tar::Time};
+use super::{BLOCK, MAX_BLOCKS};
+use crate::images::{Error, Result};
+pub(crate) use inode::{Description, Inode, store_time};
 
 const SALT: [u8; 32] = [0; 32];
 
@@ -27,21 +30,6 @@ pub(super) const CHARACTER_DEVICE: u16 = 0o020_000;
 pub(super) const BLOCK_DEVICE: u16 = 0o060_000;
 
 pub(super) const PIPE: u16 = 0o010_000;
-
-const TYPE: u16 = 0o170_000;
-
-const HUGE_FILE: u32 = 0x4_0000;
-
-const EXTENTS: u32 = 0x8_0000;
-
-/// Largest number of seconds on the disk.
-const MAX_SECONDS: i64 = 0x3_7fff_ffff;
-
-/// The first second of the year 1, which is no time to the reference.
-const NO_TIME: Time = Time {
-    seconds: -62_135_596_800,
-    nanoseconds: 0,
-};
 
 /// Accepts blocks in order.
 pub(super) struct Device {
@@ -184,146 +172,6 @@ impl Device {
     }
 }
 
-// Inodes: files, directories and the others, with the places of their contents.
-
-/// Mode, owner and times of an inode.
-#[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct Description {
-    pub(super) mode: u16,
-    pub(super) owner: u32,
-    pub(super) group: u32,
-    /// Access, change, modification and creation.
-    pub(super) times: [u64; 4],
-    pub(super) device: (u32, u32),
-}
-
-/// An inode. Its number is its position.
-#[derive(Debug, Default)]
-pub(super) struct Inode {
-    pub(super) description: Description,
-    pub(super) size: u64,
-    /// Number of names, and for a directory of child directories.
-    pub(super) links: u32,
-    /// Number of blocks in use, with that of attributes.
-    pub(super) blocks: u32,
-    pub(super) attribute_block: Option<u32>,
-    pub(super) attributes: Option<Box<Attributes>>,
-    pub(super) has_extents: bool,
-    /// Places of the content, or the target of a short link.
-    pub(super) data: Option<Box<[u8; 60]>>,
-    /// Entries of a directory by name.
-    pub(super) children: BTreeMap<Box<[u8]>, u32>,
-}
-
-impl Description {
-    pub(super) fn kind(&self) -> u16 {
-        self.mode & TYPE
-    }
-
-    /// As the reference reads the times of an inode and writes them again, which changes those before 1970.
-    pub(super) fn read_again(self) -> Self {
-        Self {
-            times: self.times.map(|time| store_time(read_time(time))),
-            ..self
-        }
-    }
-}
-
-impl Inode {
-    pub(super) fn is_directory(&self) -> bool {
-        self.description.kind() == DIRECTORY
-    }
-
-    /// The type in entries of directories.
-    pub(super) fn entry_type(&self) -> u8 {
-        match self.description.kind() {
-            FILE => 1,
-            DIRECTORY => 2,
-            CHARACTER_DEVICE => 3,
-            BLOCK_DEVICE => 4,
-            PIPE => 5,
-            SYMBOLIC_LINK => 7,
-            _ => 0,
-        }
-    }
-
-    pub(super) fn to_bytes(&self) -> [u8; INODE] {
-        let Description {
-            mode,
-            owner,
-            group,
-            times,
-            device,
-        } = self.description;
-        let [access, change, modification, creation] = times;
-        let mut record = Record::<INODE>::new();
-        record.put_u16(0, mode);
-        record.put_u16(2, low(owner));
-        record.put_u32(4, low_half(self.size));
-        record.put_u32(8, low_half(access));
-        record.put_u32(12, low_half(change));
-        record.put_u32(16, low_half(modification));
-        record.put_u16(24, low(group));
-        record.put_u16(26, low(self.links));
-        record.put_u32(28, self.blocks);
-        record.put_u32(32, HUGE_FILE | if self.has_extents { EXTENTS } else { 0 });
-        match self.description.kind() {
-            CHARACTER_DEVICE | BLOCK_DEVICE => {
-                let (major, minor) = device;
-                record.put_u32(44, minor & 0xff | major << 8 | (minor & !0xff) << 12);
-            }
-            _ => {
-                if let Some(data) = &self.data {
-                    record.put(40, &data[..]);
-                }
-            }
-        }
-        record.put_u32(104, self.attribute_block.unwrap_or_default());
-        record.put_u32(108, high_half(self.size));
-        record.put_u16(120, low(owner >> 16));
-        record.put_u16(122, low(group >> 16));
-        record.put_u16(128, 24);
-        record.put_u32(132, high_half(change));
-        record.put_u32(136, high_half(modification));
-        record.put_u32(140, high_half(access));
-        record.put_u32(144, low_half(creation));
-        record.put_u32(148, high_half(creation));
-        if let Some(attributes) = &self.attributes {
-            record.put(152, &attributes.in_inode().0);
-        }
-        record.0
-    }
-}
-
-/// Returns a time as on the disk: seconds in 34 bits, then nanoseconds.
-pub(super) fn store_time(time: Option<Time>) -> u64 {
-    let Some(Time { seconds, nanoseconds }) = time.filter(|time| *time != NO_TIME) else {
-        return 0;
-    };
-    if seconds < -0x8000_0000 {
-        0x8000_0000
-    } else if seconds > MAX_SECONDS {
-        MAX_SECONDS.cast_unsigned()
-    } else {
-        seconds.cast_unsigned() | u64::from(nanoseconds) << 34
-    }
-}
-
-fn read_time(time: u64) -> Option<Time> {
-    let seconds = time & 0x3_ffff_ffff;
-    let seconds = match u32::try_from(seconds) {
-        Ok(low) => i64::from(low.cast_signed()),
-        Err(_) => seconds.cast_signed(),
-    };
-    let nanoseconds = low_half(time >> 34);
-    let more = nanoseconds / 1_000_000_000;
-    let nanoseconds = nanoseconds % 1_000_000_000;
-    (time != 0).then_some(Time {
-        seconds: seconds + i64::from(more),
-        nanoseconds,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use crate::images::ext4::device::*;
@@ -378,22 +226,5 @@ mod tests {
         let mut device = Device::new();
         device.groups = vec![Digest::default(); MAX_BLOCKS as usize / DIGESTS];
         assert!(device.write(&[0; BLOCK]).unwrap_err().to_string().contains("128 GiB"));
-    }
-
-    #[test]
-    fn times_are_stored_and_read_as_by_the_reference() {
-        let time = |seconds, nanoseconds| Some(Time { seconds, nanoseconds });
-        for (given, stored, again) in [
-            (None, 0, 0),
-            (time(1, 2), 1 | 2 << 34, 1 | 2 << 34),
-            (time(0x7fff_ffff, 0), 0x7fff_ffff, 0x7fff_ffff),
-            (time(-1, 5), u64::MAX, 0x3_7fff_ffff),
-            (time(-0x8000_0001, 5), 0x8000_0000, 0xffff_ffff_8000_0000),
-            (time(i64::MAX, 5), 0x3_7fff_ffff, 0x3_7fff_ffff),
-            (Some(NO_TIME), 0, 0),
-        ] {
-            assert_eq!(store_time(given), stored, "{given:?}");
-            assert_eq!(store_time(read_time(stored)), again, "{given:?}");
-        }
     }
 }

@@ -1,0 +1,239 @@
+//! Extended attributes, stored in the inode or in a separate block.
+
+use std::collections::BTreeMap;
+
+use super::{BLOCK, Record};
+
+/// Bytes for attributes in an inode, without the magic number and the empty entry at the end.
+const INODE_ROOM: usize = 96;
+
+/// As [`INODE_ROOM`], for a block.
+const BLOCK_ROOM: usize = 4060;
+
+/// Size of the area for attributes in an inode, after the magic number.
+const INODE_AREA: usize = 100;
+
+/// Size of the header of a block with attributes.
+const BLOCK_HEADER: usize = 32;
+
+const MAGIC: u32 = 0xEA02_0000;
+
+/// Maximum length of a name, as in Linux.
+const MAX_NAME_BYTES: usize = 255;
+
+/// Maximum number of attributes in a block. The order of the reference is defined by an algorithm, which is another one
+/// for more.
+const MAX_IN_BLOCK: usize = 12;
+
+/// Prefixes of names, and the numbers in their place.
+const PREFIXES: [(u8, &[u8]); 7] = [
+    (2, b"system.posix_acl_access"),
+    (3, b"system.posix_acl_default"),
+    (8, b"system.richacl"),
+    (7, b"system."),
+    (1, b"user."),
+    (4, b"trusted."),
+    (6, b"security."),
+];
+
+/// Attributes by their full names.
+pub(super) type Values = BTreeMap<Vec<u8>, Vec<u8>>;
+
+#[derive(Debug)]
+struct Attribute {
+    prefix: (u8, &'static [u8]),
+    /// The name after the prefix.
+    name: Vec<u8>,
+    value: Vec<u8>,
+}
+
+/// The attributes of an inode.
+#[derive(Debug, Default)]
+pub(super) struct Attributes {
+    inode: Vec<Attribute>,
+    block: Vec<Attribute>,
+}
+
+impl Attribute {
+    pub(super) fn new(name: &[u8], value: Vec<u8>) -> Self {
+        let prefix = PREFIXES
+            .into_iter()
+            .find(|(_, prefix)| name.starts_with(prefix))
+            .unwrap_or_default();
+        let name = name.strip_prefix(prefix.1).unwrap_or(name).to_vec();
+        Self { prefix, name, value }
+    }
+
+    fn size(&self) -> usize {
+        16 + self.name.len().next_multiple_of(4) + self.value.len().next_multiple_of(4)
+    }
+
+    fn hash(&self) -> u32 {
+        let hash = self
+            .name
+            .iter()
+            .fold(0u32, |hash, byte| hash.rotate_left(5) ^ u32::from(*byte));
+        self.value.chunks(4).fold(hash, |hash, word| {
+            let word = word.iter().rev().fold(0, |word, byte| word << 8 | u32::from(*byte));
+            hash.rotate_left(16) ^ word
+        })
+    }
+
+    /// Whether the reference puts this attribute before another one in a block. This is no order, so the result depends
+    /// on the algorithm.
+    fn is_before(&self, other: &Self) -> bool {
+        self.prefix.0 < other.prefix.0 || self.name.len() < other.name.len() || self.name < other.name
+    }
+}
+
+impl Attributes {
+    /// Distributes attributes.
+    pub(super) fn place(values: Values) -> Result<Self, String> {
+        let mut placed = Self::default();
+        let mut inode = INODE_ROOM;
+        let mut block = BLOCK_ROOM;
+        for (name, value) in values {
+            if name.is_empty() || name.len() > MAX_NAME_BYTES {
+                return Err("an extended attribute has an invalid name".into());
+            }
+            let attribute = Attribute::new(&name, value);
+            let size = attribute.size();
+            if size <= inode {
+                inode -= size;
+                placed.inode.push(attribute);
+            } else if size <= block {
+                block -= size;
+                placed.block.push(attribute);
+            } else {
+                return Err(format!(
+                    "the extended attribute {:?} is too large",
+                    String::from_utf8_lossy(&name)
+                ));
+            }
+        }
+        if placed.block.len() > MAX_IN_BLOCK {
+            return Err(format!(
+                "more than {MAX_IN_BLOCK} extended attributes do not fit in the inode"
+            ));
+        }
+        sort(&mut placed.block);
+        Ok(placed)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.inode.is_empty() && self.block.is_empty()
+    }
+
+    pub(super) fn needs_block(&self) -> bool {
+        !self.block.is_empty()
+    }
+
+    /// The attributes that stay when the entry comes again: those in the inode.
+    pub(super) fn kept(&self) -> Values {
+        readable(&self.inode).collect()
+    }
+
+    /// All attributes.
+    pub(super) fn all(&self) -> Values {
+        readable(&self.block).chain(readable(&self.inode)).collect()
+    }
+
+    /// The bytes of the inode from offset 152.
+    pub(super) fn in_inode(&self) -> Record<{ INODE_AREA + 4 }> {
+        let mut record = Record::new();
+        if !self.inode.is_empty() {
+            record.put_u32(0, MAGIC);
+            put(&self.inode, &mut record, 4, 4);
+        }
+        record
+    }
+
+    pub(super) fn in_block(&self) -> [u8; BLOCK] {
+        let mut record = Record::<BLOCK>::new();
+        record.put_u32(0, MAGIC);
+        record.put_u32(4, 1);
+        record.put_u32(8, 1);
+        put(&self.block, &mut record, BLOCK_HEADER, 0);
+        record.0
+    }
+}
+
+/// The attributes that the reference finds when it reads them again: an empty name ends the list.
+fn readable(list: &[Attribute]) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+    let readable = list.iter().take_while(|attribute| !attribute.name.is_empty());
+    readable.map(|attribute| ([attribute.prefix.1, &attribute.name].concat(), attribute.value.clone()))
+}
+
+/// Insertion sort.
+fn sort(list: &mut [Attribute]) {
+    for end in 1..list.len() {
+        for at in (1..=end).rev() {
+            match list.get(at - 1..=at) {
+                Some([before, after]) if after.is_before(before) => list.swap(at - 1, at),
+                _ => break,
+            }
+        }
+    }
+}
+
+/// Writes entries from the front, and their values from the end. Offsets of values count from `origin`.
+fn put<const SIZE: usize>(list: &[Attribute], record: &mut Record<SIZE>, start: usize, origin: usize) {
+    let mut entry = start;
+    let mut end = SIZE;
+    for attribute in list {
+        end -= attribute.value.len().next_multiple_of(4);
+        record.put(
+            entry,
+            &[
+                u8::try_from(attribute.name.len()).unwrap_or_default(),
+                attribute.prefix.0,
+            ],
+        );
+        record.put_u16(entry + 2, u16::try_from(end - origin).unwrap_or_default());
+        record.put_u32(entry + 8, u32::try_from(attribute.value.len()).unwrap_or_default());
+        record.put_u32(entry + 12, attribute.hash());
+        record.put(entry + 16, &attribute.name);
+        record.put(end, &attribute.value);
+        entry += 16 + attribute.name.len().next_multiple_of(4);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn place(pairs: &[(&str, usize)]) -> Result<Attributes, String> {
+        Attributes::place(
+            pairs
+                .iter()
+                .map(|(name, size)| (name.as_bytes().to_vec(), vec![7; *size]))
+                .collect(),
+        )
+    }
+
+    #[test]
+    fn attributes_go_to_the_inode_while_they_fit() {
+        let placed = place(&[("security.capability", 20), ("user.big", 60), ("user.small", 4)]).unwrap();
+        let names = |list: &[Attribute]| list.iter().map(|one| one.name.clone()).collect::<Vec<_>>();
+        assert_eq!(names(&placed.inode), [b"capability".to_vec(), b"small".to_vec()]);
+        assert_eq!(names(&placed.block), [b"big".to_vec()]);
+        assert_eq!(placed.kept().len(), 2);
+        assert_eq!(placed.all().len(), 3);
+    }
+
+    #[test]
+    fn attributes_without_a_place_are_refused() {
+        assert!(place(&[("user.a", 4056)]).unwrap_err().contains("user.a"));
+        assert!(place(&[("", 1)]).unwrap_err().contains("name"));
+        assert!(place(&[(&"n".repeat(256), 1)]).unwrap_err().contains("name"));
+        let many: Vec<(String, usize)> = (0..14).map(|at| (format!("user.{at}"), 80)).collect();
+        let many: Vec<(&str, usize)> = many.iter().map(|(name, size)| (name.as_str(), *size)).collect();
+        assert!(place(&many).unwrap_err().contains("more than 12"));
+    }
+
+    #[test]
+    fn an_empty_name_ends_what_is_read_again() {
+        let placed = place(&[("security.x", 1), ("system.posix_acl_access", 4), ("user.y", 1)]).unwrap();
+        assert_eq!(placed.kept().into_keys().collect::<Vec<_>>(), [b"security.x".to_vec()]);
+    }
+}
