@@ -1,11 +1,12 @@
 //! Changes that the parties can make to the terms of an accepted contract.
 
-use protocol::terms::Moment;
-use serde::Serialize;
-use serde_json::Value;
+use client::Action;
+use protocol::terms::{Budget, Limit, Moment};
+use serde::{Serialize, Serializer};
+use serde_json::json;
 
 /// Arguments of the action `extend_contract`.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ContractExtension<'a> {
     /// The accepted contract to extend.
@@ -13,9 +14,9 @@ pub struct ContractExtension<'a> {
     /// A later expiry time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub valid_until: Option<Moment>,
-    /// Limits with more releases, as written by [`Limit::to_json`](protocol::terms::Limit::to_json).
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub limits: Vec<Value>,
+    /// Limits with more releases.
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "serialize_limits")]
+    pub limits: Vec<Limit>,
     /// Budgets with a larger total.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub budgets: Vec<LargerBudget>,
@@ -25,6 +26,14 @@ pub struct ContractExtension<'a> {
     /// Additional reviewers who can see results first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub first_reviewers: Vec<String>,
+}
+
+impl ContractExtension<'_> {
+    /// Returns the action that proposes this extension.
+    #[must_use]
+    pub fn to_action(&self) -> Action {
+        Action::new("extend_contract", json!(self))
+    }
 }
 
 /// An extension raises the amount of a budget, and nothing else.
@@ -40,6 +49,16 @@ pub struct LargerBudget {
     pub exact_most: Option<String>,
 }
 
+impl From<&Budget> for LargerBudget {
+    fn from(budget: &Budget) -> Self {
+        Self {
+            name: budget.name.clone(),
+            most: budget.most,
+            exact_most: budget.exact_most.as_ref().map(|exact| exact.as_str().to_owned()),
+        }
+    }
+}
+
 /// A party that goes on as another member.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -48,4 +67,8 @@ pub struct NewPartyId {
     pub id: String,
     /// The member ID that replaces it.
     pub new_id: String,
+}
+
+fn serialize_limits<S: Serializer>(limits: &[Limit], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(limits.iter().map(Limit::to_json))
 }

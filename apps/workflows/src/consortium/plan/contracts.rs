@@ -1,10 +1,7 @@
 //! The part of a plan about contracts and what belongs to them.
 
 use client::{Action, ContractState};
-use protocol::{
-    add_some,
-    terms::{ExactAmount, Limit, Terms, TermsDocument, key},
-};
+use protocol::terms::{Limit, Terms, TermsDocument};
 use serde_json::{Map, Value, json};
 
 use super::{DraftBelow, EntryKind, Missing, Obstacle, PlannedEntry, Step, same};
@@ -12,6 +9,7 @@ use crate::{
     CurrentText, Seal,
     consortium::{Consortium, Present, PresentContract, WantedContract, WantedDocument},
     policy_change::{Operation, PolicyChange},
+    terms::extension::ContractExtension,
 };
 
 pub(super) fn of_contract(wanted: &WantedContract, all: &Consortium, present: &Present) -> PlannedEntry {
@@ -213,12 +211,14 @@ fn extension(contract: &str, in_force: &TermsDocument, wanted: &TermsDocument) -
         replaces: _,
     } = &wanted.known;
     let mut extended = in_force.known.clone();
-    let mut arguments = Map::from_iter([("contractId".to_owned(), json!(contract))]);
+    let mut extension = ContractExtension {
+        contract_id: contract,
+        ..ContractExtension::default()
+    };
     if extended.valid_until.is_some() && *valid_until > extended.valid_until {
         extended.valid_until = *valid_until;
-        arguments.insert(key::VALID_UNTIL.into(), json!(valid_until));
+        extension.valid_until = *valid_until;
     }
-    let mut limits = Vec::new();
     for limit in &mut extended.limits {
         let counts_same = |other: &&Limit| other.identity() == limit.identity();
         if let Some(more) = wanted_limits
@@ -227,40 +227,22 @@ fn extension(contract: &str, in_force: &TermsDocument, wanted: &TermsDocument) -
             .filter(|more| more.most > limit.most)
         {
             *limit = more.clone();
-            limits.push(more.to_json());
+            extension.limits.push(more.clone());
         }
     }
-    let mut budgets = Vec::new();
     for budget in &mut extended.budgets {
         let same_name = wanted_budgets.iter().find(|other| other.name == budget.name);
         if let Some(larger) = same_name.filter(|other| other.total() > budget.total()) {
             budget.most = larger.most;
             budget.exact_most.clone_from(&larger.exact_most);
-            let mut change = Map::from_iter([
-                ("name".to_owned(), json!(larger.name)),
-                ("most".to_owned(), json!(larger.most)),
-            ]);
-            add_some(
-                &mut change,
-                key::EXACT_MOST,
-                larger.exact_most.as_ref().map(ExactAmount::as_str),
-            );
-            budgets.push(Value::from(change));
-        }
-    }
-    for (name, changes) in [(key::LIMITS, limits), (key::BUDGETS, budgets)] {
-        if !changes.is_empty() {
-            arguments.insert(name.to_owned(), changes.into());
+            extension.budgets.push(larger.into());
         }
     }
     // Start from the whole document, so that terms unknown to this version are compared too.
     let mut outcome = in_force.normalize();
-    outcome.extend(
-        extended
-            .to_json()
-            .into_iter()
-            .filter(|(name, _)| arguments.contains_key(name)),
-    );
+    let before = in_force.known.to_json();
+    let after = extended.to_json().into_iter();
+    outcome.extend(after.filter(|(name, value)| before.get(name) != Some(value)));
     let [outcome, wanted] = [outcome, wanted.normalize()].map(|terms| same::terms(&terms.into()));
-    (outcome == wanted).then(|| Action::new("extend_contract", arguments.into()))
+    (outcome == wanted).then(|| extension.to_action())
 }

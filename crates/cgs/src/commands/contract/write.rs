@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use client::{Action, Member, SealedText};
-use protocol::terms::{Budget, Limit, Terms, key};
-use serde_json::json;
+use protocol::terms::{Terms, key};
+use serde_json::{Value, json};
 use workflows::{
     DraftDetails, TextKind,
     terms::extension::{ContractExtension, LargerBudget, NewPartyId},
@@ -54,21 +54,16 @@ pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Conte
     let mut more = Terms::default();
     args.ends.add_to(&mut more, &people, session.me())?;
     args.ends.remark().into_iter().for_each(|remark| context.note(remark));
-    let larger = |budget: Budget| LargerBudget {
-        name: budget.name,
-        most: budget.most,
-        exact_most: budget.exact_most.map(|exact| exact.as_str().to_owned()),
-    };
     let parties = args.parties.iter().map(|change| successor(change, &people));
     let extension = ContractExtension {
         contract_id: &args.id,
         valid_until: more.valid_until,
-        limits: more.limits.iter().map(Limit::to_json).collect(),
-        budgets: more.budgets.into_iter().map(larger).collect(),
+        limits: more.limits,
+        budgets: more.budgets.iter().map(LargerBudget::from).collect(),
         parties: parties.collect::<Result<_, _>>()?,
         first_reviewers: people.ids(&args.first)?,
     };
-    let action = Action::new("extend_contract", json!(extension));
+    let action = extension.to_action();
     if action.args == Some(json!({ "contractId": args.id })) {
         return Err(argument!(
             "nothing to extend: specify a later expiry date (--until), a higher limit (--limit), a larger budget \
