@@ -27,8 +27,8 @@ use axum::{
 };
 use client::{ClientError, ContractState, EarlierDraft, LogEntry, Service};
 use http::StatusCode;
+use protocol::terms::key;
 use serde::Deserialize;
-use serde_json::Value;
 use workflows::{CurrentText, Seal, TextKind};
 
 use crate::{
@@ -247,7 +247,10 @@ impl Obstacle {
 /// Those of the service.
 pub(crate) async fn signers(now: &CurrentText, visit: &PageContext) -> client::Result<Option<Vec<String>>> {
     let electorate = visit.electorate();
-    let has_parties = now.terms.as_ref().is_some_and(|terms| terms.get("parties").is_some());
+    let has_parties = now
+        .terms
+        .as_ref()
+        .is_some_and(|terms| terms.get(key::PARTIES).is_some());
     match (now.state, now.kind, &now.contract) {
         _ if !visit.has_shipped_rules => Ok(None),
         (ContractState::Accepted, TextKind::Contract, _) if has_parties => {
@@ -323,9 +326,8 @@ pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::
     if now.kind != TextKind::Contract || now.state != ContractState::Draft {
         return Ok(None);
     }
-    let term = |name: &str| now.terms.as_ref()?.get(name);
-    let parties = term("parties").and_then(Value::as_array);
-    let is_party = |me| parties.is_none_or(|parties| parties.iter().any(|party| party == me));
+    let known = now.known_terms();
+    let is_party = |me| known.has_party(me) != Some(false);
     if !visit.session.member_id().is_some_and(is_party) {
         return Ok(Some(Obstacle {
             why: "Only a party to the contract can propose it, and you are not a party.".into(),
@@ -338,14 +340,13 @@ pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::
             .iter()
             .any(|member| member.id == id && member.is_counted())
     };
-    let ids = parties.into_iter().flatten().filter_map(Value::as_str);
+    let ids = known.parties.iter().flatten();
     let gone: Vec<&str> = ids.filter(|id| !is_voter(id)).map(|id| visit.names.of(id)).collect();
     if let Some(name) = gone.first() {
         let why = format!("{name} is listed as a party but is no longer a voting member.");
         return Ok(Some(Obstacle::of_terms(why)));
     }
-    let end = term("validUntil").and_then(Value::as_str).and_then(text::parse);
-    if end.is_some_and(|end| end <= client::now()) {
+    if known.valid_until.is_some_and(|end| end.0 <= client::now()) {
         return Ok(Some(Obstacle::of_terms("The contract's last day has already passed.")));
     }
     let of_terms = terms::obstacle(now.terms.as_ref(), &now.id, visit.service()).await?;

@@ -8,6 +8,7 @@ use axum::extract::Query;
 use client::{ClientError, InboxItem, InboxKind, Member, Names, Proposal, Service, Switch};
 use futures_util::future::join_all;
 use jiff::civil::Date;
+use protocol::terms::key::REPLACES;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -476,7 +477,7 @@ async fn stop(details: &ProposalDetails, service: &Service) -> Result<Option<(St
         let args = action.args.as_ref()?;
         let replaced = args
             .get("contract")
-            .and_then(|contract| contract.get("terms")?.get("replaces"));
+            .and_then(|contract| contract.get("terms")?.get(REPLACES));
         replaced.or_else(|| args.get("contractId")).and_then(Value::as_str)
     });
     let Some(contract) = contract else { return Ok(None) };

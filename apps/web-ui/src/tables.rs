@@ -23,9 +23,10 @@ use axum::{
     extract::{Multipart, Path},
     response::Response,
 };
-use client::{Precondition, Terms, TermsStatus, with_precondition};
+use client::{Precondition, TermsStatus, with_precondition};
 use futures_util::{future::join, stream};
 use http::StatusCode;
+use protocol::terms::Terms;
 use tabular::Warning;
 use tokio::sync::mpsc;
 
@@ -135,7 +136,7 @@ impl TableRow {
 
 /// Returns what the terms of a contract lack for answers; `None` for terms that are not about answers at all.
 pub(crate) fn lack(terms: &Terms) -> Option<Option<&'static str>> {
-    match (terms.budgets.is_empty(), terms.results().is_some()) {
+    match (terms.budgets.is_empty(), terms.results.is_some()) {
         (true, false) => None,
         (true, true) => Some(Some(
             "This contract does not support questions, because its terms do not include a privacy budget.",
@@ -152,8 +153,8 @@ pub(crate) fn lack(terms: &Terms) -> Option<Option<&'static str>> {
 /// # Errors
 /// Those of the service.
 pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<FormSection> {
-    let terms = status.and_then(|status| status.terms.as_ref());
-    let Some(missing) = terms.and_then(lack) else {
+    let terms = status.map(workflows::terms::in_force);
+    let Some(missing) = terms.as_ref().and_then(lack) else {
         return Ok(FormSection::default());
     };
     let tables = match missing {

@@ -2,7 +2,8 @@
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
-use client::{ClientError, Consent, Policy, Precondition, Switch, Terms, TermsStatus, with_precondition};
+use client::{ClientError, Consent, Policy, Precondition, Switch, TermsStatus, with_precondition};
+use protocol::terms::TermsDocument;
 use serde::Deserialize;
 
 use crate::{
@@ -185,7 +186,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
     let terms = terms_of(terms)?;
     let policy = policy.ok();
     let seen = seen(&basis(terms.as_ref(), policy.as_ref()));
-    let parties = terms.and_then(|terms| terms.parties);
+    let parties = terms.and_then(|terms| terms.known.parties);
     let me = view.my_record();
     let is_asked = me.filter(|me| {
         parties
@@ -226,9 +227,9 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
 }
 
 /// Returns the terms in force; `None` for a contract without any.
-fn terms_of(answer: client::Result<TermsStatus>) -> client::Result<Option<Terms>> {
+fn terms_of(answer: client::Result<TermsStatus>) -> client::Result<Option<TermsDocument>> {
     match answer {
-        Ok(status) => Ok(status.terms),
+        Ok(status) => Ok(status.terms.as_ref().map(TermsDocument::from)),
         // Of an earlier version.
         Err(ClientError::Refused { status: 404, .. }) => Ok(None),
         Err(why) => Err(why),
@@ -236,8 +237,8 @@ fn terms_of(answer: client::Result<TermsStatus>) -> client::Result<Option<Terms>
 }
 
 /// Returns what a member consents to.
-fn basis(terms: Option<&Terms>, policy: Option<&Policy>) -> serde_json::Value {
-    serde_json::json!([terms, policy.map(|policy| &policy.claims)])
+fn basis(terms: Option<&TermsDocument>, policy: Option<&Policy>) -> serde_json::Value {
+    serde_json::json!([terms.map(TermsDocument::normalize), policy.map(|policy| &policy.claims)])
 }
 
 fn name(view: ContractContext<'_>, id: &str) -> String {

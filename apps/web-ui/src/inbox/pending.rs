@@ -4,8 +4,8 @@ use askama::Template;
 use axum::extract::Query;
 use client::{InboxItem, InboxKind};
 use futures_util::future::join_all;
+use protocol::terms::Terms;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::waiting_row;
 use crate::{
@@ -100,13 +100,9 @@ impl Item {
         let terms = actions
             .iter()
             .find_map(|action| action.args.as_ref()?.get("contract")?.get("terms"));
-        let parties = terms.and_then(|terms| terms.get("parties")?.as_array());
-        let parties = parties
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str)
-            .map(|id| names.of(id).to_owned());
-        let ends = terms.and_then(|terms| crate::text::parse(terms.get("validUntil")?.as_str()?));
+        let terms = terms.map(Terms::from_json_lossy).unwrap_or_default();
+        let parties = terms.parties.iter().flatten().map(|id| names.of(id).to_owned());
+        let ends = terms.valid_until.map(|end| end.0);
         let said = request.as_ref().map(ToString::to_string).unwrap_or_default();
         let by = item.by.as_deref().map(|by| names.of(by).to_owned());
         let contract = item.contract.clone().unwrap_or_default();

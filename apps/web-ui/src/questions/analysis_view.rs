@@ -82,7 +82,7 @@ pub(super) async fn reviewers(visit: &PageContext, contract: &str) -> Result<Vec
         Err(ClientError::Refused { status: 404 | 405, .. }) => return Ok(Vec::new()),
         status => status?,
     };
-    let results = status.terms.and_then(|terms| terms.results());
+    let results = workflows::terms::in_force(&status).results;
     Ok(results.map(|results| results.reviewers).unwrap_or_default())
 }
 

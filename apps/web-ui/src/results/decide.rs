@@ -5,7 +5,7 @@ use axum::{
     extract::{Path, Query},
     response::IntoResponse as _,
 };
-use client::{ChangeKind, CleanRoomResult, ResultState, Terms};
+use client::{ChangeKind, CleanRoomResult, ResultState};
 use http::StatusCode;
 use serde::Deserialize;
 use workflows::results::ResultVerdict;
@@ -176,7 +176,7 @@ pub(super) async fn one(view: ContractContext<'_>, id: &str) -> Result<ShownResu
         service.contract_terms(contract),
         service.changes(ChangeKind::Results(contract.to_owned()))
     );
-    let terms = terms?.terms.as_ref().and_then(Terms::results).unwrap_or_default();
+    let terms = workflows::terms::in_force(&terms?).results.unwrap_or_default();
     let change = changes?.into_iter().find(|change| change.id == id);
     let time = change.as_ref().and_then(|change| change.time);
     Ok(ShownResult {

@@ -8,8 +8,8 @@ use axum::{
     extract::{Multipart, Path, State},
     response::Html,
 };
-use client::Budget;
 use http::StatusCode;
+use protocol::terms::Budget;
 use tabular::{FileError, Guess, Table, Warning, convert_leaving_out, guess};
 use tokio::task::spawn_blocking;
 use workflows::tables::{NewTable, Progress};
@@ -276,12 +276,7 @@ fn owner_name(visit: &PageContext) -> String {
 
 /// Returns the budgets that protect the reader's data.
 async fn own_budgets(visit: &PageContext, contract: &str) -> Result<Vec<Budget>> {
-    let terms = visit
-        .service()
-        .contract_terms(contract)
-        .await?
-        .terms
-        .unwrap_or_default();
+    let terms = workflows::terms::in_force(&visit.service().contract_terms(contract).await?);
     let me = visit.session.member_id().unwrap_or_default();
     let is_own = |budget: &Budget| {
         let owners = budget.owners.as_ref();

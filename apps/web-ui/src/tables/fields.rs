@@ -2,8 +2,8 @@
 
 use std::borrow::Borrow;
 
-use client::Budget;
 use indexmap::IndexMap;
+use protocol::terms::Budget;
 use tabular::{
     Column, DEFAULT_MOST_ROWS, DateForm, FoundColumn, Guess, MAX_MOST_ROWS, Misfit, NumberForm, Person, PersonKind,
     Reason, Rows, Table, Warning, is_name, other_among,
