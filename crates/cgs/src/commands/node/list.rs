@@ -2,7 +2,7 @@
 
 mod outage;
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
 use client::{Acknowledgement, Consensus, NodeRecord, NodeRole, Service};
 use serde_json::{Value, json};
@@ -78,7 +78,7 @@ fn table(group: &Group) -> Table {
             short(&node.id).into(),
             node.status.clone(),
             role.into(),
-            group.health(&node.id),
+            group.health(&node.id).to_string(),
             evidence.into(),
             addresses(node).join(", "),
             data,
@@ -133,11 +133,11 @@ impl Group {
     }
 
     /// Describes how far a node follows the primary, or whether it answers if there is none.
-    fn health(&self, id: &str) -> String {
+    fn health(&self, id: &str) -> NodeHealth {
         match self.answering().filter(|_| self.role(id).is_some()) {
             None => health(id, &self.consensus),
-            Some(answering) if answering.contains(id) => "responding".into(),
-            Some(_) => "no response".into(),
+            Some(answering) if answering.contains(id) => NodeHealth::Responding,
+            Some(_) => NodeHealth::NoResponse,
         }
     }
 
@@ -228,29 +228,63 @@ impl Group {
     }
 }
 
+/// The replication state of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum NodeHealth {
+    /// The node is the primary, or a responsive backup that lacks fewer than [`MIN_LAG`] entries.
+    UpToDate,
+    /// The node responds, but lacks at least [`MIN_LAG`] entries.
+    Behind { entries: u64 },
+    /// The node responds, but the primary does not know its lag yet.
+    ReceivingLedger,
+    /// The node is the primary, but cannot reach a majority.
+    NoQuorum,
+    /// The node last responded to the primary this long ago.
+    Silent(Duration),
+    /// The node has never responded to the primary or, if there is no primary, does not respond to this client.
+    NoResponse,
+    /// There is no primary, but the node responds to this client.
+    Responding,
+    /// The primary reports nothing about the node.
+    Unknown,
+}
+
+impl fmt::Display for NodeHealth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UpToDate => f.write_str("ok"),
+            Self::Behind { entries } => write!(f, "{entries} entries behind"),
+            Self::ReceivingLedger => f.write_str("receiving the ledger"),
+            Self::NoQuorum => f.write_str("no quorum"),
+            Self::Silent(duration) => write!(f, "no response for {} s", duration.as_secs()),
+            Self::NoResponse => f.write_str("no response"),
+            Self::Responding => f.write_str("responding"),
+            Self::Unknown => f.write_str("-"),
+        }
+    }
+}
+
 /// Whether a node answers and has nearly all of the log, so that it can take the place of another one.
 pub(super) fn is_current(id: &str, group: &Consensus) -> bool {
-    health(id, group) == "ok"
+    health(id, group) == NodeHealth::UpToDate
 }
 
 /// Describes how far a node follows the primary, as far as the primary has said so.
-fn health(id: &str, group: &Consensus) -> String {
+fn health(id: &str, group: &Consensus) -> NodeHealth {
     match group.acks.get(id) {
-        None if group.primary_id.as_deref() != Some(id) => "-".into(),
-        None if group.has_quorum == Some(false) => "no quorum".into(),
-        None => "ok".into(),
+        None if group.primary_id.as_deref() != Some(id) => NodeHealth::Unknown,
+        None if group.has_quorum == Some(false) => NodeHealth::NoQuorum,
+        None => NodeHealth::UpToDate,
         Some(Acknowledgement {
             last_received_ms: None, ..
-        }) => "no response".into(),
+        }) => NodeHealth::NoResponse,
         Some(Acknowledgement {
             last_received_ms: Some(silence),
             ..
-        }) if *silence >= MIN_SILENCE => {
-            format!("no response for {} s", silence / 1000)
-        }
-        Some(Acknowledgement { lag: Some(lag), .. }) if *lag < MIN_LAG => "ok".into(),
-        Some(Acknowledgement { lag: Some(lag), .. }) => format!("{lag} entries behind"),
-        Some(_) => "receiving the ledger".into(),
+        }) if *silence >= MIN_SILENCE => NodeHealth::Silent(Duration::from_millis(*silence)),
+        Some(Acknowledgement { lag: Some(lag), .. }) if *lag < MIN_LAG => NodeHealth::UpToDate,
+        Some(Acknowledgement { lag: Some(lag), .. }) => NodeHealth::Behind { entries: *lag },
+        Some(_) => NodeHealth::ReceivingLedger,
     }
 }
 
@@ -279,7 +313,7 @@ mod tests {
             },
         }))
         .unwrap();
-        let shown = ["a", "b", "c", "d", "e", "f"].map(|id| health(id, &group));
+        let shown = ["a", "b", "c", "d", "e", "f"].map(|id| health(id, &group).to_string());
         assert_eq!(
             shown,
             [
@@ -340,7 +374,7 @@ mod tests {
         });
         let group = group(consensus, Some(Outage::of_answering(["b".to_owned()])));
         assert_eq!(
-            ["a", "b", "c"].map(|id| group.health(id)),
+            ["a", "b", "c"].map(|id| group.health(id).to_string()),
             ["no response", "responding", "-"]
         );
         assert_eq!(group.role("a"), Some(NodeRole::Backup));
