@@ -6,9 +6,9 @@ use workflows::Phrase;
 
 use crate::{
     formatting::{in_words, short_id},
-    narrative::SIGNED_AT,
+    narrative::{BALLOT_REASON, PROPOSAL_ID, SIGNED_AT},
     people::PERSON,
-    report::{ContractSummary, Fact, Kind, Member, Report, TimelineEntry},
+    report::{ContractSummary, ContractVote, Fact, Kind, Member, Report, TimelineEntry, VoteChoice},
 };
 
 /// Longest name that is shown, in characters.
@@ -33,17 +33,17 @@ pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<Sig
         let found = entry.facts.iter().find(|fact| fact.name == name);
         found.map(|fact| fact.value.clone())
     };
-    let is_on_it = |entry: &&TimelineEntry| entry.kind == Kind::Vote && fact(entry, "Proposal") == contract.proposal;
-    let signed = |vote: &Fact| {
+    let is_on_it = |entry: &&TimelineEntry| entry.kind == Kind::Vote && fact(entry, PROPOSAL_ID) == contract.proposal;
+    let signed = |vote: &ContractVote| {
         let mut votes = report.timeline.iter().filter(is_on_it);
-        let entry = votes.find(|entry| entry.title.starts_with(&vote.name));
+        let entry = votes.find(|entry| entry.voter.as_ref() == Some(&vote.name));
         let fact = |name: &str| entry.and_then(|entry| fact(entry, name));
         let signed = Signed {
             name: vote.name.clone(),
-            approved: vote.value == "for",
+            approved: vote.value == VoteChoice::For,
             person: fact(PERSON),
             time: fact(SIGNED_AT),
-            reason: fact("Reason"),
+            reason: fact(BALLOT_REASON),
         };
         // Those that a long report leaves out come last.
         (entry.map_or(u64::MAX, |entry| entry.seqno), signed)

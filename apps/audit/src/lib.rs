@@ -78,8 +78,8 @@ pub use findings::{Answer, CommandNames, Finding};
 pub use page::{TimeZone, UnknownTimeZone, page};
 pub use people::{DeskRecord, Signer};
 pub use report::{
-    Budget, ContractSummary, Contradiction, Detail, EvidenceChecked, Fact, Kind, LedgerCoverage, Member, Recomputed,
-    Remark, Report, Service, Signature, Signatures, Spender, TimelineEntry, Verdict, Witness,
+    Budget, ContractSummary, ContractVote, Contradiction, Detail, EvidenceChecked, Fact, Kind, LedgerCoverage, Member,
+    Recomputed, Remark, Report, Service, Signature, Signatures, Spender, TimelineEntry, Verdict, VoteChoice, Witness,
 };
 pub use vouched::Vouched;
 

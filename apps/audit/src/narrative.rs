@@ -28,6 +28,12 @@ const MAX_CHANGES: usize = 30;
 /// Longest reason of a ballot that the service accepts, in bytes.
 const MAX_REASON: usize = 4000;
 
+/// Label of the fact that holds the proposal id of a decision.
+pub(crate) const PROPOSAL_ID: &str = "Proposal";
+
+/// Label of the fact that holds the reason given with a ballot.
+pub(crate) const BALLOT_REASON: &str = "Reason";
+
 /// Label of the time at which a member has signed, by the clock of the signer.
 pub(crate) const SIGNED_AT: &str = "Signed (signer’s clock)";
 
@@ -61,12 +67,13 @@ pub(crate) fn decision(base: Base<'_>, entry: &Entry<'_>, decision: &Decision, m
     let (kind, title) = headline(base, decision, &actions, members);
     let state = record.as_ref().map_or(ProposalState::Open, |record| record.state);
     let mut description = Description::new(kind, format!("{title}{}", outcome(state)));
-    description.fact("Proposal", decision.proposal.clone());
+    description.voter = (kind == Kind::Vote).then(|| members.display_name(&decision.request.member));
+    description.fact(PROPOSAL_ID, decision.proposal.clone());
     description.facts.extend(signed_at(&decision.request));
     let reason = decision.request.reason().filter(|_| kind == Kind::Vote);
     description
         .facts
-        .extend(reason.map(|reason| Fact::new("Reason", quoted_up_to(&reason, MAX_REASON))));
+        .extend(reason.map(|reason| Fact::new(BALLOT_REASON, quoted_up_to(&reason, MAX_REASON))));
     if let Some(record) = record.as_ref().filter(|record| record.state != ProposalState::Open) {
         description.facts.extend(votes(record, members));
         description.facts.extend(changes(entry));

@@ -278,7 +278,10 @@ mod tests {
             proposal: Some("ab".repeat(32)),
             transaction: Some("2.7".into()),
             time: vote.time.clone(),
-            votes: vec![Fact::new("“Ada” (0123456789ab)", "for")],
+            votes: vec![crate::ContractVote {
+                name: "“Ada” (0123456789ab)".into(),
+                value: crate::VoteChoice::For,
+            }],
         };
         let witness = Some(Witness {
             up_to: 5,

@@ -105,7 +105,26 @@ pub struct ContractSummary {
     /// Time of the acceptance.
     pub time: Option<String>,
     /// Votes by member.
-    pub votes: Vec<Fact>,
+    pub votes: Vec<ContractVote>,
+}
+
+/// A member's final vote on a contract.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ContractVote {
+    /// Display name of the member.
+    pub name: String,
+    /// How the member voted.
+    pub value: VoteChoice,
+}
+
+/// Whether a member approved a proposal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum VoteChoice {
+    /// The member approved.
+    For,
+    /// The member did not approve.
+    Against,
 }
 
 /// Numbers of checks of evidence.
@@ -298,6 +317,9 @@ pub struct TimelineEntry {
     pub kind: Kind,
     /// Summary in one sentence.
     pub title: String,
+    /// Display name of the member who cast the ballot, if the entry is a vote.
+    #[serde(skip)]
+    pub voter: Option<String>,
     /// Further facts.
     pub facts: Vec<Fact>,
     /// Checks that succeeded, besides the service's signature.

@@ -15,8 +15,8 @@ use crate::{
     narrative::Members,
     records::{digest, json},
     report::{
-        ContractSummary, Contradiction, Fact, Kind, LedgerCoverage, Recomputed, Remark, Report, Service, Signature,
-        Signatures, TimelineEntry, Verdict,
+        ContractSummary, ContractVote, Contradiction, Kind, LedgerCoverage, Recomputed, Remark, Report, Service,
+        Signature, Signatures, TimelineEntry, Verdict, VoteChoice,
     },
     timeline::{Description, Timeline},
 };
@@ -106,6 +106,7 @@ impl ReportBuilder {
         let Description {
             kind,
             title,
+            voter,
             facts,
             checked,
             unchecked,
@@ -118,6 +119,7 @@ impl ReportBuilder {
         self.unchecked += usize::from(is_unchecked);
         let entry = TimelineEntry::new(tx_id.to_string(), tx_id.seqno, kind, title);
         let entry = TimelineEntry {
+            voter,
             facts,
             checked,
             unchecked,
@@ -312,11 +314,13 @@ fn contract_summary(id: &str, state: &State, members: &Members, timeline: &[Time
     let stored = accepted.or_else(|| state.get(CONTRACTS, id.as_bytes()))?;
     let record = json(&stored.value);
     let data = record.get("data").cloned().unwrap_or_default();
-    let vote = |(member, vote): (&String, &Value)| {
-        Fact::new(
-            &members.display_name(member),
-            if *vote == Value::Bool(true) { "for" } else { "against" },
-        )
+    let vote = |(member, vote): (&String, &Value)| ContractVote {
+        name: members.display_name(member),
+        value: if *vote == Value::Bool(true) {
+            VoteChoice::For
+        } else {
+            VoteChoice::Against
+        },
     };
     let transaction = accepted.map(|accepted| accepted.written.to_string());
     let when = timeline

@@ -21,6 +21,7 @@ const COMPLETE: u64 = 50;
 pub(crate) struct Description {
     pub(crate) kind: Kind,
     pub(crate) title: String,
+    pub(crate) voter: Option<String>,
     pub(crate) facts: Vec<Fact>,
     pub(crate) checked: Vec<String>,
     pub(crate) unchecked: Vec<String>,
