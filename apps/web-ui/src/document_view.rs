@@ -49,14 +49,26 @@ pub(crate) fn document(data: &Value) -> Safe<String> {
     })
 }
 
-/// Adds signatures below a rendered document.
-pub(crate) fn with_signatures(Safe(text): Safe<String>, signatures: &[Signature]) -> Safe<String> {
+/// Selects the element that is styled as a sheet of paper.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SheetFrame {
+    /// The document's own element.
+    Own,
+    /// An enclosing element, which also contains the signatures.
+    Shared,
+}
+
+impl SheetFrame {
+    fn for_signatures(signatures: &[Signature]) -> Self {
+        if signatures.is_empty() { Self::Own } else { Self::Shared }
+    }
+}
+
+/// Adds signatures below a document that was rendered with [`SheetFrame::for_signatures`].
+fn with_signatures(Safe(text): Safe<String>, signatures: &[Signature]) -> Safe<String> {
     if signatures.is_empty() {
         return Safe(text);
     }
-    let text = text
-        .replacen(r#"class="sheet clauses""#, r#"class="clauses""#, 1)
-        .replacen(r#" class="sheet""#, "", 1);
     Safe(format!(
         r#"<div class="sheet">{text}{}</div>"#,
         signatures::html(signatures).0
@@ -156,13 +168,18 @@ mod tests {
             (json!("One"), "<ol class=\"clauses\" lang="),
             (json!({"a": 1}), "<pre lang="),
         ] {
-            let html = with_signatures(document(&data), &ada).0;
+            let render = |signatures: &[Signature]| {
+                Whole::new(&data, &Since::Nothing, &Beside::default(), signatures)
+                    .html
+                    .0
+            };
+            let html = render(&ada);
             assert!(html.starts_with(&format!("<div class=\"sheet\">{text}")), "{html}");
             assert!(
                 html.ends_with("</ol></div>") && html.contains("<ol class=\"signatures\">"),
                 "{html}"
             );
-            assert_eq!(with_signatures(document(&data), &[]).0, document(&data).0);
+            assert_eq!(render(&[]).replace(r#" id="clause-0""#, ""), document(&data).0);
         }
     }
 

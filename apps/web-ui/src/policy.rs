@@ -16,6 +16,8 @@ const MIN_DIGEST_DIGITS: usize = 32;
 
 /// A sentence about clean rooms, and the claims that prove it.
 pub(crate) struct Claim {
+    /// Name of the first claim in the proof. It identifies the requirement across versions of a policy.
+    pub(crate) name: String,
     pub(crate) sentence: String,
     /// Whether the policy admits what it should not.
     pub(crate) is_bad: bool,
@@ -72,6 +74,7 @@ fn claims(policy: &Map<String, Value>) -> Vec<Claim> {
             "Debugging is disabled, so the host cannot see inside the clean room."
         };
         claims.push(Claim {
+            name: "x-ms-sevsnpvm-is-debuggable".into(),
             sentence: sentence.into(),
             is_bad: is_open,
             proof: proof("x-ms-sevsnpvm-is-debuggable", values),
@@ -91,6 +94,7 @@ fn claims(policy: &Map<String, Value>) -> Vec<Claim> {
     };
     let others = policy.iter().filter(|(name, _)| !is_told(name));
     claims.extend(others.map(|(name, values)| Claim {
+        name: name.clone(),
         sentence: sentence(name, values),
         is_bad: false,
         proof: proof(name, values),
@@ -102,6 +106,7 @@ fn claims(policy: &Map<String, Value>) -> Vec<Claim> {
 fn containers(values: &Value) -> Claim {
     if !open_containers(values).is_empty() {
         return Claim {
+            name: HOST_DATA.into(),
             sentence: "Any program can run in the clean room, because its container policy allows everything."
                 .to_owned(),
             is_bad: true,
@@ -115,6 +120,7 @@ fn containers(values: &Value) -> Claim {
         more => format!("The clean room runs only one of the {more} agreed sets of containers."),
     };
     Claim {
+        name: HOST_DATA.into(),
         sentence,
         is_bad: false,
         proof: proof(HOST_DATA, values),
@@ -168,6 +174,11 @@ fn endorsement(policy: &Map<String, Value>) -> Option<Claim> {
         .iter()
         .filter_map(|name| Some(proof(name, policy.get(*name)?).0));
     Some(Claim {
+        name: ENDORSEMENT
+            .into_iter()
+            .find(|name| policy.contains_key(*name))
+            .unwrap_or_default()
+            .into(),
         sentence,
         is_bad: is_foreign,
         proof: Safe(proofs.collect::<Vec<_>>().join("<br>")),
@@ -182,9 +193,10 @@ fn release(policy: &Map<String, Value>) -> Option<Claim> {
         values.into_iter().map(text).collect::<Vec<_>>().join(" or ")
     };
     let [issuer, feed, version, ledgers] = named;
-    issuer?;
+    let (name, _) = issuer?;
     let proofs = named.iter().flatten().map(|(name, values)| proof(name, values).0);
     Some(Claim {
+        name: name.clone(),
         sentence: format!(
             "The clean room runs version {} or later of {}, signed by its publisher and registered with {}. New \
              versions do not require a vote.",

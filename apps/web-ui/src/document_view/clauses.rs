@@ -8,7 +8,7 @@ use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
 use text_diff::{Clause, Role, clauses as split, roles};
 
 use super::{
-    Difference, TimeLimit, json,
+    Difference, SheetFrame, TimeLimit, json,
     language::attributes,
     typeset::Typesetter,
     word_diff::{inline, mark, side_by_side},
@@ -25,8 +25,8 @@ pub(super) const FEW: usize = 4;
 pub(super) struct ClauseItem {
     /// Its number, or its place.
     pub(super) number: String,
-    /// Attribute for its direction; empty without letters.
-    direction: &'static str,
+    /// `None` if the clause has no letters.
+    direction: Option<Direction>,
     pub(super) class: Vec<&'static str>,
     pub(super) id: Option<String>,
     pub(super) role: Role,
@@ -70,7 +70,7 @@ impl ClauseItem {
         };
         Self {
             number: String::new(),
-            direction: "",
+            direction: None,
             class: vec!["gap"],
             id: None,
             role: Role::Clause,
@@ -81,7 +81,8 @@ impl ClauseItem {
     }
 
     fn html(&self, typesetter: &mut Typesetter) -> String {
-        let Self { direction, beside, .. } = self;
+        let beside = &self.beside;
+        let direction = self.direction.map_or("", Direction::attribute);
         let words = match &self.sides {
             Some(sides) => sides.clone(),
             None => format!("<p>{}</p>", typesetter.set(&self.words, self.role)),
@@ -108,26 +109,53 @@ pub(super) fn sheet(text: &str) -> String {
 
 /// Renders clauses in the direction of their text, which those without letters take over.
 pub(super) fn list(text: &str, items: impl Iterator<Item = ClauseItem>) -> String {
-    let mut typesetter = Typesetter::default();
-    let items: String = items.map(|item| item.html(&mut typesetter)).collect();
-    let language = attributes(text);
-    if text_diff::is_right_to_left(text) == Some(true) {
-        return format!(r#"<ol class="sheet clauses"{language} dir="rtl">{items}</ol>"#);
-    }
-    // Pages run from left to right. Quotation marks of a text are escaped, so this is never one.
-    let items = items.replace(LEFT_TO_RIGHT, "");
-    format!(r#"<ol class="sheet clauses"{language}>{items}</ol>"#)
+    list_with_frame(text, items, SheetFrame::Own)
 }
 
-const LEFT_TO_RIGHT: &str = r#" dir="ltr""#;
+/// Like [`list`], for clauses that may share a sheet with other content.
+pub(super) fn list_with_frame(text: &str, items: impl Iterator<Item = ClauseItem>, frame: SheetFrame) -> String {
+    let mut typesetter = Typesetter::default();
+    let is_right_to_left = text_diff::is_right_to_left(text) == Some(true);
+    let render = |mut item: ClauseItem| {
+        // Left to right is the direction of the page, so it only has to be stated within a right-to-left text.
+        if !is_right_to_left && item.direction == Some(Direction::LeftToRight) {
+            item.direction = None;
+        }
+        item.html(&mut typesetter)
+    };
+    let items: String = items.map(render).collect();
+    let language = attributes(text);
+    let direction = is_right_to_left
+        .then_some(Direction::RightToLeft)
+        .map_or("", Direction::attribute);
+    let class = match frame {
+        SheetFrame::Own => "sheet clauses",
+        SheetFrame::Shared => "clauses",
+    };
+    format!(r#"<ol class="{class}"{language}{direction}>{items}</ol>"#)
+}
 
-/// Returns the attribute for the direction of a clause.
-fn direction(clause: &Clause<'_>) -> &'static str {
-    match text_diff::is_right_to_left(clause.text) {
-        Some(true) => r#" dir="rtl""#,
-        Some(false) => LEFT_TO_RIGHT,
-        None => "",
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    LeftToRight,
+    RightToLeft,
+}
+
+impl Direction {
+    fn attribute(self) -> &'static str {
+        match self {
+            Self::LeftToRight => r#" dir="ltr""#,
+            Self::RightToLeft => r#" dir="rtl""#,
+        }
     }
+}
+
+fn direction(clause: &Clause<'_>) -> Option<Direction> {
+    Some(if text_diff::is_right_to_left(clause.text)? {
+        Direction::RightToLeft
+    } else {
+        Direction::LeftToRight
+    })
 }
 
 /// A text with all its clauses, in which the changes since another one are marked.

@@ -8,8 +8,8 @@ use serde_json::Value;
 use text_diff::{Role, clauses as split, first_line, roles};
 
 use super::{
-    TimeLimit,
-    clauses::{ClauseItem, list, marked_item, near, rows},
+    SheetFrame, TimeLimit,
+    clauses::{ClauseItem, list_with_frame, marked_item, near, rows},
     identities, json, with_signatures,
 };
 use crate::{signatures::Signature, text::escape};
@@ -95,7 +95,7 @@ impl Whole {
             _ if changes == 0 => String::new(),
             _ => format!("{} {words}", changed(changes, shown.len(), "clauses")),
         };
-        let folded = Folded::new(text, shown, beside, &note);
+        let folded = Folded::new(text, shown, beside, &note, SheetFrame::for_signatures(signatures));
         Self {
             html: Safe(folded.note + &with_signatures(Safe(folded.sheet), signatures).0),
             headings: headings(text, ""),
@@ -111,7 +111,8 @@ pub(crate) fn changed(changes: usize, total: usize, units: &str) -> String {
 
 /// Renders a document that is JSON.
 fn document(data: &Value, since: &Since<'_>, signatures: &[Signature], limit: TimeLimit) -> Safe<String> {
-    let whole = || with_signatures(Safe(json::sheet(data)), signatures).0;
+    let frame = SheetFrame::for_signatures(signatures);
+    let whole = || with_signatures(Safe(json::sheet_with_frame(data, frame)), signatures).0;
     let note = |note: &str| format!(r#"<p class="changes">{}.</p>"#, escape(note));
     match since {
         Since::Version(before, words) => {
@@ -150,7 +151,7 @@ pub(super) fn sides(left: (&str, &str), right: (&str, &str), limit: TimeLimit) -
         0 => String::new(),
         changes => format!("{changes} of {} clauses {differ}", shown.len()),
     };
-    let folded = Folded::new(right.1, shown, &Beside::default(), &note);
+    let folded = Folded::new(right.1, shown, &Beside::default(), &note, SheetFrame::Own);
     folded.note + &folded.sheet
 }
 
@@ -171,7 +172,7 @@ struct Folded {
 
 impl Folded {
     /// Folds a text. `note` is the sentence about its changes; empty if there are none.
-    fn new(text: &str, shown: Vec<ShownClause>, beside: &Beside, note: &str) -> Self {
+    fn new(text: &str, shown: Vec<ShownClause>, beside: &Beside, note: &str, frame: SheetFrame) -> Self {
         let is_open = open(&shown, beside);
         let ids = ids(&shown);
         let changed: Vec<String> = ids
@@ -210,7 +211,7 @@ impl Folded {
         }
         Self {
             note: introduction(note, &changed, is_open.contains(&false)),
-            sheet: list(text, items.into_iter()),
+            sheet: list_with_frame(text, items.into_iter(), frame),
         }
     }
 }

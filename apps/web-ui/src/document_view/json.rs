@@ -7,7 +7,7 @@ use serde_json::Value;
 use similar::{Algorithm, DiffOp, capture_diff_slices_deadline};
 
 use super::{
-    Difference, TimeLimit,
+    Difference, SheetFrame, TimeLimit,
     word_diff::{inline, side_by_side},
 };
 use crate::text::escape;
@@ -21,18 +21,22 @@ const MAX_SAME_CHARS: usize = 120;
 
 /// Renders a document.
 pub(super) fn sheet(data: &Value) -> String {
-    sheet_of(
-        &lines(Some(data))
-            .iter()
-            .map(|line| colour(line))
-            .collect::<Vec<_>>()
-            .join("\n"),
-    )
+    sheet_with_frame(data, SheetFrame::Own)
 }
 
-fn sheet_of(html: &str) -> String {
+/// Like [`sheet`], for a document that may share a sheet with other content.
+pub(super) fn sheet_with_frame(data: &Value, frame: SheetFrame) -> String {
+    let lines: Vec<_> = lines(Some(data)).iter().map(|line| colour(line)).collect();
+    sheet_of(&lines.join("\n"), frame)
+}
+
+fn sheet_of(html: &str, frame: SheetFrame) -> String {
+    let class = match frame {
+        SheetFrame::Own => r#" class="sheet""#,
+        SheetFrame::Shared => "",
+    };
     // Names and values of several languages stand side by side.
-    format!(r#"<pre class="sheet" lang="" translate="no">{html}</pre>"#)
+    format!(r#"<pre{class} lang="" translate="no">{html}</pre>"#)
 }
 
 fn lines(data: Option<&Value>) -> Vec<String> {
@@ -136,7 +140,7 @@ pub(super) fn difference(before: Option<&Value>, after: Option<&Value>, limit: T
     }
     let rest = after.filter(|_| hidden).map(|after| Safe(sheet(after)));
     Difference {
-        changed: Safe(sheet_of(&html.join("\n"))),
+        changed: Safe(sheet_of(&html.join("\n"), SheetFrame::Own)),
         rest,
         changes,
         total: new.len().max(old.len()),

@@ -207,7 +207,7 @@ impl Group {
     fn new(before: Option<&Alternative>, after: Option<&Alternative>, is_first: bool) -> Self {
         let old = before.map(sentences).unwrap_or_default();
         let new = after.map(sentences).unwrap_or_default();
-        let lines = paired(old, new, |old, new| claim(old) == claim(new))
+        let lines = paired(old, new, |old, new| old.claim == new.claim)
             .iter()
             .map(|(before, after)| Line::new(before.as_ref(), after.as_ref(), is_first))
             .collect();
@@ -231,26 +231,30 @@ impl Line {
         };
         Self {
             is_same,
-            sentence: both(|one| &one.0),
-            proof: both(|one| &one.1),
+            sentence: both(|one| &one.words),
+            proof: both(|one| &one.proof),
         }
     }
 }
 
 /// A claim in words, and its proof, in HTML.
-type Sentence = (String, String);
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Sentence {
+    /// Pairs the sentence with its counterpart in the other policy.
+    claim: String,
+    words: String,
+    proof: String,
+}
 
 fn sentences(alternative: &Alternative) -> Vec<Sentence> {
     let claims = alternative.claims.iter();
     claims
-        .map(|claim| (escape(&claim.sentence), claim.proof.0.clone()))
+        .map(|claim| Sentence {
+            claim: claim.name.clone(),
+            words: escape(&claim.sentence),
+            proof: claim.proof.0.clone(),
+        })
         .collect()
-}
-
-/// Returns the name of the claim that a proof begins with.
-fn claim(sentence: &Sentence) -> &str {
-    let name = sentence.1.strip_prefix("<code>").unwrap_or(&sentence.1);
-    name.split([':', '<']).next().unwrap_or_default()
 }
 
 #[cfg(test)]
