@@ -3,8 +3,8 @@
 use client::{
     Member,
     assessment::{
-        ALL_BUT_ONE, ANY_PARTY, Assessment, EACH_MEMBER, Finding, HOST_OPERATOR, LAUNCH_MEASUREMENT, Level, Power,
-        Verdict,
+        ALL_BUT_ONE, ANY_PARTY, Assessment, EACH_MEMBER, EVIDENCE, Finding, HOST_OPERATOR, LAUNCH_MEASUREMENT, Level,
+        PRIVATE_KEYS, Power, RECOVERY_DRILLS, SERVICE_CERTIFICATE, TOKEN_AUDIENCE, Verdict,
     },
 };
 use text_diff::sentence;
@@ -114,31 +114,71 @@ fn why_not_verifiable(assessment: &Assessment) -> &'static str {
 /// Evidence format of machines that prove nothing.
 pub(crate) const VIRTUAL: &str = "Insecure_Virtual";
 
+/// A group of related findings that the web UI shows under one label.
+#[derive(Debug, Clone, Copy)]
+enum Property {
+    Software,
+    Service,
+    Rules,
+    Version,
+    Restart,
+    Membership,
+    Recovery,
+    RecoveryAccess,
+    Connection,
+    Certificates,
+    SignIn,
+    PrivateKeys,
+    RecoveryDrills,
+    ReadAccess,
+}
+
+impl Property {
+    fn label(self) -> &'static str {
+        match self {
+            Self::Software => "Software",
+            Self::Service => "Service",
+            Self::Rules => "Rules",
+            Self::Version => "Version",
+            Self::Restart => "Restart",
+            Self::Membership => "Your membership",
+            Self::Recovery => "Recovery",
+            Self::RecoveryAccess => "Who can recover",
+            Self::Connection => "Connection",
+            Self::Certificates => "Certificates",
+            Self::SignIn => "Sign-in",
+            Self::PrivateKeys => "Private keys",
+            Self::RecoveryDrills => "Recovery drills",
+            Self::ReadAccess => "Who can read",
+        }
+    }
+}
+
 /// Returns everything that was checked, in a fixed order. Checks against an invitation are part of those of the same property.
 pub(crate) fn checks(assessment: &Assessment) -> Vec<Check> {
-    const ORDER: [(&str, &[&str]); 14] = [
-        ("Software", &["evidence", "invitation: build", LAUNCH_MEASUREMENT]),
-        ("Service", &["service", "invitation: service"]),
-        ("Rules", &["constitution", "invitation: constitution"]),
-        ("Version", &["application", "invitation: version"]),
-        ("Restart", &["resume", "invitation: resume"]),
-        ("Your membership", &["invitation: member"]),
-        ("Recovery", &["recovery"]),
-        ("Who can recover", &["who can recover"]),
-        ("Connection", &["node key"]),
-        ("Certificates", &["service certificate", "node certificate"]),
-        ("Sign-in", &["token audience"]),
-        ("Private keys", &["private keys"]),
-        ("Recovery drills", &["rehearsed"]),
-        ("Who can read", &["who can read"]),
+    const ORDER: [(Property, &[&str]); 14] = [
+        (Property::Software, &[EVIDENCE, "invitation: build", LAUNCH_MEASUREMENT]),
+        (Property::Service, &["service", "invitation: service"]),
+        (Property::Rules, &["constitution", "invitation: constitution"]),
+        (Property::Version, &["application", "invitation: version"]),
+        (Property::Restart, &["resume", "invitation: resume"]),
+        (Property::Membership, &["invitation: member"]),
+        (Property::Recovery, &["recovery"]),
+        (Property::RecoveryAccess, &["who can recover"]),
+        (Property::Connection, &["node key"]),
+        (Property::Certificates, &[SERVICE_CERTIFICATE, "node certificate"]),
+        (Property::SignIn, &[TOKEN_AUDIENCE]),
+        (Property::PrivateKeys, &[PRIVATE_KEYS]),
+        (Property::RecoveryDrills, &[RECOVERY_DRILLS]),
+        (Property::ReadAccess, &["who can read"]),
     ];
     let known = |what: &str| ORDER.iter().any(|(_, names)| names.contains(&what));
-    let named = ORDER.iter().flat_map(|(label, names)| {
+    let named = ORDER.iter().flat_map(|(property, names)| {
         let findings: Vec<&Finding> = names
             .iter()
             .flat_map(|name| assessment.findings.iter().filter(move |one| one.what == *name))
             .collect();
-        check(label, &findings, assessment)
+        check(*property, &findings, assessment)
     });
     let others = assessment.findings.iter().filter(|finding| !known(finding.what));
     let others = others.map(|finding| Check::new(finding.what, finding.level, sentence(&finding.text)));
@@ -162,7 +202,8 @@ impl Check {
 }
 
 /// Returns the checks of one property. Each finding of a failure is shown in the words of the assessment, which name the values.
-fn check(label: &'static str, findings: &[&Finding], assessment: &Assessment) -> Vec<Check> {
+fn check(property: Property, findings: &[&Finding], assessment: &Assessment) -> Vec<Check> {
+    let label = property.label();
     let failures: Vec<Check> = findings
         .iter()
         .filter(|finding| finding.level == Level::Failure)
@@ -182,18 +223,18 @@ fn check(label: &'static str, findings: &[&Finding], assessment: &Assessment) ->
     } else {
         level
     };
-    let text = match label {
-        "Software" => program(level, assessment),
-        "Service" if is_promised => "The service certificate matches your invitation.".into(),
-        "Service" if level == Level::Note => {
+    let text = match property {
+        Property::Software => program(level, assessment),
+        Property::Service if is_promised => "The service certificate matches your invitation.".into(),
+        Property::Service if level == Level::Note => {
             "This is the service that you joined. Its certificate has been renewed.".into()
         }
-        "Service" => "The certificate confirms that this is the service that you joined.".into(),
-        "Rules" if level == Level::Good => {
+        Property::Service => "The certificate confirms that this is the service that you joined.".into(),
+        Property::Rules if level == Level::Good => {
             "The default rules apply. Changes need every member's approval, and any member can stop processing.".into()
         }
-        "Rules" => "This service uses custom rules.".into(),
-        "Version" => {
+        Property::Rules => "This service uses custom rules.".into(),
+        Property::Version => {
             let application = &assessment.judged.application;
             let source = if is_promised {
                 "as specified in the invitation"
@@ -202,17 +243,17 @@ fn check(label: &'static str, findings: &[&Finding], assessment: &Assessment) ->
             };
             format!("{} {}, {source}.", application.name, application.version)
         }
-        "Restart" => restart(&assessment.judged.resume).into(),
-        "Your membership" => "The invitation matches your key.".into(),
-        "Recovery" => recovery(assessment),
-        "Connection" => "You are connected directly to the node that was checked.".into(),
-        "Certificates" => return certificates(findings),
-        "Sign-in" => sign_in(level, subject),
-        "Private keys" if level == Level::Good => "No private keys were found in the public records.".into(),
-        "Private keys" => format!(
+        Property::Restart => restart(&assessment.judged.resume).into(),
+        Property::Membership => "The invitation matches your key.".into(),
+        Property::Recovery => recovery(assessment),
+        Property::Connection => "You are connected directly to the node that was checked.".into(),
+        Property::Certificates => return certificates(findings),
+        Property::SignIn => sign_in(level, subject),
+        Property::PrivateKeys if level == Level::Good => "No private keys were found in the public records.".into(),
+        Property::PrivateKeys => format!(
             "Some private keys were published and cannot be removed from the ledger. Replace these keys: {subject}."
         ),
-        _ => findings
+        Property::RecoveryAccess | Property::RecoveryDrills | Property::ReadAccess => findings
             .iter()
             .map(|finding| sentence(&finding.text))
             .collect::<Vec<_>>()
@@ -274,13 +315,13 @@ fn recovery(assessment: &Assessment) -> String {
 fn certificates(findings: &[&Finding]) -> Vec<Check> {
     let ending = |finding: &&Finding| {
         let ends = finding.subject();
-        let whose = if finding.what == "service certificate" {
+        let whose = if finding.what == SERVICE_CERTIFICATE {
             "service"
         } else {
             "node"
         };
         Check::new(
-            "Certificates",
+            Property::Certificates.label(),
             finding.level,
             format!("The {whose} certificate {ends}. Renewing it requires a vote."),
         )

@@ -9,7 +9,9 @@ mod shares;
 mod verifiers;
 
 pub use expiry::expiry;
-pub use findings::{Finding, LAUNCH_MEASUREMENT, Level};
+pub use findings::{
+    EVIDENCE, Finding, LAUNCH_MEASUREMENT, Level, PRIVATE_KEYS, RECOVERY_DRILLS, SERVICE_CERTIFICATE, TOKEN_AUDIENCE,
+};
 pub use judged::{Judged, JudgedMember};
 pub use powers::{ALL_BUT_ONE, ANY_PARTY, EACH_MEMBER, HOST_OPERATOR, Power, powers};
 pub use verifiers::{TrustedVerifiers, trusted_verifiers};

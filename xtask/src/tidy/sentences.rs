@@ -29,16 +29,11 @@ const VIEWS: [&str; 6] = ["as_deref", "as_ref", "as_str", "message", "to_string"
 
 /// The places that may search a sentence: file, the words or the name of the value, and the reason. A row that matches nothing is a
 /// complaint, so the list only gets shorter.
-const ALLOWED: [(&str, &str, &str); 26] = [
+const ALLOWED: [(&str, &str, &str); 22] = [
     (
         "apps/audit/src/compare.rs",
         "reason",
         "recorded failures of scripts end with errors of libraries",
-    ),
-    (
-        "apps/audit/src/first_page.rs",
-        "title",
-        "an entry of the report has its voter in the title only",
     ),
     (
         "apps/audit/src/replay.rs",
@@ -58,7 +53,7 @@ const ALLOWED: [(&str, &str, &str); 26] = [
     (
         "crates/cgs/src/commands/node/list.rs",
         "why",
-        "the node tells who is awaited in a sentence",
+        "the response of a node identifies the awaited node only in a sentence",
     ),
     (
         "crates/cgs/src/support/terms.rs",
@@ -89,11 +84,6 @@ const ALLOWED: [(&str, &str, &str); 26] = [
         "apps/deployment/src/container_policy.rs",
         "package policy",
         "a line of a policy in Rego",
-    ),
-    (
-        "apps/deployment/src/specification/shapes.rs",
-        "a string",
-        "the expected form of a value, as errors name it",
     ),
     (
         "service/node/src/error.rs",
@@ -136,24 +126,14 @@ const ALLOWED: [(&str, &str, &str); 26] = [
         "serde_json has no code for numbers out of range",
     ),
     (
-        "apps/web-ui/src/assessment.rs",
-        "service certificate",
-        "the name of a check",
-    ),
-    (
         "apps/web-ui/src/proposals/create/fields.rs",
         "why",
-        "errors of key files end with commands for a terminal",
+        "the public `KeyFileError` holds its advice and shell commands in one string",
     ),
     (
         "apps/web-ui/src/error_page.rs",
         "message",
         "the constitution throws texts",
-    ),
-    (
-        "apps/web-ui/src/service/warnings.rs",
-        "private keys",
-        "the name of a check",
     ),
     (
         "apps/docx/src/styles.rs",

@@ -52,7 +52,8 @@ pub(super) fn read(shape: &str, at: &str, value: &Value) -> Result<Value, String
         }
         // A text that becomes part of other texts.
         "name" => return name(at, value),
-        _ => (value.is_string().then(|| value.clone()), "a string"),
+        _ if value.is_string() => return Ok(value.clone()),
+        _ => return Err(expected_string(at, value)),
     };
     found.ok_or_else(|| expected(at, what, value))
 }
@@ -105,12 +106,16 @@ fn path(at: &str, name: &str) -> String {
 }
 
 fn expected(at: &str, what: &str, value: &Value) -> String {
-    let hint = if what == "a string" && !value.is_object() && !value.is_array() {
-        ". Enclose it in quotation marks"
+    format!("{at} must be {what}, but is {}", show(Some(value)))
+}
+
+fn expected_string(at: &str, value: &Value) -> String {
+    let message = expected(at, "a string", value);
+    if value.is_object() || value.is_array() {
+        message
     } else {
-        ""
-    };
-    format!("{at} must be {what}, but is {}{hint}", show(Some(value)))
+        format!("{message}. Enclose it in quotation marks")
+    }
 }
 
 fn name(at: &str, value: &Value) -> Result<Value, String> {

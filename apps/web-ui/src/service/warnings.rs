@@ -3,7 +3,7 @@
 use askama::{Template, filters::Safe};
 use client::{
     Member, Names,
-    assessment::{Assessment, Finding, Level, expiry},
+    assessment::{Assessment, Finding, Level, PRIVATE_KEYS, expiry},
 };
 use crypto::Certificate;
 use text_diff::sentence;
@@ -42,7 +42,7 @@ pub(super) fn html(
     issuers: &Issuers,
     settings: &Settings,
 ) -> askama::Result<Safe<String>> {
-    let is_public = |finding: &Finding| finding.what == "private keys" && finding.level == Level::Warning;
+    let is_public = |finding: &Finding| finding.what == PRIVATE_KEYS && finding.level == Level::Warning;
     let warnings = Warnings {
         problem: visit.site.agent().problem().map(|problem| sentence(&problem)),
         is_open: settings.info.status == "Open",

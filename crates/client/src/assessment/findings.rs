@@ -17,6 +17,16 @@ pub(super) const VIRTUAL: &str = "Insecure_Virtual";
 
 /// Name of the finding that the launch measurement of a node may not cover cgs.
 pub const LAUNCH_MEASUREMENT: &str = "launch measurement";
+/// Name of the finding about the attestation evidence of a node.
+pub const EVIDENCE: &str = "evidence";
+/// Name of the finding about private keys in public records.
+pub const PRIVATE_KEYS: &str = "private keys";
+/// Name of the finding that counts recovery drills.
+pub const RECOVERY_DRILLS: &str = "rehearsed";
+/// Name of the finding that the service certificate expires soon or has expired.
+pub const SERVICE_CERTIFICATE: &str = "service certificate";
+/// Name of the finding about the audiences that user tokens must have.
+pub const TOKEN_AUDIENCE: &str = "token audience";
 
 // Ends of the subjects of texts, for `Finding::subject`.
 const RENEWABLE: &str = "; the members can vote to renew it";
@@ -62,8 +72,8 @@ impl Finding {
     #[must_use]
     pub fn subject(&self) -> &str {
         let subject = match self.what {
-            "private keys" => self.text.split_once(": ").map(|(_, places)| places),
-            "token audience" => self.text.split_once(FOR_ANY_AUDIENCE).map(|(tokens, _)| tokens),
+            PRIVATE_KEYS => self.text.split_once(": ").map(|(_, places)| places),
+            TOKEN_AUDIENCE => self.text.split_once(FOR_ANY_AUDIENCE).map(|(tokens, _)| tokens),
             _ => self.text.strip_suffix(RENEWABLE),
         };
         subject.unwrap_or(&self.text)
@@ -100,7 +110,7 @@ pub(super) fn all(
         findings.extend(bare_measurement(proven.uvm.as_ref()));
     }
     findings.extend(facts.join_program.as_deref().map(join_program));
-    findings.extend(certificate("service certificate", connection.service(), now));
+    findings.extend(certificate(SERVICE_CERTIFICATE, connection.service(), now));
     findings.extend(
         facts
             .tls
@@ -144,7 +154,7 @@ fn identity(pinned: &Certificate, facts: &Facts) -> Result<Finding> {
 
 /// Verifies the evidence, and compares it with the promised policy or the accepted join policy.
 fn evidence(connection: &Connection, facts: &Facts, invitation: Option<&Invitation>) -> Result<Finding> {
-    let what = "evidence";
+    let what = EVIDENCE;
     let failure = |why: String| Ok(Finding::new(Level::Failure, what, why));
     let promised = connection.required().filter(|policy| policy.promised);
     let promised = invitation.and_then(|invitation| invitation.nodes.as_ref()).or(promised);
@@ -327,7 +337,7 @@ fn certificate(what: &'static str, certificate: &Certificate, now: i64) -> Optio
 /// member.
 pub(super) fn private_keys(exposed: Result<Vec<ExposedRecord>>) -> Result<Option<Finding>> {
     const NAMED: usize = 10;
-    let what = "private keys";
+    let what = PRIVATE_KEYS;
     let exposed = match exposed {
         Err(ClientError::Refused {
             status: 401 | 403 | 404,
@@ -399,7 +409,7 @@ fn compare_invitation(
 /// Warns about token issuers without audiences, whose tokens for other services are accepted. `None` if there are no
 /// issuers.
 pub(super) fn audiences(voted: &BTreeMap<String, Vec<String>>) -> Option<Finding> {
-    let what = "token audience";
+    let what = TOKEN_AUDIENCE;
     let open: Vec<&str> = voted
         .iter()
         .filter(|(_, voted)| voted.is_empty())

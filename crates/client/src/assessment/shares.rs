@@ -144,7 +144,7 @@ pub(super) fn rehearsed(members: &[Member], rehearsals: &BTreeMap<String, i64>, 
         "recovery shares tested in the last {REHEARSAL_DAYS} days: {proven} of {}{advice}",
         holders.len()
     );
-    (!holders.is_empty()).then(|| Finding::new(Level::Note, "rehearsed", text))
+    (!holders.is_empty()).then(|| Finding::new(Level::Note, super::RECOVERY_DRILLS, text))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@ use std::path::PathBuf;
 
 use client::{
     Invitation,
-    assessment::{Assessment, Expectations, Finding, Level, Power, Verdict, assess},
+    assessment::{Assessment, EVIDENCE, Expectations, Finding, Level, Power, RECOVERY_DRILLS, Verdict, assess},
 };
 use serde_json::json;
 
@@ -107,7 +107,7 @@ fn is_accepted(assessment: &Assessment, accepted: &[Accepted]) -> bool {
         .filter(|finding| finding.level == Level::NotVerifiable);
     let is_virtual = assessment.judged.platform == VIRTUAL_PLATFORM;
     let accepts_evidence = is_virtual && accepted.contains(&Accepted::VirtualPlatform);
-    unverified.all(|finding| finding.what == "evidence" && accepts_evidence)
+    unverified.all(|finding| finding.what == EVIDENCE && accepts_evidence)
 }
 
 fn print(assessment: &Assessment, is_accepted: bool, context: &Context) -> Result {
@@ -144,10 +144,10 @@ pub(crate) fn verdict(verdict: Verdict) -> &'static str {
 
 /// Whether a finding is shown only with `--verbose`: a passed check that identifies nothing, or the count of drills.
 fn is_detail(finding: &Finding) -> bool {
-    const IDENTIFYING: [&str; 4] = ["service", "evidence", "constitution", "application"];
+    const IDENTIFYING: [&str; 4] = ["service", EVIDENCE, "constitution", "application"];
     match finding.level {
         Level::Good => !IDENTIFYING.contains(&finding.what),
-        Level::Note => finding.what == "rehearsed",
+        Level::Note => finding.what == RECOVERY_DRILLS,
         Level::Warning | Level::NotVerifiable | Level::Failure => false,
     }
 }
