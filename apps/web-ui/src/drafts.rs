@@ -40,7 +40,7 @@ use crate::{
     proposals::deciders,
     rich_text::RichText,
     routes::Routes,
-    text::{self, segment},
+    text::segment,
     user::{FormAction, FormSection},
 };
 pub(crate) use comments::is_comment;

@@ -369,3 +369,69 @@ async fn sign(
     });
     signing.await.map(drop)
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::user::request_view;
+
+    #[test]
+    fn approval_view_lists_decisions_and_keeps_form_that_opens_result() {
+        let result =
+            json!({"id": "r", "state": ResultState::Pending, "commitment": "ab12", "needs": 2, "approvals": []});
+        let mut result: CleanRoomResult = serde_json::from_value(result).unwrap();
+        let description = json!({"name": "model", "digest": "cd34", "size": 1, "summary": ""});
+        result.description = Some(serde_json::from_value(description).unwrap());
+        let shown = ShownResult {
+            result,
+            name: "model".into(),
+            changed: None,
+            recipients: vec!["R&D".into()],
+            approved: Vec::new(),
+            rejected: None,
+            missing: Vec::new(),
+            awaits_me: true,
+            may_reject: true,
+            transaction: None,
+        };
+        let answers = Answers {
+            shown: &shown,
+            address: "/ui/r".into(),
+            form_token: "",
+            decided: Safe(String::new()),
+            answer: None,
+            attempt: None,
+        };
+        let view = request_view(|| {
+            let page = OneResultPage {
+                frame: Frame::bare(""),
+                contract: "trial",
+                shown: &shown,
+                question: None,
+                csv: None,
+                answers: FormSection::new(render(&answers).unwrap(), answers.actions()),
+                open_form: answers.open_form(),
+                is_refused: false,
+            };
+            approval_page(StatusCode::OK, &page)
+        });
+        let view = view.unwrap();
+        assert_eq!(view.headline, "model is waiting for your review.");
+        assert!(view.has_digest("ab12"));
+        let approval = view.intent("/ui/r/approve", &[]).unwrap();
+        assert_eq!(approval.wants, "release model");
+        assert_eq!(
+            approval.follows,
+            "R&D will be able to open the file once 1 more reviewer approves. This cannot be undone."
+        );
+        assert_eq!(
+            view.intent("/ui/r/reject", &[]).unwrap().wants,
+            "permanently reject model"
+        );
+        assert_eq!(view.open_form.as_deref(), Some("/ui/r/file"));
+        assert_eq!(view.content.matches("<form ").count(), 1, "{}", view.content);
+        assert!(view.content.contains(r#"action="/ui/r/file""#), "{}", view.content);
+    }
+}

@@ -396,3 +396,41 @@ pub(super) async fn encrypted(
         Err(why) => Problem::of_file(why, &file.name).map(Err),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::user::request_view;
+
+    #[test]
+    fn approval_view_shows_description_without_its_fields() {
+        let rows: Vec<String> = (0..60).map(|number| format!("p{number}@ada.example,heart")).collect();
+        let file = format!("email,ward\n{}\n", rows.join("\n"));
+        let budgets = [serde_json::from_value(serde_json::json!({"name": "privacy", "most": 8000})).unwrap()];
+        let fields = TableFields::new(&guess(file.as_bytes(), u64::MAX, None).unwrap(), "wards.csv", &budgets);
+        let table = fields.table("ada").unwrap();
+        let page = DescribePage {
+            frame: Frame::bare(""),
+            contract: "trial",
+            address: String::new(),
+            here: "/ui/t".into(),
+            file: "wards.csv",
+            rows: "60".into(),
+            fields: &fields,
+            budgets: &budgets,
+            described: Ok(Sheet::new(&table, Vec::new())),
+            problem: None,
+        };
+        let view = request_view(|| approval_page(StatusCode::OK, &page)).unwrap();
+        assert_eq!(view.headline, "Describe the data in wards.csv.");
+        assert!(view.has_digest(&seen(&table.to_document())));
+        let intent = view.intent("/ui/t/describe", &[]).unwrap();
+        assert_eq!(intent.wants, "publish the table wards in trial");
+        assert!(view.content.contains("<bdi>wards</bdi> contains"), "{}", view.content);
+        assert!(
+            !view.content.contains("<form") && !view.content.contains("<input"),
+            "{}",
+            view.content
+        );
+    }
+}

@@ -1,8 +1,8 @@
 //! The data that a page supplies for dual approval.
 //!
-//! A team portal requests a page in [approval mode](super::Person::is_approval) to show it to the second approver. The page
-//! then responds with an [`ApprovalView`] extension, built from the values that its template renders. A form that the view
-//! does not list cannot be confirmed.
+//! A team portal requests a page in [approval mode](super::Person::is_approval) to show it to the second approver.
+//! The page then responds with an [`ApprovalView`] extension, built from the values that its template renders. A form
+//! that the view does not list cannot be confirmed.
 
 use askama::{Template, filters::Safe};
 use axum::{
