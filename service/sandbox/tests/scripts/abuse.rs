@@ -1,12 +1,13 @@
 //! Scripts that exceed their limits, in real child processes: they are killed, and other scripts are not affected.
 
 use std::{
+    sync::mpsc,
     thread,
     time::{Duration, Instant},
 };
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
-use sandbox::{Budget, Call, Context, Engine, Pool, PoolOptions, ScriptError};
+use sandbox::{Budget, Call, Context, Engine, Pool, PoolOptions, ScriptError, Tables};
 use serde_json::json;
 
 use crate::common::{Memory, body, options, pool, run, threw};
@@ -152,6 +153,25 @@ fn fifty_abusive_calls_of_one_member_do_not_delay_another() {
     });
 }
 
+/// Empty tables that hold a script in its first read, between two rendezvous with the test.
+struct BlockingTables(mpsc::SyncSender<()>);
+
+impl Tables for BlockingTables {
+    fn get(&mut self, _: &str, _: &[u8]) -> Option<Vec<u8>> {
+        self.0.send(()).unwrap();
+        self.0.send(()).unwrap();
+        None
+    }
+
+    fn entries(&mut self, _: &str) -> Vec<(Vec<u8>, Vec<u8>)> {
+        Vec::new()
+    }
+
+    fn written(&mut self, _: &str, _: &[u8]) -> Option<u64> {
+        None
+    }
+}
+
 #[test]
 fn a_full_queue_refuses_scripts() {
     let mut options = options();
@@ -166,13 +186,19 @@ fn a_full_queue_refuses_scripts() {
         )
     };
     thread::scope(|scope| {
-        let running = scope.spawn(|| slow("a", &pool));
-        thread::sleep(Duration::from_millis(100));
+        let (sender, rendezvous) = mpsc::sync_channel(0);
+        let running = scope.spawn(|| {
+            let script = body("ccf.kv['public:ccf.gov.x'].get(ccf.strToBuf('k')); for (;;);");
+            let mut budget = Budget::new(Duration::from_millis(400));
+            pool.run("a", &script, &mut BlockingTables(sender), &mut budget)
+        });
+        rendezvous.recv().unwrap();
         let refused: Vec<_> = ["b", "c"]
             .map(|who| scope.spawn(|| slow(who, &pool)))
             .into_iter()
             .map(|t| t.join().unwrap())
             .collect();
+        rendezvous.recv().unwrap();
         assert!(
             refused
                 .iter()

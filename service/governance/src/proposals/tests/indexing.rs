@@ -337,12 +337,16 @@ fn long_open_proposals_are_not_parsed_for_each_decision() {
     }
     consortium.commit(tx);
     let find = || crate::proposals::about(&mut consortium.tx(), "set_contract/contractId/other").unwrap();
-    let started = Instant::now();
-    assert_eq!(find(), [""; 0]);
-    let first = started.elapsed();
-    let started = Instant::now();
-    (0..10).for_each(|_| assert_eq!(find(), [""; 0]));
-    let later = started.elapsed();
+    let time_search = || {
+        let started = Instant::now();
+        assert_eq!(find(), [""; 0]);
+        started.elapsed()
+    };
+    let first = time_search();
+    // Unlike the sum, the median is not affected when the scheduler suspends this thread.
+    let mut durations: Vec<_> = std::iter::repeat_with(time_search).take(10).collect();
+    durations.sort_unstable();
+    let later = 10 * durations[5];
     assert!(
         later < first,
         "10 times in {later:?}, after {first:?} for the first time"

@@ -369,6 +369,15 @@ async fn a_recovery_continues_once_a_damaged_file_is_replaced() {
         .unwrap();
     fs::rename(&chunk, fixture.path("chunk")).unwrap();
     node.submit_share(&fixture).await;
+    let reading_started = async {
+        while node.get("/node/state").await.1["state"] != "ReadingPrivateLedger" {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), reading_started)
+        .await
+        .unwrap();
+    // The recovery must not finish while the chunk is missing.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let state = node.get("/node/state").await.1;
     assert_eq!(
