@@ -1,29 +1,19 @@
 //! A request to an endpoint: its parameters, its body, and the headers that choose service and identity.
 
+mod headers;
+
 use std::sync::Arc;
 
-use base64::prelude::*;
 use bytes::Bytes;
-use crypto::{Certificate, Zeroizing};
 use http::{HeaderMap, HeaderValue, header};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use strict_input::json::from_kept_json;
 
-use crate::{agent::Inner, discovery::Discovery, reply::Failure, upstream::Upstream, workspace::Target};
+use crate::{agent::Inner, reply::Failure, upstream::Upstream};
 
 /// Media type of forms with files.
 const FORM: &str = "multipart/form-data";
-
-const ENDPOINT: &str = "x-ms-ccf-endpoint";
-
-const SERVICE_CERT: &str = "x-ms-service-cert";
-
-const SERVICE_CERT_DISCOVERY: &str = "x-ms-service-cert-discovery";
-
-const AUTH_MODE: &str = "x-ms-auth-mode";
-
-const FROM_AUTH_HEADER: &str = "FromAuthHeader";
 
 /// A request to an endpoint.
 #[derive(Debug)]
@@ -190,83 +180,4 @@ impl Call {
         let value = found.next()?.1.replace('+', " ");
         Some(percent_decode_str(&value).decode_utf8_lossy().into_owned()).filter(|value| !value.is_empty())
     }
-}
-
-// Headers that choose the service of a request and its identity.
-
-impl Inner {
-    /// Returns the service of a request: the one that its headers name, or else the configured one.
-    ///
-    /// # Errors
-    /// 400 for an invalid header.
-    pub(crate) async fn upstream(&self, headers: &HeaderMap) -> Result<Upstream, Failure> {
-        let forwarded = forwarded_token(headers)?;
-        let workspace = self.workspace();
-        let link = match text(headers, ENDPOINT)? {
-            None => workspace.service.clone(),
-            Some(url) => Some(workspace.link_to(&self.home.services(), target(headers, url)?).await?),
-        };
-        Ok(Upstream::new(link, workspace.caller.clone(), forwarded))
-    }
-}
-
-fn target(headers: &HeaderMap, url: &str) -> Result<Target, Failure> {
-    let certificate = decoded(headers, SERVICE_CERT)?
-        .map(|pem| Certificate::from_pem(&pem))
-        .transpose();
-    let discovery = decoded(headers, SERVICE_CERT_DISCOVERY)?
-        .map(|text| Discovery::parse(&text))
-        .transpose();
-    Ok(Target {
-        url: url.trim().to_owned(),
-        certificate: certificate.map_err(|why| invalid(SERVICE_CERT, &why.to_string()))?,
-        discovery: discovery.map_err(|why| invalid(SERVICE_CERT_DISCOVERY, &why))?,
-    })
-}
-
-/// Returns the bearer token of a request that is to be sent in the name of its owner.
-fn forwarded_token(headers: &HeaderMap) -> Result<Option<Zeroizing<String>>, Failure> {
-    match text(headers, AUTH_MODE)? {
-        None => return Ok(None),
-        Some(FROM_AUTH_HEADER) => {}
-        Some(_) => {
-            let message = format!("The header {AUTH_MODE} can only be {FROM_AUTH_HEADER}.");
-            return Err(Failure::new(500, "ArgumentException", message));
-        }
-    }
-    let bearer = headers
-        .get(header::AUTHORIZATION)
-        .and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
-    let bearer = bearer.ok_or_else(|| {
-        let message = format!("{AUTH_MODE}: {FROM_AUTH_HEADER} requires the header Authorization: Bearer TOKEN.");
-        Failure::new(401, "AuthorizationMissing", message)
-    })?;
-    Ok(Some(Zeroizing::new(bearer.trim().to_owned())))
-}
-
-fn decoded(headers: &HeaderMap, name: &str) -> Result<Option<String>, Failure> {
-    let Some(encoded) = text(headers, name)? else {
-        return Ok(None);
-    };
-    let bytes = BASE64_STANDARD
-        .decode(encoded)
-        .map_err(|why| invalid(name, &format!("the value is not valid base64: {why}")))?;
-    String::from_utf8(bytes)
-        .map(Some)
-        .map_err(|why| invalid(name, &why.to_string()))
-}
-
-/// Returns a header that is not empty.
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Failure> {
-    let Some(value) = headers.get(name) else {
-        return Ok(None);
-    };
-    let value = value
-        .to_str()
-        .map_err(|_| invalid(name, "the value must contain only visible ASCII characters"))?;
-    Ok(Some(value).filter(|value| !value.is_empty()))
-}
-
-fn invalid(name: &str, why: &str) -> Failure {
-    Failure::invalid("InvalidHeader", format!("The {name} header is invalid: {why}."))
 }

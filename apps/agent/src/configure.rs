@@ -18,8 +18,9 @@ use crate::{
     call::Form,
     caller::{AuthMode, Caller, Member, parse_identity},
     discovery::Discovery,
-    home::{self, Stored, StoredCaller, passphrase_for_new_key, passphrase_of_upload},
+    home::{Stored, StoredCaller, passphrase_for_new_key, passphrase_of_upload},
     link::{Owner, ServiceLink},
+    private_files,
     reply::Failure,
     workspace::{Target, Workspace, set_identity},
 };
@@ -266,8 +267,8 @@ impl Inner {
             let encrypted = key
                 .to_encrypted_pem(&passphrase)
                 .map_err(|why| AgentError::Client(why.into()))?;
-            home::create_file(&key_file, encrypted.as_bytes()).map_err(crate::home::failed(&key_file))?;
-            home::create_file(&certificate_file, certificate.to_pem().as_bytes())
+            private_files::create_file(&key_file, encrypted.as_bytes()).map_err(crate::home::failed(&key_file))?;
+            private_files::create_file(&certificate_file, certificate.to_pem().as_bytes())
                 .map_err(crate::home::failed(&certificate_file))?;
             client::keep_passphrase(&key_file, passphrase);
             Ok::<_, AgentError>(())

@@ -5,10 +5,13 @@ mod documents;
 mod drafts;
 mod events;
 mod governance_reads;
+mod members;
 mod proposals;
 mod questions;
 mod relay;
 mod results;
+mod runtime_options;
+mod secrets;
 mod service;
 mod users;
 mod workspace;
@@ -25,12 +28,12 @@ fn all() -> impl Iterator<Item = &'static Route> {
         service::MEMBER_ROUTES,
         proposals::ROUTES,
         contracts::ROUTES,
-        contracts::SECRET_ROUTES,
+        secrets::SECRET_ROUTES,
         events::ROUTES,
         questions::ROUTES,
         results::ROUTES,
         documents::ROUTES,
-        contracts::OPTION_ROUTES,
+        runtime_options::OPTION_ROUTES,
         service::ISSUER_ROUTES,
         users::ROUTES,
     ];

@@ -4,11 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{
-    Agent,
-    home::{create_directory, failed},
-    reply::Failure,
-};
+use crate::{Agent, home::failed, private_files::create_directory, reply::Failure};
 
 /// Directory for encrypted files of pages.
 const FILES: &str = "page-files";

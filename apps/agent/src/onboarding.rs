@@ -17,8 +17,10 @@ use crypto::{
 use crate::{
     agent::{Agent, Newcomer},
     caller::{Caller, Member, parse_identity},
-    home::{self, Stored, StoredCaller, failed},
-    reply::{Failure, Result},
+    error::Result,
+    home::{Stored, StoredCaller, failed},
+    private_files,
+    reply::Failure,
     workspace::Workspace,
 };
 
@@ -261,7 +263,7 @@ fn store_key(
     share: Option<SharePair>,
     passphrase: &Zeroizing<String>,
 ) -> Result<(PathBuf, PathBuf)> {
-    home::create_directory(directory).map_err(failed(directory))?;
+    private_files::create_directory(directory).map_err(failed(directory))?;
     // The profile has these paths, and must not depend on the directory of this process.
     let directory = &std::path::absolute(directory).map_err(failed(directory))?;
     let name = name_in(certificate.subject());
@@ -278,7 +280,7 @@ fn store_key(
     };
     let write = |kind: &str, text: &str| {
         let file = file(kind);
-        home::create_file(&file, text.as_bytes())
+        private_files::create_file(&file, text.as_bytes())
             .map_err(failed(&file))
             .map(|()| file)
     };

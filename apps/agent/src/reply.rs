@@ -1,7 +1,5 @@
 //! The answers of endpoints, and errors.
 
-use std::path::PathBuf;
-
 use axum::{
     body::Body,
     http::{HeaderValue, StatusCode, header},
@@ -12,6 +10,8 @@ use client::{Answer, ClientError, TxId};
 use protocol::JsonFields as _;
 use serde_json::{Value, json};
 use tokio::task::JoinError;
+
+use crate::error::{AgentError, Result};
 
 const TRANSACTION_ID: &str = "x-ms-ccf-transaction-id";
 
@@ -280,35 +280,3 @@ impl From<ClientError> for Failure {
         Self::new(status, code, why.to_string())
     }
 }
-
-// Errors of the agent's start.
-
-/// Why an agent cannot start. The texts name the setting at fault.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum AgentError {
-    /// The profile, its key or its service.
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    /// A file of the agent cannot be read or written.
-    #[error("{}: {source}", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The error of the file system.
-        source: std::io::Error,
-    },
-    /// Another agent uses the directory.
-    #[error("another agent is using {}: stop that agent, or use a different directory for this \
-        one", directory.display())]
-    InUse {
-        /// The directory.
-        directory: PathBuf,
-    },
-    /// A setting is invalid.
-    #[error("{0}")]
-    Setting(String),
-}
-
-/// The result of opening an agent.
-pub type Result<T, E = AgentError> = std::result::Result<T, E>;

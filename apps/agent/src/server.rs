@@ -24,9 +24,10 @@ use crate::{
     browser_sessions::{self, Browsers, Opened},
     call::{Call, CallContent},
     connections::{Connection, ConnectionLimits, Connections, answer_within},
-    control_socket::{self, Entrance},
+    control_socket::Entrance,
     endpoints,
     guard::Origin,
+    peer_user,
     reply::{Failure, Reply},
 };
 
@@ -138,7 +139,7 @@ async fn give_addresses(entrance: Option<&Entrance>, browsers: &Browsers) {
 async fn serve_connection(stream: TcpStream, client: SocketAddr, connection: Connection, server: Server) {
     let is_refused = server.agent.0.guard.refuses_other_users()
         && match stream.local_addr() {
-            Ok(address) => !control_socket::is_own_user(client, address).await,
+            Ok(address) => !peer_user::is_own_user(client, address).await,
             Err(_) => true,
         };
     let peer = Peer {

@@ -10,10 +10,11 @@ pub(crate) use images::{evidence as evidence_of, in_entry};
 
 use crate::{
     INFRASTRUCTURE_VERSION, Release, limits,
+    placeholders::{Values, filled},
     request::{Generated, Order},
     specification::{Specification, Unusable},
     standalone::{Container, EVIDENCE, Images, References, SIDECAR, by_digest, evidence, policy_of, sidecar},
-    template::{Group, Values, filled},
+    template::Group,
     text::to_base64,
 };
 

@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 
 use crate::{
+    placeholders::Values,
     specification::{Specification, name_of},
-    template::{Group, Values},
+    template::Group,
     text::{from_base64, spaced, to_base64},
 };
 

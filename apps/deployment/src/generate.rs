@@ -6,10 +6,10 @@ use crate::{
     composition::{self, LAUNCHER_PORT, Part, Setting, open_ports},
     container_policy::{self, INFRASTRUCTURE_OF_RELEASE},
     limits,
+    placeholders::{Values, fill_all, filled},
     release::Release,
     request::{Generated, Order},
     specification::{Specification, Unusable},
-    template::{Values, fill_all, filled},
     text::{indented, to_base64},
 };
 

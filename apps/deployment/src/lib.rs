@@ -18,6 +18,7 @@ mod generate;
 mod image_references;
 mod limits;
 mod lint;
+mod placeholders;
 mod plan;
 mod release;
 mod request;

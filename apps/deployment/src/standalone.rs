@@ -14,9 +14,9 @@ pub(crate) use containers::{
 
 use crate::{
     container_policy, limits,
+    placeholders::{Values, filled},
     request::{Generated, Order},
     specification::{Specification, Unusable},
-    template::{Values, filled},
     text::to_base64,
 };
 use entry::entry;

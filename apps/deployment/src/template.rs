@@ -1,10 +1,6 @@
 //! Templates of Azure Resource Manager with one group of confidential containers.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Map, Value};
-
-use crate::finding::quote;
 
 /// The type of the resource, which is compared without regard to case.
 const GROUP: &str = "Microsoft.ContainerInstance/containerGroups";
@@ -181,70 +177,8 @@ pub(crate) fn image_name(image: &str) -> &str {
     name.split_once(':').map_or(name, |(name, _)| name)
 }
 
-// Placeholders like `$name`, which are replaced once. `$$` is a dollar sign.
-
-/// Values by the name of their placeholder.
-pub(crate) type Values = BTreeMap<&'static str, String>;
-
-/// Replaces the placeholders of a text.
-pub(crate) fn fill(text: &str, values: &Values) -> Result<String, String> {
-    let mut filled = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once('$') {
-        filled += before;
-        if let Some(after) = after.strip_prefix('$') {
-            filled.push('$');
-            rest = after;
-            continue;
-        }
-        let (name, after) = placeholder(after)
-            .ok_or_else(|| format!("{} contains a dollar sign that is not followed by a name", quote(text)))?;
-        filled += values.get(name).ok_or_else(|| format!("unknown placeholder ${name}"))?;
-        rest = after;
-    }
-    Ok(filled + rest)
-}
-
-/// Splits a name, with or without braces, from the text after it.
-fn placeholder(text: &str) -> Option<(&str, &str)> {
-    let (braced, text) = text.strip_prefix('{').map_or((false, text), |text| (true, text));
-    let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let (name, rest) = text.split_at(text.find(|c: char| !is_part(c)).unwrap_or(text.len()));
-    let rest = if braced { rest.strip_prefix('}')? } else { rest };
-    (!name.is_empty() && !name.starts_with(|c: char| c.is_ascii_digit())).then_some((name, rest))
-}
-
-/// Replaces the placeholders in all texts of a document, except in the names of members.
-pub(crate) fn fill_all(document: &Value, values: &Values) -> Result<Value, String> {
-    Ok(match document {
-        Value::String(text) => fill(text, values)?.into(),
-        Value::Array(items) => items
-            .iter()
-            .map(|item| fill_all(item, values))
-            .collect::<Result<Vec<_>, _>>()?
-            .into(),
-        Value::Object(members) => {
-            let filled = |(name, value): (&String, &Value)| Ok((name.clone(), fill_all(value, values)?));
-            Value::Object(members.iter().map(filled).collect::<Result<_, String>>()?)
-        }
-        other => other.clone(),
-    })
-}
-
-/// Fills in a template of this crate: its placeholders, and parts of the group of containers, by their paths below its properties.
-pub(crate) fn filled<const N: usize>(text: &str, values: &Values, parts: [(&str, Value); N]) -> Result<Value, String> {
-    let template: Value = serde_json::from_str(text).map_err(|why| why.to_string())?;
-    let mut template = fill_all(&template, values)?;
-    for (path, part) in parts {
-        let place = template.pointer_mut(&format!("/resources/0/properties/{path}"));
-        *place.ok_or_else(|| format!("the template is missing {path}"))? = part;
-    }
-    Ok(template)
-}
-
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
 
     use super::*;
 
@@ -258,23 +192,5 @@ mod tests {
         }
         assert_eq!(["[[x]", "[x]", "[[x", "x"].map(unescape), ["[x]", "[x]", "[[x", "x"]);
         assert!(is_expression("[parameters('x')]") && !is_expression("[[x]") && !is_expression("x"));
-    }
-
-    #[test]
-    fn placeholders_are_replaced_once() {
-        let values = Values::from([("name", "$other".to_owned()), ("other", "x".to_owned())]);
-        assert_eq!(fill("$name-a/${other}b$$name", &values).unwrap(), "$other-a/xb$name");
-        assert_eq!(
-            fill_all(&json!([1, {"$name": "$other"}]), &values).unwrap(),
-            json!([1, {"$name": "x"}])
-        );
-        for (bad, says) in [
-            ("$unknown", "$unknown"),
-            ("$", "dollar"),
-            ("${name", "dollar"),
-            ("$1", "dollar"),
-        ] {
-            assert!(fill(bad, &values).unwrap_err().contains(says), "{bad}");
-        }
     }
 }

@@ -3,21 +3,21 @@
 mod annexes;
 mod contents;
 mod in_force;
+mod index;
 mod keys;
 mod page;
 mod print;
 mod software;
 mod spending;
 
-use std::{borrow::Borrow, collections::BTreeMap, sync::Arc};
+use std::borrow::Borrow;
 
 use askama::{Template, filters::Safe};
 use axum::{Extension, extract::Query};
-use client::{Consent, ContractState, Service, TxId};
+use client::{Consent, ContractState, Service};
 use futures_util::future::join_all;
 use protocol::terms::TermsDocument;
 use serde::Deserialize;
-use supervisor::Mutex;
 use workflows::TextKind;
 
 use crate::{
@@ -29,11 +29,11 @@ use crate::{
     proposals::people,
     routes::Routes,
     search::{Search, Selected},
-    state::Site,
     text::{first_names, list, segment},
 };
 use annexes::Annexes;
 use contents::Contents;
+use index::{Index, ListedContracts, contracts};
 pub(crate) use page::signatures;
 pub(crate) use print::address as print_style;
 
@@ -277,102 +277,4 @@ fn stopped_by(consent: &Consent, visit: &PageContext) -> Option<String> {
     let who: Vec<String> = members.filter(|id| consent.disabled_by.contains(id)).collect();
     let names = people(&who, &visit.names, visit.session.member_id());
     (!names.is_empty()).then(|| format!("Stopped by {}", list(&names)))
-}
-
-// Names and states of all contracts. A service takes long to list thousands, so the list is kept between pages.
-
-/// Number of contracts from which on a page shows the kept list, and has it read again for the next one.
-const MANY: usize = 1000;
-
-type Contracts = BTreeMap<String, ContractState>;
-
-/// The list that was read last.
-#[derive(Debug, Clone, Default)]
-struct Index(Arc<Mutex<IndexState>>);
-
-#[derive(Debug, Default)]
-struct IndexState {
-    kept: Option<KeptContracts>,
-    is_reading: bool,
-}
-
-#[derive(Debug, Clone)]
-struct KeptContracts {
-    url: String,
-    /// The latest transaction that was known before the list was read. Without a later one, the list is current.
-    at: Option<TxId>,
-    contracts: Arc<Contracts>,
-}
-
-/// All contracts.
-struct ListedContracts {
-    contracts: Arc<Contracts>,
-    /// Whether the service has changed since, and the list is being read again.
-    is_old: bool,
-}
-
-impl Index {
-    /// Returns whether the caller has to read the list.
-    fn begins_reading(&self) -> bool {
-        !std::mem::replace(&mut self.0.lock().is_reading, true)
-    }
-}
-
-/// Returns all contracts.
-async fn contracts(index: &Index, site: &Site, service: &Service) -> client::Result<ListedContracts> {
-    let url = service.connection().url();
-    let now = service.connection().highest_seen();
-    let kept = index.0.lock().kept.clone().filter(|kept| kept.url == url);
-    let Some(kept) = kept.filter(|kept| kept.at == now || kept.contracts.len() >= MANY) else {
-        return Ok(ListedContracts {
-            contracts: read(index, service).await?,
-            is_old: false,
-        });
-    };
-    let is_old = kept.at != now;
-    if is_old && index.begins_reading() {
-        let site = site.clone();
-        let index = index.clone();
-        tokio::spawn(async move {
-            let reading = async {
-                if let Ok(session) = site.session().await
-                    && let Err(why) = read(&index, session.service()).await
-                {
-                    tracing::warn!(%why, "failed to refresh the contract list");
-                }
-            };
-            // After a panic too, the next request may read the list.
-            let _ = supervisor::caught(reading).await;
-            index.0.lock().is_reading = false;
-        });
-    }
-    Ok(ListedContracts {
-        contracts: kept.contracts,
-        is_old,
-    })
-}
-
-/// Reads the list, and keeps it.
-async fn read(index: &Index, service: &Service) -> client::Result<Arc<Contracts>> {
-    let url = service.connection().url().to_owned();
-    let at = service.connection().highest_seen();
-    let of = async |state: ContractState| service.contracts(Some(state)).await.map(|ids| (state, ids));
-    let (drafts, proposed, accepted) = tokio::join!(
-        of(ContractState::Draft),
-        of(ContractState::Proposed),
-        of(ContractState::Accepted)
-    );
-    // One that changes its state in the meantime is in two lists; the later state counts.
-    let all = [drafts?, proposed?, accepted?];
-    let contracts = all
-        .into_iter()
-        .flat_map(|(state, ids)| ids.into_iter().map(move |id| (id, state)))
-        .collect();
-    let contracts = Arc::new(contracts);
-    index.0.lock().kept = Some(KeptContracts {
-        url,
-        at,
-        contracts: Arc::clone(&contracts),
-    });
-    Ok(contracts)
 }

@@ -1,15 +1,15 @@
 //! Responses with pages, and their headers.
 
-use std::sync::{Arc, LazyLock};
+mod assets;
+
+use std::sync::Arc;
 
 use askama::{Template, filters::Safe};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use http::{HeaderValue, StatusCode, header};
 
-use crate::{
-    routes::Routes,
-    user::{Person, present_to, with_notes},
-};
+use crate::user::{Person, present_to, with_notes};
+pub(crate) use assets::{DROP_SCRIPT, ICON, SCRIPT, STYLE, routes};
 
 /// Nothing is loaded from elsewhere, nothing runs that is written in a page, and no other site can frame one.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
@@ -156,52 +156,6 @@ pub fn framed(person: Option<&Arc<Person>>, status: StatusCode, title: &str, mai
         }),
         None => make(Frame::bare("")),
     }
-}
-
-// The stylesheet, htmx and the icon. Their addresses name the content, so browsers keep them. They need no known browser, as
-// everything below `/ui/static/`.
-
-const CSS: &str = include_str!("../static/style.css");
-
-const HTMX: &str = include_str!("../static/htmx.min.js");
-
-const DROP: &str = include_str!("../static/drop.js");
-
-const SIGNATURE: &str = include_str!("../static/icon.svg");
-
-const KEPT: &str = "public, max-age=31536000, immutable";
-
-/// Address of the stylesheet.
-pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| address("/ui/static/style.css", CSS));
-
-/// Address of htmx.
-pub(crate) static SCRIPT: LazyLock<String> = LazyLock::new(|| address("/ui/static/htmx.js", HTMX));
-
-/// Address of the script for files that are dropped on a page.
-pub(crate) static DROP_SCRIPT: LazyLock<String> = LazyLock::new(|| address("/ui/static/drop.js", DROP));
-
-/// Address of the icon.
-pub(crate) static ICON: LazyLock<String> = LazyLock::new(|| address("/ui/static/icon.svg", SIGNATURE));
-
-pub(crate) fn routes() -> Routes {
-    Routes::new()
-        .page("/ui/static/style.css", async || file("text/css; charset=utf-8", CSS))
-        .page("/ui/static/htmx.js", async || {
-            file("text/javascript; charset=utf-8", HTMX)
-        })
-        .page("/ui/static/drop.js", async || {
-            file("text/javascript; charset=utf-8", DROP)
-        })
-        .page("/ui/static/icon.svg", async || file("image/svg+xml", SIGNATURE))
-}
-
-fn address(path: &str, content: &str) -> String {
-    let digest = hex::encode(crypto::sha256(content.as_bytes()));
-    format!("{path}?{}", digest.get(..16).unwrap_or_default())
-}
-
-fn file(kind: &'static str, content: &'static str) -> Response {
-    ([(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, KEPT)], content).into_response()
 }
 
 #[cfg(test)]

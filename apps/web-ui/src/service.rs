@@ -1,7 +1,9 @@
 //! The service: which program runs there and what proves it, the rules, the machines, issuers of tokens, and settings.
 
+mod confirmation;
 mod machines;
 pub(crate) mod rules;
+mod settings;
 mod verifiers;
 mod warnings;
 
@@ -10,32 +12,32 @@ use std::collections::BTreeSet;
 use askama::{Template, filters::Safe};
 use axum::Extension;
 use client::{
-    ClientError, Service, ServiceInfo, Switch,
-    assessment::{Assessment, Expectations, Judged, Verdict, assess_state},
+    ClientError, Service,
+    assessment::{Assessment, Expectations, assess_state},
 };
 use crypto::Certificate;
-use futures_util::future::join_all;
 use http::StatusCode;
-use serde::Deserialize;
-use text_diff::sentence;
 
 use crate::{
     Act,
     assessment::{self, Alone, Check, Judgement},
     context::PageContext,
     document_view,
-    error_page::{Refusal, Result},
-    form::{Form, check_seen, seen},
-    page::{self, Frame, Section, lead_to},
+    error_page::Result,
+    page::{self, Frame, Section},
     proposals::create::{self, Fields},
     read_marks::shown,
     routes::Routes,
     text::short,
     user::{ApprovalPage, FormAction, approval_page},
 };
+use confirmation::{Confirmation, sign};
 use machines::{Admitted, Issuers, Machine, MachineState};
 use rules::Rules;
+use settings::Settings;
 use verifiers::Verifiers;
+
+pub(crate) use settings::{DELEGATIONS, Delegation};
 
 const CONFIRMATION_URL: &str = "/ui/service/confirmation";
 
@@ -194,128 +196,4 @@ fn if_allowed<T>(answer: client::Result<T>) -> client::Result<Option<T>> {
         Err(ClientError::Refused { .. }) => Ok(None),
         answer => answer.map(Some),
     }
-}
-
-// The member's signature of the present state of the service.
-
-/// What a page shows of it.
-#[derive(Debug)]
-struct Confirmation {
-    /// Digest of the state on the page.
-    seen: String,
-    /// Time of the last signature, in seconds since 1970.
-    at: Option<i64>,
-    /// Whether the caller is a member, and the state is one to sign.
-    is_possible: bool,
-    /// Whether the member joins with it.
-    is_first: bool,
-}
-
-impl Confirmation {
-    fn new(visit: &PageContext, assessment: &Assessment) -> Self {
-        let me = visit.my_record();
-        Self {
-            seen: seen(&state(&assessment.judged)),
-            at: visit.site.confirmed(),
-            is_possible: me.is_some() && assessment.verdict() != Verdict::NotAsExpected,
-            is_first: me.is_some_and(|me| !me.is_active()),
-        }
-    }
-}
-
-/// Returns the assessed state without the transaction in which it was read.
-fn state(judged: &Judged) -> Judged {
-    Judged {
-        transaction_id: String::new(),
-        ..judged.clone()
-    }
-}
-
-#[derive(Debug, Deserialize)]
-struct StateForm {
-    seen: String,
-}
-
-/// Signs the state that the page showed.
-async fn sign(visit: PageContext, Form(form): Form<StateForm>) -> Result {
-    let assessment = present_state(visit.service()).await?;
-    check_seen("The service", &form.seen, &state(&assessment.judged))?;
-    if assessment.verdict() == Verdict::NotAsExpected {
-        return Err(Refusal::changed(
-            "The service does not match what was agreed, so nothing was sent.",
-        ));
-    }
-    let judged = assessment.judged;
-    let signed = visit.session.signed(|service| async move {
-        let signed = service.activate(&judged).await?;
-        // An error, so that nobody takes it for a signature.
-        signed.map_err(|changes| ClientError::Refused {
-            status: 409,
-            code: "StateChanged".into(),
-            message: sentence(&changes.join("; ")),
-        })
-    });
-    match signed.await {
-        Err(why) if why.status() == 409 => return Err(Refusal::changed(why.message())),
-        signed => signed?,
-    };
-    visit.site.remember_confirmation();
-    Ok(lead_to("/ui/service#confirmation"))
-}
-
-// Settings that the members vote on.
-
-/// Settings of the service.
-#[derive(Debug)]
-struct Settings {
-    info: ServiceInfo,
-    /// What operators may decide alone.
-    delegations: Vec<Delegation>,
-}
-
-/// An option that lets members with a role decide alone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Delegation {
-    /// Name of the option.
-    pub(crate) option: &'static str,
-    /// Role of the members, and what they may do.
-    pub(crate) text: &'static str,
-}
-
-/// All options with an effect.
-pub(crate) const DELEGATIONS: [Delegation; 4] = [
-    Delegation {
-        option: "autoapprove-constitution-proposal",
-        text: "Rules maintainers can replace the rules without a vote, which lets them change anything.",
-    },
-    Delegation {
-        option: "autoapprove-cleanroompolicy-proposal",
-        text: "Contract operators can decide which software receives secrets without a vote.",
-    },
-    Delegation {
-        option: "autoapprove-deploymentspec-proposal",
-        text: "Contract operators can change the deployment of an accepted contract without a vote.",
-    },
-    Delegation {
-        option: "autoapprove-deploymentinfo-proposal",
-        text: "Contract operators can change the details of a running deployment without a vote.",
-    },
-];
-
-impl Settings {
-    /// Requests the settings.
-    async fn of(service: &Service) -> client::Result<Self> {
-        let delegations = join_all(DELEGATIONS.map(|one| if_enabled(service, one)));
-        let (info, delegations) = tokio::join!(service.service_info(), delegations);
-        let enabled = delegations.into_iter().filter_map(Result::transpose);
-        Ok(Self {
-            info: info?,
-            delegations: enabled.collect::<client::Result<_>>()?,
-        })
-    }
-}
-
-async fn if_enabled(service: &Service, one: Delegation) -> client::Result<Option<Delegation>> {
-    let status = if_allowed(service.service_option(one.option).await)?;
-    Ok(status.filter(|status| status.status == Switch::Enabled).map(|_| one))
 }

@@ -18,7 +18,7 @@ use crypto::Zeroizing;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::home;
+use crate::private_files;
 
 const FILE: &str = "token_cache.json";
 /// Longest cache file, in bytes.
@@ -210,8 +210,8 @@ fn replace_secret(content: &mut Value, kind: &str, entry: &str, earlier: &str, s
 fn replace(path: &Path, content: &[u8], version: FileVersion) -> io::Result<bool> {
     let new = path.with_extension("json.new");
     // A stopped process can have left it.
-    home::remove_file(&new)?;
-    let replaced = home::create_file(&new, content).and_then(|()| {
+    private_files::remove_file(&new)?;
+    let replaced = private_files::create_file(&new, content).and_then(|()| {
         keep_access(&new, path)?;
         let is_same = FileVersion::of(path)? == version;
         if is_same {
@@ -220,7 +220,7 @@ fn replace(path: &Path, content: &[u8], version: FileVersion) -> io::Result<bool
         Ok(is_same)
     });
     if !matches!(replaced, Ok(true)) {
-        home::remove_file(&new)?;
+        private_files::remove_file(&new)?;
     }
     replaced
 }

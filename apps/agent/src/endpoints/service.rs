@@ -1,11 +1,12 @@
 //! The service: its constitution, application and software, its members, and its keys for clean rooms.
 
-use client::{Answer, MemberRequest};
+use client::Answer;
 use protocol::JsonFields as _;
 use serde_json::{Map, Value, json};
 
 use super::{
     governance_reads::{gov_json, gov_text},
+    members::{acknowledge, list_members, update_state_digest},
     proposals::{actions_of, open_proposals},
     relay::{post, send},
 };
@@ -138,43 +139,6 @@ async fn updates(call: Call) -> Replied {
         updates.extend(of_software.map(|name| json!({ "proposalId": id, "actionName": name })));
     }
     Ok(Reply::value(&json!({ "proposals": updates })))
-}
-
-// Members and their acknowledgements.
-
-/// Returns all members. Missing data are an empty object: clients read members of it without a check.
-async fn list_members(call: Call) -> Replied {
-    let answer = call.upstream.gov("service/members").await?;
-    let mut members: Value = answer.json("the member list")?;
-    for member in members
-        .get_mut("value")
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten()
-    {
-        if let Some(member) = member.as_object_mut() {
-            let data = member.entry("memberData").or_insert(Value::Null);
-            if data.is_null() {
-                *data = json!({});
-            }
-        }
-    }
-    Ok(Reply::value(&members).with_transaction_of(&answer))
-}
-
-async fn update_state_digest(call: Call) -> Replied {
-    Ok(Reply::json(&updated_state_digest(&call).await?))
-}
-
-async fn updated_state_digest(call: &Call) -> Result<Answer, Failure> {
-    call.upstream.submit(MemberRequest::StateDigest).await
-}
-
-/// Acknowledges the present state of the service, which makes the member active.
-async fn acknowledge(call: Call) -> Replied {
-    let digest = updated_state_digest(&call).await?.text("the state digest")?;
-    let request = MemberRequest::Acknowledgement(&digest);
-    Ok(Reply::empty(&call.upstream.submit(request).await?))
 }
 
 // The issuer of ID tokens, and the key that signs payloads.

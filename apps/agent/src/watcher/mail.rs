@@ -20,7 +20,7 @@ use lettre::{
 };
 use serde::Deserialize;
 
-use crate::{AgentError, home::read_file, reply::Result};
+use crate::{AgentError, error::Result, private_files::read_file};
 use connection::Connection;
 use sign_in::SignIn;
 pub use sign_in::{GoogleAccount, MicrosoftApplication};

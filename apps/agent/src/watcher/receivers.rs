@@ -22,7 +22,7 @@ use super::{
     text::{Message, Notice, Told},
     webhook::Webhook,
 };
-use crate::{AgentError, home::Home, metrics::Metrics, reply::Result};
+use crate::{AgentError, error::Result, home::Home, metrics::Metrics};
 
 /// Most items in a message.
 const MAX_ITEMS: usize = 100;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use super::{chat::WebhookFormat, mail::MailSettings};
-use crate::{AgentError, home::read_file, reply::Result};
+use crate::{AgentError, error::Result, private_files::read_file};
 
 /// Most days within which to answer.
 const MAX_DAYS: u32 = 365;

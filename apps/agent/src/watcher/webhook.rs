@@ -6,7 +6,7 @@ use evidence::{EvidenceError, Http};
 use serde_json::Value;
 
 use super::{chat::WebhookFormat, text::Message};
-use crate::{AgentError, reply::Result};
+use crate::{AgentError, error::Result};
 
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -8,10 +8,11 @@ use crate::{
     check,
     composition::{self, LAUNCHER_PORT, Part, Setting, open_ports},
     finding::{Findings, TEMPLATE_PLACE, quote, quote_all, show},
+    placeholders::fill,
     sidecars::{RELEASE, SIDECARS, Sidecar, mount_path},
     specification::{Specification, Unusable, name_of},
     standalone::is_own,
-    template::{Container, Group, digest, fill, image_name, is_expression, unescape},
+    template::{Container, Group, digest, image_name, is_expression, unescape},
 };
 
 /// Where Microsoft publishes the images.

@@ -5,9 +5,10 @@ use serde_json::{Map, Value, json};
 use crate::{
     composition::{TELEMETRY, ports},
     finding::quote,
+    placeholders::{Values, fill},
     sidecars::SIDECARS,
     specification::{Specification, name_of},
-    template::{Group, Values, digest, fill},
+    template::{Group, digest},
 };
 
 /// Name of the container that asks the service.

@@ -8,7 +8,7 @@ use signer::{AccessToken, Application, ApplicationCredential, ServiceAccount};
 use supervisor::Mutex;
 
 use super::{MailError, MailSettings, secret_in, text_in};
-use crate::{AgentError, reply::Result};
+use crate::{AgentError, error::Result};
 
 /// The rights of an application that sends mails without a user ("Authenticate an IMAP, POP or SMTP connection using OAuth").
 const MICROSOFT_SCOPE: &str = "https://outlook.office365.com/.default";

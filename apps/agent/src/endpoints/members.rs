@@ -1,0 +1,44 @@
+//! Endpoints for members and their acknowledgements.
+
+use client::{Answer, MemberRequest};
+use serde_json::{Value, json};
+
+use crate::{
+    call::Call,
+    reply::{Failure, Replied, Reply},
+};
+
+/// Returns all members. Missing data are an empty object: clients read members of it without a check.
+pub(super) async fn list_members(call: Call) -> Replied {
+    let answer = call.upstream.gov("service/members").await?;
+    let mut members: Value = answer.json("the member list")?;
+    for member in members
+        .get_mut("value")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+    {
+        if let Some(member) = member.as_object_mut() {
+            let data = member.entry("memberData").or_insert(Value::Null);
+            if data.is_null() {
+                *data = json!({});
+            }
+        }
+    }
+    Ok(Reply::value(&members).with_transaction_of(&answer))
+}
+
+pub(super) async fn update_state_digest(call: Call) -> Replied {
+    Ok(Reply::json(&updated_state_digest(&call).await?))
+}
+
+async fn updated_state_digest(call: &Call) -> Result<Answer, Failure> {
+    call.upstream.submit(MemberRequest::StateDigest).await
+}
+
+/// Acknowledges the present state of the service, which makes the member active.
+pub(super) async fn acknowledge(call: Call) -> Replied {
+    let digest = updated_state_digest(&call).await?.text("the state digest")?;
+    let request = MemberRequest::Acknowledgement(&digest);
+    Ok(Reply::empty(&call.upstream.submit(request).await?))
+}

@@ -1,0 +1,169 @@
+//! Installs an application through proposals, as `az cleanroom governance service deploy` and `service upgrade-js-app`
+//! do. A service whose application is built into its nodes has nothing to install (D2).
+
+use std::time::{Duration, Instant};
+
+use client::{Answer, Body};
+use http::Method;
+use protocol::JsonFields as _;
+use serde_json::{Value, json};
+use supervisor::Mutex;
+
+use crate::{call::Call, endpoints::relay::parse, reply::Failure};
+
+/// Actions that change an application of members.
+const HOSTED: [&str; 3] = ["set_js_app", "remove_js_app", "refresh_js_app_bytecode_cache"];
+
+/// Longest time between the first proposal of a deployment and the one that is refused.
+const DEPLOYMENT_LIMIT: Duration = Duration::from_secs(600);
+
+const ADVICE: &str = "This service has no JavaScript application to install or upgrade. The application is built into \
+     the nodes and is ready once the members have opened the service (`cgs service open`). The only step of `service \
+     deploy` that you still need is enabling the ID token issuer: run `oidc-issuer propose-enable`, vote on the \
+     proposal, then run `oidc-issuer generate-signing-key`. To change the application version, admit a node that runs \
+     the new version (`cgs node trust`).";
+
+/// The proposals with which `service deploy` begins, in their order: the constitution, and the limits of scripts.
+static DEPLOYMENT: Mutex<Option<Deployment>> = Mutex::new(None);
+
+#[derive(Debug, Clone)]
+struct Deployment {
+    /// Id of the service certificate.
+    service: String,
+    constitution: String,
+    limits: Option<String>,
+    started: Instant,
+}
+
+/// Submits the proposal in the body of a request. Where a service refuses applications of members, the proposals that
+/// `service deploy` has sent just before are withdrawn, so that none stays open.
+///
+/// # Errors
+/// Those of the service; 400 `ProposalFailedToValidate` for an application.
+pub(crate) async fn propose(call: &Call) -> Result<Answer, Failure> {
+    let service = call.upstream.service().await?.connection().service().id();
+    let actions = call.body.get("actions").and_then(Value::as_array);
+    let names: Vec<&str> = actions
+        .into_iter()
+        .flatten()
+        .filter_map(|action| action.text("name"))
+        .collect();
+    // Only a service with its own application tells which one it is.
+    if names.iter().any(|name| HOSTED.contains(name))
+        && call.upstream.app(Method::GET, "version", Body::Empty).await.is_ok()
+    {
+        let begun = take(&service);
+        let left = match begun {
+            Some(begun) => clean_up(call, &begun).await,
+            None => String::new(),
+        };
+        return Err(Failure::invalid("ProposalFailedToValidate", format!("{ADVICE}{left}")));
+    }
+    let answer = call.upstream.propose(&call.body).await?;
+    if let (Some(action), Some(id)) = (single_action(&call.body), proposal_id(&answer)) {
+        remember(service, action, id);
+    }
+    Ok(answer)
+}
+
+fn single_action(proposal: &Value) -> Option<&Value> {
+    match proposal.get("actions")?.as_array()?.as_slice() {
+        [action] => Some(action),
+        _ => None,
+    }
+}
+
+fn proposal_id(answer: &Answer) -> Option<String> {
+    Some(parse(answer).ok()?.text("proposalId")?.to_owned())
+}
+
+/// Records a proposal if it continues the sequence of `service deploy`. Any other one ends the sequence.
+fn remember(service: String, action: &Value, id: String) {
+    let mut deployment = DEPLOYMENT.lock();
+    *deployment = following(deployment.take(), service, action, id);
+}
+
+fn following(begun: Option<Deployment>, service: String, action: &Value, id: String) -> Option<Deployment> {
+    match action.text("name")? {
+        "set_constitution" => Some(Deployment {
+            service,
+            constitution: id,
+            limits: None,
+            started: Instant::now(),
+        }),
+        "set_js_runtime_options" if action.get("args") == Some(&limits()) => {
+            let begun = begun.filter(|begun| begun.service == service && begun.limits.is_none())?;
+            Some(Deployment {
+                limits: Some(id),
+                ..begun
+            })
+        }
+        _ => None,
+    }
+}
+
+/// Arguments that `service deploy` has always sent.
+fn limits() -> Value {
+    json!({
+        "max_heap_bytes": 104_857_600,
+        "max_stack_bytes": 1_048_576,
+        "max_execution_time_ms": 1000,
+        "log_exception_details": true,
+        "return_exception_details": true,
+    })
+}
+
+/// Returns the deployment that an application follows, and forgets it.
+fn take(service: &str) -> Option<Deployment> {
+    let begun = DEPLOYMENT.lock().take()?;
+    let is_complete = begun.limits.is_some() && begun.service == service && begun.started.elapsed() < DEPLOYMENT_LIMIT;
+    is_complete.then_some(begun)
+}
+
+/// Withdraws the open proposals of a deployment, and describes the result.
+async fn clean_up(call: &Call, begun: &Deployment) -> String {
+    let mut withdrawn = Vec::new();
+    for id in [Some(&begun.constitution), begun.limits.as_ref()].into_iter().flatten() {
+        // Only Open proposals can be withdrawn.
+        if call.upstream.withdraw(id).await.is_ok() {
+            withdrawn.push(id.as_str());
+        }
+    }
+    let mut text = String::new();
+    if !withdrawn.is_empty() {
+        text += &format!(
+            " The proposals that the deployment had already submitted were withdrawn: {}.",
+            withdrawn.join(", ")
+        );
+    }
+    if !withdrawn.contains(&begun.constitution.as_str()) {
+        text += " The deployment's constitution may already be in force. To restore this service's default \
+             constitution, run `cgs constitution show --shipped --to shipped.js` and then `cgs constitution propose \
+             shipped.js`.";
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_sequence_of_a_deployment_is_recognized() {
+        let constitution = json!({"name": "set_constitution", "args": {"constitution": "text"}});
+        let options = json!({"name": "set_js_runtime_options", "args": limits()});
+        let next = |begun: Option<Deployment>, service: &str, action: &Value| {
+            following(begun, service.into(), action, action["name"].as_str().unwrap().into())
+        };
+        let begun = next(None, "a", &constitution);
+        assert_eq!(begun.as_ref().unwrap().constitution, "set_constitution");
+        let complete = next(begun.clone(), "a", &options).unwrap();
+        assert_eq!(complete.limits.as_deref(), Some("set_js_runtime_options"));
+
+        let other_limits = json!({"name": "set_js_runtime_options", "args": {"max_heap_bytes": 1}});
+        assert!(next(None, "a", &options).is_none());
+        assert!(next(begun.clone(), "b", &options).is_none());
+        assert!(next(begun.clone(), "a", &other_limits).is_none());
+        assert!(next(begun, "a", &json!({"name": "set_member", "args": {}})).is_none());
+    }
+}

@@ -1,0 +1,74 @@
+//! Endpoints for execution consent and for the runtime options that members vote on.
+
+use client::Body;
+use http::Method;
+use protocol::JsonFields as _;
+use serde_json::json;
+
+use super::{
+    drafts::USER_DOCUMENT,
+    relay::{id, pass, post, propose, reply, segment},
+};
+use crate::{
+    call::Call,
+    reply::{Failure, Replied},
+    routes::{Route, routes},
+};
+
+pub(crate) static OPTION_ROUTES: &[Route] = routes! {
+    POST "/contracts/{id}/execution/enable" => give_consent;
+    POST "/contracts/{id}/execution/disable" => post("contracts/{id}/runtimeoptions/execution/disable");
+    POST "/contracts/{id}/logging/propose-enable" => propose_option("enable_logging");
+    POST "/contracts/{id}/logging/propose-disable" => propose_option("disable_logging");
+    POST "/contracts/{id}/telemetry/propose-enable" => propose_option("enable_telemetry");
+    POST "/contracts/{id}/telemetry/propose-disable" => propose_option("disable_telemetry");
+    POST "/contracts/{id}/checkstatus/{option}" => post("contracts/{id}/runtimeoptions/{option}/status");
+    POST "/runtimeoptions/{option}/{action}" => propose_service_option;
+    POST "/runtimeoptions/checkstatus/{option}" => post("runtimeoptions/{option}/status");
+    // The path in the samples of the reference, which its client does not have.
+    POST "/runtimeoptions/{option}/status" => post("runtimeoptions/{option}/status");
+    POST "/userdocuments/{id}/runtimeoptions/{option}/enable" => document_option("enable");
+    POST "/userdocuments/{id}/runtimeoptions/{option}/disable" => document_option("disable");
+    POST "/userdocuments/{id}/checkstatus/{option}" => document_option("status");
+};
+
+async fn give_consent(call: Call) -> Replied {
+    let contract = id(&call, "id")?;
+    let path = format!("contracts/{contract}/runtimeoptions/execution/enable");
+    Ok(reply(
+        &call.upstream.grant(&contract, Method::POST, &path, Body::Empty).await?,
+    ))
+}
+
+async fn propose_option(call: Call, change: &str) -> Replied {
+    let action = format!("set_contract_runtime_options_{change}");
+    propose(&call, &action, &json!({ "contractId": id(&call, "id")? })).await
+}
+
+async fn propose_service_option(call: Call) -> Replied {
+    let status = match call.param("action").to_ascii_lowercase().as_str() {
+        "propose-enable" => "enabled",
+        "propose-disable" => "disabled",
+        other => {
+            let message = format!("{other:?} is not a valid action: use propose-enable or propose-disable.");
+            return Err(Failure::invalid("InvalidActionValue", message));
+        }
+    };
+    let args = json!({ "option": call.param("option"), "status": status });
+    propose(&call, "set_cgs_runtime_options", &args).await
+}
+
+/// Reads or sets an option of a user document, whose path contains the contract.
+async fn document_option(call: Call, what: &str) -> Replied {
+    let document = USER_DOCUMENT.current(&call).await?;
+    let contract = segment(document.text("contractId").unwrap_or_default())?;
+    let option = id(&call, "option")?;
+    let id = id(&call, "id")?;
+    let path = format!("contracts/{contract}/userdocuments/{id}/runtimeoptions/{option}/{what}");
+    if what == "enable" {
+        return Ok(reply(
+            &call.upstream.grant(&contract, Method::POST, &path, Body::Empty).await?,
+        ));
+    }
+    pass(&call, Method::POST, &path, Body::Empty).await
+}

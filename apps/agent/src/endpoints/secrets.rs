@@ -1,0 +1,71 @@
+//! Endpoints for contract secrets.
+
+use client::Body;
+use http::Method;
+use protocol::JsonFields as _;
+use serde_json::Value;
+
+use super::relay::{fill, get, id, parse, pass, reply, require_object};
+use crate::{
+    call::Call,
+    pods::note_for_pods,
+    reply::{Replied, Reply},
+    routes::{Route, routes},
+};
+
+pub(crate) static SECRET_ROUTES: &[Route] = routes! {
+    GET "/contracts/{id}/secrets" => get("contracts/{id}/secrets");
+    PUT "/contracts/{id}/secrets/{secret}" => put_secret;
+    GET "/contracts/{id}/secrets/{secret}/cleanroompolicy" => show_secret_policy;
+};
+
+/// Stores a secret, unless it is the private key of a member. The answer has a `note` if pods do not get it by its name.
+async fn put_secret(call: Call) -> Replied {
+    let values = ["value", "valueIfAbsent"]
+        .into_iter()
+        .filter_map(|name| call.field(name));
+    let values: Vec<&str> = values.filter_map(Value::as_str).collect();
+    if !values.is_empty() {
+        let service = call.upstream.service().await?;
+        for value in values {
+            service.check_secret(value).await?;
+        }
+    }
+    let path = fill(&call, "contracts/{id}/secrets/{secret}")?;
+    let body = require_object(&call.body)?.clone();
+    let contract = id(&call, "id")?;
+    let answer = call
+        .upstream
+        .grant(&contract, Method::PUT, &path, Body::Json(body))
+        .await?;
+    let mut stored = parse(&answer)?;
+    let service = call.upstream.service().await?;
+    let id = stored.text("secretId").unwrap_or_default();
+    let note = note_for_pods(&service, call.param("id"), id).await;
+    match (note, stored.as_object_mut()) {
+        (Some(note), Some(members)) => {
+            members.insert("note".into(), note.into());
+            Ok(Reply::value(&stored).with_transaction_of(&answer))
+        }
+        _ => Ok(reply(&answer)),
+    }
+}
+
+/// Returns the policy of the delegates for a secret. The reference has no such route any more, and its clients still call it
+/// (D29), with the name of a secret of the caller in place of its id.
+async fn show_secret_policy(call: Call) -> Replied {
+    let contract = id(&call, "id")?;
+    let secret = id(&call, "secret")?;
+    let delegates = format!("contracts/{contract}/cleanroompolicy/delegates/secrets");
+    let path = format!("{delegates}/{secret}");
+    let answer = call.upstream.app(Method::POST, &path, Body::Empty).await?;
+    let policy = parse(&answer)?;
+    let claims = policy.get("claims").and_then(Value::as_object);
+    match call.upstream.member_id() {
+        Some(member) if claims.is_none_or(serde_json::Map::is_empty) && !secret.starts_with(member) => {
+            let own = format!("{delegates}/{member}_{secret}");
+            pass(&call, Method::POST, &own, Body::Empty).await
+        }
+        _ => Ok(reply(&answer)),
+    }
+}

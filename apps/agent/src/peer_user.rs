@@ -1,0 +1,110 @@
+//! Finds the user who owns the other end of a local connection, from the kernel's socket list.
+
+use std::{
+    fs::File,
+    io::{BufRead as _, BufReader},
+    net::{IpAddr, SocketAddr},
+};
+
+/// Lists of sockets, in the format of proc(5).
+const LISTS: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
+
+/// State of an open connection. Closed sockets have no owner any more, and are listed as those of root.
+const ESTABLISHED: &str = "01";
+
+/// A list can miss a socket while others change.
+const ATTEMPTS: usize = 3;
+
+const ROOT: u32 = 0;
+
+/// Returns whether the client of a connection is the user of this process, or root. Systems without a list of sockets cannot
+/// tell: there it is true.
+pub(crate) async fn is_own_user(client: SocketAddr, server: SocketAddr) -> bool {
+    let user = rustix::process::geteuid().as_raw();
+    let look = move || {
+        if !LISTS.iter().any(|list| File::open(list).is_ok()) {
+            return true;
+        }
+        let found = (0..ATTEMPTS).find_map(|_| {
+            LISTS
+                .iter()
+                .find_map(|list| user_of(&File::open(list).ok()?, client, server))
+        });
+        found.is_some_and(|owner| owner == user || owner == ROOT)
+    };
+    tokio::task::spawn_blocking(look).await.unwrap_or(false)
+}
+
+fn user_of(list: &File, client: SocketAddr, server: SocketAddr) -> Option<u32> {
+    let forms = [(listed(client), listed(server)), (mapped(client), mapped(server))];
+    BufReader::new(list).lines().map_while(Result::ok).find_map(|line| {
+        let fields: Vec<&str> = line.split_whitespace().take(8).collect();
+        let [_, local, remote, state, _, _, _, user] = fields.as_slice() else {
+            return None;
+        };
+        let is_it = forms.iter().any(|(client, server)| client == local && server == remote);
+        if is_it && *state == ESTABLISHED {
+            user.parse().ok()
+        } else {
+            None
+        }
+    })
+}
+
+/// Formats an address as the kernel does: 32-bit words in the byte order of the machine.
+fn listed(address: SocketAddr) -> String {
+    let bytes = match address.ip() {
+        IpAddr::V4(ip) => ip.octets().to_vec(),
+        IpAddr::V6(ip) => ip.octets().to_vec(),
+    };
+    let words = bytes
+        .chunks_exact(4)
+        .filter_map(|word| Some(u32::from_ne_bytes(word.try_into().ok()?)));
+    let words: String = words.map(|word| format!("{word:08X}")).collect();
+    format!("{words}:{:04X}", address.port())
+}
+
+/// As [`listed`], for a client with an IPv6 socket.
+fn mapped(address: SocketAddr) -> String {
+    match address.ip() {
+        IpAddr::V4(ip) => listed(SocketAddr::new(ip.to_ipv6_mapped().into(), address.port())),
+        IpAddr::V6(_) => listed(address),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_owner_of_a_connection_is_found() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = listener.local_addr().unwrap();
+        let client = TcpStream::connect(server).await.unwrap();
+        let (_accepted, peer) = listener.accept().await.unwrap();
+        assert!(is_own_user(peer, server).await);
+        let user = LISTS
+            .iter()
+            .find_map(|list| user_of(&File::open(list).ok()?, peer, server));
+        assert_eq!(user, Some(rustix::process::geteuid().as_raw()));
+        drop(client);
+        let unknown = SocketAddr::new(peer.ip(), 1);
+        assert!(!is_own_user(unknown, server).await, "a connection that does not exist");
+    }
+
+    #[test]
+    #[cfg(target_endian = "little")]
+    fn addresses_are_written_as_the_kernel_lists_them() {
+        assert_eq!(listed("127.0.0.1:8080".parse().unwrap()), "0100007F:1F90");
+        assert_eq!(
+            listed("[::1]:80".parse().unwrap()),
+            "00000000000000000000000001000000:0050"
+        );
+        assert_eq!(
+            mapped("127.0.0.1:80".parse().unwrap()),
+            "0000000000000000FFFF00000100007F:0050"
+        );
+    }
+}

@@ -1,0 +1,104 @@
+//! Caches the names and states of all contracts between page requests, because listing thousands of contracts is slow.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use client::{ContractState, Service, TxId};
+use supervisor::Mutex;
+
+use crate::state::Site;
+
+/// Number of contracts from which on a page shows the kept list, and has it read again for the next one.
+const MANY: usize = 1000;
+
+pub(super) type Contracts = BTreeMap<String, ContractState>;
+
+/// The list that was read last.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Index(Arc<Mutex<IndexState>>);
+
+#[derive(Debug, Default)]
+struct IndexState {
+    kept: Option<KeptContracts>,
+    is_reading: bool,
+}
+
+#[derive(Debug, Clone)]
+struct KeptContracts {
+    url: String,
+    /// The latest transaction that was known before the list was read. Without a later one, the list is current.
+    at: Option<TxId>,
+    contracts: Arc<Contracts>,
+}
+
+/// All contracts.
+pub(super) struct ListedContracts {
+    pub(super) contracts: Arc<Contracts>,
+    /// Whether the service has changed since, and the list is being read again.
+    pub(super) is_old: bool,
+}
+
+impl Index {
+    /// Returns whether the caller has to read the list.
+    fn begins_reading(&self) -> bool {
+        !std::mem::replace(&mut self.0.lock().is_reading, true)
+    }
+}
+
+/// Returns all contracts.
+pub(super) async fn contracts(index: &Index, site: &Site, service: &Service) -> client::Result<ListedContracts> {
+    let url = service.connection().url();
+    let now = service.connection().highest_seen();
+    let kept = index.0.lock().kept.clone().filter(|kept| kept.url == url);
+    let Some(kept) = kept.filter(|kept| kept.at == now || kept.contracts.len() >= MANY) else {
+        return Ok(ListedContracts {
+            contracts: read(index, service).await?,
+            is_old: false,
+        });
+    };
+    let is_old = kept.at != now;
+    if is_old && index.begins_reading() {
+        let site = site.clone();
+        let index = index.clone();
+        tokio::spawn(async move {
+            let reading = async {
+                if let Ok(session) = site.session().await
+                    && let Err(why) = read(&index, session.service()).await
+                {
+                    tracing::warn!(%why, "failed to refresh the contract list");
+                }
+            };
+            // After a panic too, the next request may read the list.
+            let _ = supervisor::caught(reading).await;
+            index.0.lock().is_reading = false;
+        });
+    }
+    Ok(ListedContracts {
+        contracts: kept.contracts,
+        is_old,
+    })
+}
+
+/// Reads the list, and keeps it.
+async fn read(index: &Index, service: &Service) -> client::Result<Arc<Contracts>> {
+    let url = service.connection().url().to_owned();
+    let at = service.connection().highest_seen();
+    let of = async |state: ContractState| service.contracts(Some(state)).await.map(|ids| (state, ids));
+    let (drafts, proposed, accepted) = tokio::join!(
+        of(ContractState::Draft),
+        of(ContractState::Proposed),
+        of(ContractState::Accepted)
+    );
+    // One that changes its state in the meantime is in two lists; the later state counts.
+    let all = [drafts?, proposed?, accepted?];
+    let contracts = all
+        .into_iter()
+        .flat_map(|(state, ids)| ids.into_iter().map(move |id| (id, state)))
+        .collect();
+    let contracts = Arc::new(contracts);
+    index.0.lock().kept = Some(KeptContracts {
+        url,
+        at,
+        contracts: Arc::clone(&contracts),
+    });
+    Ok(contracts)
+}

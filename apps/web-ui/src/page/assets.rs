@@ -1,0 +1,52 @@
+//! Serves the stylesheet, htmx and the icon. Their URLs depend on their content, so browsers can cache them. Like
+//! everything under `/ui/static/`, they require no browser session.
+
+use std::sync::LazyLock;
+
+use axum::response::{IntoResponse, Response};
+use http::header;
+
+use crate::routes::Routes;
+
+const CSS: &str = include_str!("../../static/style.css");
+
+const HTMX: &str = include_str!("../../static/htmx.min.js");
+
+const DROP: &str = include_str!("../../static/drop.js");
+
+const SIGNATURE: &str = include_str!("../../static/icon.svg");
+
+const KEPT: &str = "public, max-age=31536000, immutable";
+
+/// Address of the stylesheet.
+pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| address("/ui/static/style.css", CSS));
+
+/// Address of htmx.
+pub(crate) static SCRIPT: LazyLock<String> = LazyLock::new(|| address("/ui/static/htmx.js", HTMX));
+
+/// Address of the script for files that are dropped on a page.
+pub(crate) static DROP_SCRIPT: LazyLock<String> = LazyLock::new(|| address("/ui/static/drop.js", DROP));
+
+/// Address of the icon.
+pub(crate) static ICON: LazyLock<String> = LazyLock::new(|| address("/ui/static/icon.svg", SIGNATURE));
+
+pub(crate) fn routes() -> Routes {
+    Routes::new()
+        .page("/ui/static/style.css", async || file("text/css; charset=utf-8", CSS))
+        .page("/ui/static/htmx.js", async || {
+            file("text/javascript; charset=utf-8", HTMX)
+        })
+        .page("/ui/static/drop.js", async || {
+            file("text/javascript; charset=utf-8", DROP)
+        })
+        .page("/ui/static/icon.svg", async || file("image/svg+xml", SIGNATURE))
+}
+
+fn address(path: &str, content: &str) -> String {
+    let digest = hex::encode(crypto::sha256(content.as_bytes()));
+    format!("{path}?{}", digest.get(..16).unwrap_or_default())
+}
+
+fn file(kind: &'static str, content: &'static str) -> Response {
+    ([(header::CONTENT_TYPE, kind), (header::CACHE_CONTROL, KEPT)], content).into_response()
+}

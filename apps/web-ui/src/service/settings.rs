@@ -1,0 +1,62 @@
+//! Service settings that the members vote on.
+
+use client::{Service, ServiceInfo, Switch};
+use futures_util::future::join_all;
+
+use super::if_allowed;
+use crate::error_page::Result;
+
+/// Settings of the service.
+#[derive(Debug)]
+pub(super) struct Settings {
+    pub(super) info: ServiceInfo,
+    /// What operators may decide alone.
+    pub(super) delegations: Vec<Delegation>,
+}
+
+/// An option that lets members with a role decide alone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Delegation {
+    /// Name of the option.
+    pub(crate) option: &'static str,
+    /// Role of the members, and what they may do.
+    pub(crate) text: &'static str,
+}
+
+/// All options with an effect.
+pub(crate) const DELEGATIONS: [Delegation; 4] = [
+    Delegation {
+        option: "autoapprove-constitution-proposal",
+        text: "Rules maintainers can replace the rules without a vote, which lets them change anything.",
+    },
+    Delegation {
+        option: "autoapprove-cleanroompolicy-proposal",
+        text: "Contract operators can decide which software receives secrets without a vote.",
+    },
+    Delegation {
+        option: "autoapprove-deploymentspec-proposal",
+        text: "Contract operators can change the deployment of an accepted contract without a vote.",
+    },
+    Delegation {
+        option: "autoapprove-deploymentinfo-proposal",
+        text: "Contract operators can change the details of a running deployment without a vote.",
+    },
+];
+
+impl Settings {
+    /// Requests the settings.
+    pub(super) async fn of(service: &Service) -> client::Result<Self> {
+        let delegations = join_all(DELEGATIONS.map(|one| if_enabled(service, one)));
+        let (info, delegations) = tokio::join!(service.service_info(), delegations);
+        let enabled = delegations.into_iter().filter_map(Result::transpose);
+        Ok(Self {
+            info: info?,
+            delegations: enabled.collect::<client::Result<_>>()?,
+        })
+    }
+}
+
+async fn if_enabled(service: &Service, one: Delegation) -> client::Result<Option<Delegation>> {
+    let status = if_allowed(service.service_option(one.option).await)?;
+    Ok(status.filter(|status| status.status == Switch::Enabled).map(|_| one))
+}
