@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use node::api::{
-    authn::Actor,
+    actor::Actor,
     routes::{self, RouteMatch, RouteMethod, RouteTable},
 };
 

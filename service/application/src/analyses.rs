@@ -14,8 +14,9 @@ use strict_input::amount::Amount;
 use time::{Date, format_description::BorrowedFormatItem, macros::format_description};
 
 use crate::{
-    authorisation::{Principal, PrincipalKind, stored_approvers},
+    authorisation::{Principal, PrincipalKind},
     drafts::USER_DOCUMENT,
+    principal::stored_approvers,
     records::{self, ACCEPTED_CONTRACTS, JsonFields},
     runtime_options,
     terms::{

@@ -10,8 +10,9 @@ use serde_json::{Map, Value, json};
 use crate::{
     analyses,
     attested::{AttestedContext, AttestedRequest, AttestedResult, release_public},
-    authorisation::{approvers, authorise, authorise_write, require_active_member},
+    authorisation::{authorise, authorise_write, require_active_member},
     drafts::{CONTRACT, DraftState, MEMBER_DOCUMENT, USER_DOCUMENT, Voted, VotedKind},
+    principal::approvers,
     proposals,
     records::{self, JsonFields, RawObject, invalid},
     schemas::{ApproverBallot, Labels},

@@ -11,7 +11,8 @@ use schemars::JsonSchema;
 use serde_json::{Map, Value, json};
 
 use crate::{
-    authorisation::{PrincipalKind, authorise, is_counted},
+    authorisation::{PrincipalKind, authorise},
+    principal::is_counted,
     proposals,
     records::{self, JsonFields, MEMBER_KEYS, MEMBERS_CERTS, MEMBERS_INFO, RESUME_WITNESSES},
     rehearsals, results, software,

@@ -41,6 +41,7 @@ pub mod oidc;
 mod option_status;
 pub mod permissions;
 pub mod personal_data;
+mod principal;
 pub mod proposals;
 mod question_consent;
 mod question_record;

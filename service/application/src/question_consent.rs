@@ -10,8 +10,9 @@ use serde_json::Value;
 
 use crate::{
     analyses::Approved,
-    authorisation::{PrincipalKind, stored_approvers},
+    authorisation::PrincipalKind,
     drafts::USER_DOCUMENT,
+    principal::stored_approvers,
     question_record::QuestionRecord,
     records::{self, JsonFields},
     runtime_options::require_document_consent,

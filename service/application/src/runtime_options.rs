@@ -10,11 +10,10 @@ use serde_json::Value;
 
 use crate::{
     attested::{AttestedContext, AttestedResult, ReleasedItem, authorise_or_verify, report_consent},
-    authorisation::{
-        Principal, PrincipalKind, authorise, authorise_write, is_registered, require_active_member, stored_approvers,
-    },
+    authorisation::{Principal, PrincipalKind, authorise, authorise_write, require_active_member},
     drafts::USER_DOCUMENT,
     option_status::{self, EXECUTION, NOT_ACCEPTED, OptionStatus, StatusMap, StatusTable},
+    principal::{is_registered, stored_approvers},
     records::{self, ACCEPTED_CONTRACTS, JsonFields},
     terms::{self, InForce},
     unconfirmed_members,

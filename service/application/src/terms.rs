@@ -31,7 +31,7 @@ use serde_json::Value;
 
 pub use crate::records::BUDGETS;
 use crate::{
-    authorisation::is_counted,
+    principal::is_counted,
     records::{self, ACCEPTED_CONTRACTS, JsonFields, MEMBERS_INFO},
 };
 pub(crate) use budget::{CountedRelease, LowLimit, charge, judged_at, left as limits_left, low as low_limits};

@@ -15,8 +15,9 @@ use serde_json::{Map, Value, json};
 
 use crate::{
     analyses,
-    authorisation::{Principal, approvers, authorise, authorise_write, stored_approvers},
+    authorisation::{Principal, authorise, authorise_write},
     drafts::{USER_DOCUMENT, check_version},
+    principal::{approvers, stored_approvers},
     records::{self, JsonFields, invalid},
     schemas::{ApproverBallot, Labels},
 };

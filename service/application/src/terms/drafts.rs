@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::{ENFORCED, Terms};
 use crate::{
-    authorisation::is_counted,
+    principal::is_counted,
     records::{self, CONSTITUTION, CONTRACTS, JsonFields, RawObject},
 };
 

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::{InForce, Lineage, Moment, Terms, deciders, last_signed, of_clock};
 use crate::{
-    authorisation::is_counted,
+    principal::is_counted,
     records::{self, ACCEPTED_CONTRACTS, JsonFields, MEMBERS_INFO},
     software, unconfirmed_members,
 };

@@ -8,8 +8,9 @@ use serde_json::{Map, Value, json};
 
 use super::{OPEN, OPEN_PROPOSALS, Proposal, UserProposalStatus};
 use crate::{
-    authorisation::{Principal, authorise_write, is_registered, stored_approvers},
+    authorisation::{Principal, authorise_write},
     drafts::USER_DOCUMENT,
+    principal::{is_registered, stored_approvers},
     records::{self, JsonFields},
     user_proposals,
 };

@@ -1,0 +1,53 @@
+//! The members and users that records refer to.
+
+use handler::Result;
+use kv::Tx;
+use protocol::{Principal, PrincipalKind};
+use serde_json::Value;
+
+use crate::records::{self, MEMBERS_INFO, USER_IDENTITIES, USERS_CERTS, invalid};
+
+/// Returns whether this is still a member or user. Removed principals have no vote (D14).
+pub(crate) fn is_registered(tx: &mut Tx, principal: &Principal) -> bool {
+    let id = principal.id.as_bytes();
+    match principal.kind {
+        PrincipalKind::Member => tx.has(MEMBERS_INFO, id),
+        PrincipalKind::User => tx.has(USERS_CERTS, id) || tx.has(USER_IDENTITIES, id),
+    }
+}
+
+/// Parses a list of approvers, `[{approverId, approverIdType}]`.
+///
+/// # Errors
+/// 400 `InvalidInput` that names the entry. An approver of an unknown kind could never agree (D15).
+pub(crate) fn approvers(list: &Value) -> Result<Vec<Principal>> {
+    let Some(list) = list.as_array() else {
+        return Err(invalid("approvers must be a list."));
+    };
+    let approver = |(at, entry): (usize, &Value)| {
+        let approver = Principal::from_record(entry, "approverId", "approverIdType");
+        approver.filter(|approver| !approver.id.is_empty()).ok_or_else(|| {
+            invalid(format!(
+                "approvers[{at}] must have an approverId and an approverIdType of 'member' or 'user'."
+            ))
+        })
+    };
+    list.iter().enumerate().map(approver).collect()
+}
+
+/// Returns the approvers in a stored record.
+///
+/// # Errors
+/// 500 if the list is invalid.
+pub(crate) fn stored_approvers(record: &Value) -> Result<Vec<Principal>> {
+    match record.get("approvers") {
+        None | Some(Value::Null) => Ok(Vec::new()),
+        Some(list) => approvers(list).map_err(|why| records::invalid_record("approvers", why)),
+    }
+}
+
+/// Returns whether the vote of a member counts: it exists and is no operator.
+pub(crate) fn is_counted(tx: &mut Tx, member: &str) -> Result<bool> {
+    let info = records::get(tx, MEMBERS_INFO, member.as_bytes())?;
+    Ok(info.is_some_and(|info| info.get("member_data").is_none_or(protocol::is_counted)))
+}
