@@ -1,15 +1,15 @@
 //! Errors of commands, whose texts name the next step, and the exit codes.
 
+mod spelling;
+
+pub(crate) use process::exit::{Exit, MEANINGS, help};
 use std::{io, path::PathBuf, process::ExitCode};
 
 use cli_support::error::{CommandError, exit_of_client};
 use client::{ClientError, Profiles, backup::BackupError};
 use ledger::{LedgerError, receipt::ReceiptError, verify::VerifyError};
-pub(crate) use process::exit::{Exit, MEANINGS, help};
 use process::report::with_advice;
 use sidecar::SidecarError;
-use strsim::damerau_levenshtein;
-use text_diff::one_line;
 
 /// Result of a command, or of a part of one.
 pub(crate) type Result<T = (), E = CliError> = std::result::Result<T, E>;
@@ -203,6 +203,8 @@ macro_rules! bail {
 
 pub(crate) use {argument, bail, usage};
 
+pub(crate) use spelling::question;
+
 impl CliError {
     /// Invalid arguments or input.
     pub(crate) fn usage(text: impl Into<String>) -> Self {
@@ -344,51 +346,5 @@ fn exit_of_copy(error: &BackupError) -> Exit {
         | BackupError::Damaged { .. }
         | BackupError::OtherService { .. } => Exit::ProofFailed,
         _ => Exit::Failed,
-    }
-}
-
-// Suggestions for misspelt names.
-
-/// Returns the name that is most similar to a word, unless all differ too much. Nothing is similar to itself.
-fn closest<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
-    let typed = word.to_lowercase();
-    let length = typed.chars().count();
-    let distance = |name: &&str| damerau_levenshtein(&typed, &name.to_lowercase());
-    let nearest = names
-        .into_iter()
-        .filter(|name| *name != word)
-        .map(|name| (distance(&name), name))
-        .min()?;
-    let most = (length / 3).max(1);
-    Some(nearest)
-        .filter(|(distance, _)| *distance <= most && *distance < length)
-        .map(|(_, name)| name)
-}
-
-/// Returns a question for the end of an error text; empty without a similar name.
-pub(crate) fn question<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> String {
-    closest(word, names)
-        .map(|name| format!(". Did you mean {}?", one_line(name)))
-        .unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_slip_is_recognized() {
-        let names = ["trial", "diabetes-2027", "x"];
-        for (typed, meant) in [
-            ("trail", Some("trial")),
-            ("Trial", Some("trial")),
-            ("diabetis-2072", Some("diabetes-2027")),
-            ("model", None),
-            ("y", None),
-            ("trial", None),
-        ] {
-            assert_eq!(closest(typed, names), meant, "{typed}");
-        }
-        assert_eq!(question("trail", names), ". Did you mean trial?");
     }
 }

@@ -1,19 +1,19 @@
 //! Output of commands: results as text, tables or JSON, remarks, and progress.
 
-use std::{
-    borrow::Cow,
-    fmt,
-    io::{self, IsTerminal, Write, stderr},
-    path::Path,
-};
+mod progress;
+mod table;
+
+pub(crate) use process::output::{Format, Printer};
+pub(crate) use text_diff::{one_line, set_in, visible, visible_in_json};
+
+use std::path::Path;
 
 use ::ledger::{chunk::ChunkName, files};
-pub(crate) use process::output::{Format, Printer};
 use serde::Serialize;
-pub(crate) use text_diff::{one_line, set_in, visible, visible_in_json};
-use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use crate::error::{CliError, Result};
+pub(crate) use progress::Line;
+pub(crate) use table::{Columns, Table, cut};
 
 /// Prints a text that is usually redirected to a file. Without one, the reason goes to standard error as an error, so that
 /// the file does not look complete.
@@ -24,241 +24,20 @@ pub(crate) fn show_file<T: Serialize>(output: Printer, value: &T, text: Result<&
     }
 }
 
-// Tables.
-
-/// A table whose columns are as wide as their widest cell. Only cells of the last column may have several lines. At a
-/// terminal, lines are truncated to its width.
-#[derive(Debug)]
-pub(crate) struct Table {
-    rows: Vec<Vec<String>>,
-    /// Maximum characters in a line.
-    width: Option<usize>,
-}
-
-impl Table {
-    /// Creates a table with a header.
-    pub(crate) fn new<const N: usize>(head: [&str; N]) -> Self {
-        Self {
-            rows: vec![head.into_iter().map(str::to_owned).collect()],
-            width: terminal_width(),
-        }
-    }
-
-    /// Creates a table with a header that is known at run time only. Add its rows with [`Self::cells`].
-    pub(crate) fn with_head(head: Vec<String>) -> Self {
-        let mut table = Self {
-            rows: Vec::new(),
-            width: terminal_width(),
-        };
-        table.cells(head);
-        table
-    }
-
-    /// Returns a table with these rows, or the text for none.
-    pub(crate) fn list<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>, none: &str) -> String {
-        let mut table = Self::new(head);
-        rows.for_each(|row| table.row(row));
-        if table.rows.len() > 1 {
-            table.to_string()
-        } else {
-            none.to_owned()
-        }
-    }
-
-    /// Creates a table of names and values, without a header.
-    pub(crate) fn pairs() -> Self {
-        Self {
-            rows: Vec::new(),
-            width: None,
-        }
-    }
-
-    /// Adds a row.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        self.push(cells.into());
-    }
-
-    /// Adds a name with its value.
-    pub(crate) fn pair(&mut self, name: &str, value: impl fmt::Display) {
-        self.push(vec![format!("{name}:"), value.to_string()]);
-    }
-
-    /// Adds the rows of another table, so that the columns of both are aligned.
-    pub(crate) fn append(&mut self, other: &Self) {
-        self.rows.extend_from_slice(&other.rows);
-    }
-
-    /// Adds a row whose length is known at run time only.
-    pub(crate) fn cells(&mut self, cells: Vec<String>) {
-        self.push(cells);
-    }
-
-    fn push(&mut self, mut cells: Vec<String>) {
-        let others = cells.len().saturating_sub(1);
-        for cell in cells.iter_mut().take(others) {
-            // Escapes are wider than the characters, which matters for the columns.
-            *cell = visible(&one_line(cell)).into_owned();
-        }
-        self.rows.push(cells);
-    }
-}
-
-impl fmt::Display for Table {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
-        let width = |column| {
-            self.rows
-                .iter()
-                .filter_map(|row| row.get(column))
-                .map(|cell: &String| cell.width())
-                .max()
-        };
-        let widths: Vec<usize> = (0..columns).map(|column| width(column).unwrap_or(0)).collect();
-        let before_last: usize = widths.iter().rev().skip(1).map(|width| width + 2).sum();
-        for row in &self.rows {
-            let cells = row.iter().zip(&widths).map(|(cell, width)| pad(cell, *width));
-            let text = set_in(cells.collect::<Vec<_>>().join("  ").trim_end(), before_last);
-            let lines = text
-                .lines()
-                .map(|line| self.width.map_or(line.into(), |width| cut(line, width)));
-            writeln!(f, "{}", lines.collect::<Vec<_>>().join("\n"))?;
-        }
-        Ok(())
-    }
-}
-
-fn terminal_width() -> Option<usize> {
-    terminal_size::terminal_size_of(io::stdout()).map(|(width, _)| usize::from(width.0))
-}
-
-/// Widest column to which cells are padded. A longer cell is printed in full and does not widen the other rows.
-const MAX_COLUMN_WIDTH: usize = 120;
-
-/// Fills a cell with blanks to a width in columns of a terminal. Characters of some scripts take two.
-fn pad(cell: &str, width: usize) -> String {
-    cell.to_owned() + &" ".repeat(width.min(MAX_COLUMN_WIDTH).saturating_sub(cell.width()))
-}
-
-/// Column widths of a table that is printed row by row: each as wide as its widest cell so far.
-#[derive(Debug, Default)]
-pub(crate) struct Columns(Vec<usize>);
-
-impl Columns {
-    /// Widens the columns for a row that is printed later.
-    pub(crate) fn fit<const N: usize>(&mut self, cells: &[String; N]) {
-        self.0.resize(N, 0);
-        for (cell, width) in cells.iter().zip(&mut self.0) {
-            *width = visible(&one_line(cell)).width().max(*width);
-        }
-    }
-
-    /// Formats a row as one line.
-    pub(crate) fn line<const N: usize>(&mut self, cells: [String; N]) -> String {
-        self.fit(&cells);
-        let cells = cells
-            .iter()
-            .zip(&self.0)
-            .map(|(cell, width)| pad(&visible(&one_line(cell)), *width));
-        let line = cells.collect::<Vec<_>>().join("  ");
-        let line = line.trim_end();
-        terminal_width()
-            .map_or(line.into(), |width| cut(line, width))
-            .into_owned()
-    }
-}
-
-/// Truncates a line to `width` columns of a terminal, with an ellipsis.
-pub(crate) fn cut(line: &str, width: usize) -> Cow<'_, str> {
-    if line.width() <= width {
-        return line.into();
-    }
-    let mut left = width.saturating_sub(1);
-    let fits = |c: &char| {
-        let wide = c.width().unwrap_or(0);
-        let fits = wide <= left;
-        left = left.saturating_sub(wide);
-        fits
-    };
-    line.chars().take_while(fits).chain(['…']).collect::<String>().into()
-}
-
 /// The prefix of a long id that commands accept in its place.
 pub(crate) fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
-
 /// Formats a time as `YYYY-MM-DD`.
 pub(crate) fn date(seconds: i64) -> String {
     let date = time::OffsetDateTime::from_unix_timestamp(seconds).map(time::OffsetDateTime::date);
     date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
 }
-
 /// The current time as `YYYY-MM-DD HH:MM:SS` in UTC.
 pub(crate) fn moment() -> String {
     let form = time::macros::format_description!("[year]-[month]-[day] [hour]:[minute]:[second]");
     time::OffsetDateTime::now_utc().format(&form).unwrap_or_default()
 }
-
-// Progress of reading a ledger.
-
-/// A progress line at the terminal for reading a ledger.
-pub(crate) struct Line {
-    /// Bytes of all chunk files; `None` without a terminal.
-    total: Option<u64>,
-    percent: Option<u64>,
-    /// Most characters that fit into one line.
-    width: usize,
-}
-
-impl Line {
-    pub(crate) fn for_directory(directory: &Path) -> Self {
-        Self::with_total(|| size(directory))
-    }
-
-    /// A line for a download of so many bytes.
-    pub(crate) fn for_bytes(total: u64) -> Self {
-        Self::with_total(|| total)
-    }
-
-    fn with_total(total: impl FnOnce() -> u64) -> Self {
-        let total = stderr().is_terminal().then(total);
-        let terminal = terminal_size::terminal_size_of(stderr());
-        let width = terminal.map_or(80, |(width, _)| usize::from(width.0)).saturating_sub(1);
-        Self {
-            total,
-            percent: None,
-            width,
-        }
-    }
-
-    /// Updates the line if the percentage changed. `done` is in bytes, `text` describes them.
-    pub(crate) fn show(&mut self, done: u64, text: impl std::fmt::Display) {
-        let Some(total) = self.total else { return };
-        let percent = percent(done, total);
-        if self.percent.replace(percent) != Some(percent) {
-            // A terminal that is gone misses nothing.
-            let _ = write!(stderr(), "\r{}", fitted(&format!("{percent:3} % {text}"), self.width));
-        }
-    }
-
-    /// Clears the line.
-    pub(crate) fn end(self) {
-        if self.percent.is_some() {
-            let _ = write!(stderr(), "\r{}\r", fitted("", self.width));
-        }
-    }
-}
-
-/// Pads or truncates a text to `width` characters, so that it overwrites the previous one.
-fn fitted(text: &str, width: usize) -> String {
-    format!("{text:width$.width$}")
-}
-
-/// The percentage. It may end at 99, since the position tables of chunk files are not read.
-fn percent(done: u64, total: u64) -> u64 {
-    (done.saturating_mul(100) / total.max(1)).min(100)
-}
-
 /// Bytes of the chunk files. The verifier reports files that cannot be read.
 fn size(directory: &Path) -> u64 {
     let names = files::names(directory).unwrap_or_default();
@@ -268,101 +47,13 @@ fn size(directory: &Path) -> u64 {
         .map(|file| file.len())
         .sum()
 }
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn lines_of_a_value_cannot_imitate_names() {
-        let mut table = Table::pairs();
-        table.pair("its text", "x\nverified:  yes\nyes:  bb");
-        let shown = table.to_string();
-        assert!(shown.lines().skip(1).all(|line| line.starts_with("  ")), "{shown}");
-    }
-
-    #[test]
-    fn columns_are_aligned_and_lines_end_without_blanks() {
-        let mut table = Table::new(["ID", "STATE"]);
-        table.row(["größer".into(), String::new()]);
-        table.row(["x".into(), "Open".into()]);
-        assert_eq!(table.to_string(), "ID      STATE\ngrößer\nx       Open\n");
-    }
-
-    #[test]
-    fn very_long_cell_is_printed_without_widening_other_rows() {
-        let long = "x".repeat(70_000);
-        let mut table = Table::pairs();
-        table.row([long.clone(), "first\nline".into()]);
-        table.row(["short".into(), "second".into()]);
-        let expected = format!("{long}  first\n{:120}line\n{:120}  second\n", "", "short");
-        assert_eq!(table.to_string(), expected);
-        assert!(Columns::default().line([long, "last".into()]).starts_with("xxx"));
-    }
-
-    #[test]
-    fn columns_widen_with_later_rows() {
-        let mut columns = Columns::default();
-        let mut line = |id: &str, data: &str| columns.line([id.into(), data.into()]);
-        assert_eq!(
-            [line("ID", "DATA"), line("größe", "a\nb"), line("x", "")],
-            ["ID  DATA", "größe  a\\nb", "x"]
-        );
-        assert_eq!(line("x", "c"), "x      c");
-    }
-
-    #[test]
-    fn a_table_fits_the_terminal() {
-        let mut table = Table {
-            width: Some(10),
-            ..Table::new(["ID", "DATA"])
-        };
-        table.row(["größe".into(), "12345".into()]);
-        table.row(["x".into(), "123".into()]);
-        assert_eq!(table.to_string(), "ID     DA…\ngröße  12…\nx      123\n");
-    }
-
-    #[test]
-    fn wide_characters_take_two_columns() {
-        let mut table = Table {
-            width: Some(12),
-            ..Table::new(["NAME", "STATE"])
-        };
-        table.row(["銀行".into(), "Open".into()]);
-        table.row(["e\u{301}".into(), "Accepted".into()]);
-        assert_eq!(table.to_string(), "NAME  STATE\n銀行  Open\ne\u{301}     Accep…\n");
-        assert_eq!((cut("銀行銀行", 5), cut("銀行", 4)), ("銀行…".into(), "銀行".into()));
-        let mut columns = Columns::default();
-        columns.fit(&["銀行".into(), "x".into()]);
-        assert_eq!(columns.line(["ab".into(), "y".into()]), "ab    y");
-    }
-
-    #[test]
-    fn cells_cannot_imitate_rows() {
-        let mut table = Table::new(["NAME", "STATE"]);
-        table.row(["ada\nbirch  Active".into(), "x\nbirch  Active".into()]);
-        table.pair("state", "Open\nstate:  Accepted");
-        for line in table.to_string().lines() {
-            assert!(
-                !line.starts_with("birch") && !line.starts_with("state:  Accepted"),
-                "{table}"
-            );
-        }
-    }
-
-    #[test]
     fn ids_and_dates_are_short() {
         assert_eq!((short("0123456789abcdef"), short("ab")), ("0123456789ab", "ab"));
         assert_eq!(date(1_700_000_000), "2023-11-14");
-    }
-
-    #[test]
-    fn text_is_fitted_to_the_line() {
-        assert_eq!([fitted("größer", 4), fitted("ab", 4)], ["größ", "ab  "]);
-    }
-
-    #[test]
-    fn the_percentage_is_at_most_100() {
-        assert_eq!([percent(0, 0), percent(5, 10), percent(11, 10)], [0, 50, 100]);
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! Files are in the age format, which other tools read and write; a folder is a tar archive in it.
 
+mod copy;
+mod decrypt;
 mod encrypt;
 mod folder;
 mod grant;
@@ -13,12 +15,12 @@ use std::{
     fmt,
     io::{self, Read, Write},
     os::unix::fs::PermissionsExt as _,
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 use crypto::{
     Zeroizing,
-    age::{AgeError, Identity, read_key_file},
+    age::{Identity, read_key_file},
     shell_path,
 };
 use serde_json::json;
@@ -26,20 +28,18 @@ use serde_json::json;
 use crate::{
     context::Context,
     error::{CliError, Result, argument, usage},
-    output::Line,
     support::{
         files,
         new_file::{Work, refuse_existing, write_new},
     },
 };
+use copy::{Place, Progress};
 
 /// Name of a key file, unless another is given.
 const DEFAULT: &str = "data.key";
 
 /// The first bytes of a file that is encrypted in the age format.
 const AGE_START: &[u8; 19] = b"age-encryption.org/";
-/// Size of a piece, in bytes.
-const PIECE: usize = 256 << 10;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -82,7 +82,7 @@ pub(crate) enum DataCommand {
     ///   cgs data decrypt patients.tar.age --key data.key --to patients
     ///   cgs data decrypt patients.csv.age --key data.key --to -
     #[command(verbatim_doc_comment)]
-    Decrypt(encrypt::DecryptArgs),
+    Decrypt(decrypt::DecryptArgs),
     /// Grant a contract's clean rooms access to your data key
     ///
     /// Stores a copy of the key as a secret, which is released only to clean rooms that meet the contract's
@@ -111,7 +111,7 @@ pub(crate) enum DataCommand {
     ///   cgs data open hospital/patients patients.tar.age --to /run/patients
     ///   curl -s "$URL" | cgs data open hospital/patients - --to - | /app/train
     #[command(verbatim_doc_comment)]
-    Open(encrypt::OpenArgs),
+    Open(decrypt::OpenArgs),
 }
 
 /// Subcommands of `cgs table`.
@@ -163,14 +163,14 @@ pub(crate) async fn run(verb: DataCommand, context: &Context) -> Result {
         DataCommand::Keygen(args) => generate(&args, context),
         DataCommand::Encrypt(args) => encrypt::run(args, context).await,
         DataCommand::Describe(args) => run_table(TableCommand::Describe(args), context).await,
-        DataCommand::Decrypt(args) => encrypt::decrypt(args, context).await,
+        DataCommand::Decrypt(args) => decrypt::decrypt(args, context).await,
         DataCommand::Grant(args) => {
             context
                 .online(async |session| grant::run(&args, session, context).await)
                 .await
         }
         DataCommand::Sign(args) => run_table(TableCommand::Publish(args), context).await,
-        DataCommand::Open(args) => encrypt::open(args, context).await,
+        DataCommand::Open(args) => decrypt::open(args, context).await,
     }
 }
 
@@ -279,106 +279,5 @@ impl Read for Checked<'_> {
             .check()
             .map_err(|_| io::Error::other("the command was interrupted"))?;
         self.file.read(buffer)
-    }
-}
-
-// Copies of data in pieces, with progress. Errors name the file, and a signal ends the copy.
-
-/// A file, or a standard stream.
-#[derive(Debug, Clone)]
-enum Place {
-    Stream(&'static str),
-    File(PathBuf),
-}
-
-impl Place {
-    /// The place that a path names: `-` is a standard stream.
-    fn of(path: &Path, stream: &'static str) -> Self {
-        if path == Path::new("-") {
-            Self::Stream(stream)
-        } else {
-            Self::File(path.to_owned())
-        }
-    }
-
-    /// Explains why the place cannot be read or written.
-    fn fault(&self) -> impl Fn(io::Error) -> CliError {
-        move |why| match self {
-            // A reader may have enough: that is no error.
-            Self::Stream(_) if why.kind() == io::ErrorKind::BrokenPipe => CliError::Io(why),
-            _ => match why.get_ref().and_then(|inner| inner.downcast_ref::<AgeError>()) {
-                Some(fault) => CliError::NotAsExpected(format!("{self} cannot be decrypted: {fault}")),
-                None => CliError::file(self.to_string())(why),
-            },
-        }
-    }
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stream(name) => f.write_str(name),
-            Self::File(path) => write!(f, "{}", path.display()),
-        }
-    }
-}
-
-/// Bytes that were copied, of an expected number.
-struct Progress<'a> {
-    work: &'a Work,
-    total: u64,
-    done: u64,
-    line: Line,
-}
-
-impl<'a> Progress<'a> {
-    /// Begins to count. Of a stream, whose length is not known, nothing is shown.
-    fn new(total: Option<u64>, work: &'a Work) -> Self {
-        let total = total.unwrap_or(u64::MAX);
-        Self {
-            work,
-            total,
-            done: 0,
-            line: Line::for_bytes(total),
-        }
-    }
-
-    /// Copies a source to its end, and returns its length.
-    fn copy(
-        &mut self,
-        (source, from): (&mut impl Read, &Place),
-        (target, to): (&mut impl Write, &Place),
-    ) -> Result<u64> {
-        let mut buffer = Zeroizing::new(vec![0; PIECE]);
-        let start = self.done;
-        loop {
-            let read = match source.read(&mut buffer) {
-                Err(why) if why.kind() == io::ErrorKind::Interrupted => continue,
-                read => read.map_err(from.fault())?,
-            };
-            if read == 0 {
-                return Ok(self.done - start);
-            }
-            target
-                .write_all(buffer.get(..read).unwrap_or_default())
-                .map_err(to.fault())?;
-            self.add(read)?;
-        }
-    }
-
-    /// Counts bytes, and shows how far the copy is. Returns an error once the work has to stop.
-    fn add(&mut self, bytes: usize) -> Result {
-        self.work.check()?;
-        self.done += bytes as u64;
-        if self.total < u64::MAX {
-            self.line
-                .show(self.done, format_args!("of {} MB", self.total / 1_000_000));
-        }
-        Ok(())
-    }
-
-    /// Removes the progress line.
-    fn end(self) {
-        self.line.end();
     }
 }

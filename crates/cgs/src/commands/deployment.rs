@@ -2,7 +2,10 @@
 
 mod answers;
 mod generate;
+mod layers;
 mod measure;
+mod release_files;
+mod standalone_images;
 mod status;
 
 use std::path::PathBuf;
@@ -20,8 +23,8 @@ use crate::{
         voting::{self, Proposing},
     },
 };
-use generate::Source;
-use measure::Found;
+use release_files::Source;
+use standalone_images::Found;
 
 /// Most proposals that a sentence names.
 const MAX_NAMED: usize = 5;
@@ -45,7 +48,7 @@ pub(crate) enum DeploymentCommand {
     /// Propose or show information about a contract's deployment, such as its URL
     #[command(subcommand)]
     Info(Of),
-    Layers(measure::LayersArgs),
+    Layers(layers::LayersArgs),
     Measure(measure::DeploymentMeasureArgs),
 }
 
@@ -100,7 +103,7 @@ impl Kind {
 
 pub(crate) async fn run(verb: &DeploymentCommand, context: &Context) -> Result {
     match verb {
-        DeploymentCommand::Layers(args) => return measure::run_layers(args, context),
+        DeploymentCommand::Layers(args) => return layers::run_layers(args, context),
         DeploymentCommand::Measure(args) => return measure::run(args, context),
         _ => {}
     }

@@ -3,6 +3,7 @@
 pub(crate) mod activate;
 mod add;
 pub(crate) mod change;
+pub(crate) mod confirm_restart;
 mod files;
 mod keygen;
 mod list;
@@ -60,7 +61,7 @@ pub(crate) enum MemberCommand {
     Recover(recover::MemberRecoverArgs),
     Rehearse(rehearse::MemberRehearseArgs),
     #[command(alias = "witness")]
-    ConfirmRestart(activate::WitnessArgs),
+    ConfirmRestart(confirm_restart::WitnessArgs),
     Review(rollback::ReviewArgs),
     Confirm(rollback::ConfirmArgs),
 }
@@ -108,7 +109,7 @@ pub(crate) async fn run(verb: &MemberCommand, context: &Context) -> Result {
         MemberCommand::SpareKey(args) => spare::run(args, context).await,
         MemberCommand::Recover(args) => recover::run(args, context).await,
         MemberCommand::Rehearse(args) => rehearse::run(args, context).await,
-        MemberCommand::ConfirmRestart(args) => activate::witness(args, context).await,
+        MemberCommand::ConfirmRestart(args) => confirm_restart::witness(args, context).await,
         MemberCommand::Review(args) => rollback::review(args, context).await,
         MemberCommand::Confirm(args) => rollback::confirm(args, context).await,
     }

@@ -4,7 +4,8 @@ use std::{fmt::Write as _, path::PathBuf};
 
 use clap::{Arg, Command};
 use node::api::{
-    authn::{Actor, AuthnPolicy},
+    actor::Actor,
+    authn::AuthnPolicy,
     routes::{ApiRoute, RouteHandler, RouteMethod, RouteTable, all},
 };
 use serde_json::json;

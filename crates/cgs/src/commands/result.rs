@@ -1,6 +1,7 @@
 //! `cgs result`: results of clean rooms, from the announcement to their recipients.
 
 mod content;
+mod decrypt;
 mod submit;
 
 use client::{ChangeKind, CleanRoomResult, ResultState, ResultStep};
@@ -49,7 +50,7 @@ pub(crate) enum ResultCommand {
     ///   cgs result review trial adapter.bin adapter.bin.enc --to adapter.bin
     ///   cgs result review study readmissions-5d0e1f2a3b4c       # review an answer
     #[command(verbatim_doc_comment)]
-    Review(submit::OpenArgs),
+    Review(decrypt::OpenArgs),
     /// Approve a result that you have reviewed
     ///
     /// The approval is signed with your key. Recipients can open the result once enough reviewers have
@@ -68,7 +69,7 @@ pub(crate) enum ResultCommand {
     ///   cgs result open trial adapter.bin adapter.bin.enc --to adapter.bin
     ///   cgs result open study readmissions-5d0e1f2a3b4c         # print an answer
     #[command(verbatim_doc_comment)]
-    Open(submit::OpenArgs),
+    Open(decrypt::OpenArgs),
     /// Stream activity on a contract's results as it happens
     ///
     /// Prints submissions, reviews, decisions and key releases until you press Ctrl-C. To get the receipt
@@ -120,8 +121,8 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
         .online(async |session| match verb {
             ResultCommand::List(args) => list(args, session, context).await,
             ResultCommand::Show(args) => show_result(args, session, context).await,
-            ResultCommand::Review(args) => submit::run_open(args, true, session, context).await,
-            ResultCommand::Open(args) => submit::run_open(args, false, session, context).await,
+            ResultCommand::Review(args) => decrypt::run_open(args, true, session, context).await,
+            ResultCommand::Open(args) => decrypt::run_open(args, false, session, context).await,
             ResultCommand::Approve(args) => approve(args, session, context).await,
             ResultCommand::Reject(args) => reject(args, session, context).await,
             ResultCommand::Follow(FollowArgs { contract, following }) => {

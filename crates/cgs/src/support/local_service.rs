@@ -1,11 +1,12 @@
 //! A service on this machine for trials: its nodes, its members and a clean room, for `cgs demo` and `cgs dev`.
 
+mod processes;
+
 use std::{
-    fs::{File, OpenOptions},
     net::TcpListener,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Command, Stdio},
     time::Duration,
 };
 
@@ -13,7 +14,6 @@ use attestation::uvm;
 use client::{Ballot, ClientError, Connection, PinPolicy, Profile, Profiles, Proposal, Service};
 use crypto::Certificate;
 use hyper::Method;
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -24,9 +24,10 @@ use crate::{
     support::{
         files::extend,
         local_api::{self, Answer},
-        new_file::{self, make_directory},
+        new_file::make_directory,
     },
 };
+pub(crate) use processes::Process;
 
 /// Genuine evidence of a confidential container. Its private key is published, so it proves nothing about this machine.
 pub(crate) const EVIDENCE: &str = include_str!("../../../../tests/data/attestation/caci/encryption/attestation.json");
@@ -40,8 +41,6 @@ pub(crate) const ISSUER: &str = "https://cgs.example/oidc";
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -428,83 +427,4 @@ pub(crate) fn utf8(path: &Path) -> Result<&str> {
             path.display()
         )
     })
-}
-
-// Processes.
-
-/// A child process that runs this program as a node or a sidecar.
-#[derive(Debug)]
-pub(crate) struct Process {
-    child: Option<Child>,
-}
-
-impl Process {
-    /// Starts `cgs` with these arguments, as [`Self::start`] does. Unless `outlives` is set, the child stops with this process, however
-    /// that ends.
-    pub(crate) fn spawn(arguments: &[&str], log: &Path, output: Option<&Path>, outlives: bool) -> Result<Self> {
-        let mut command = this_program();
-        command.args(arguments);
-        if !outlives {
-            command.arg("--stop-with-parent");
-        }
-        Self::start(command, log, output)
-    }
-
-    /// Starts a command in the directory of its log. Standard output goes into the log too, unless a file is named for it.
-    pub(crate) fn start(mut command: Command, log: &Path, output: Option<&Path>) -> Result<Self> {
-        let directory = new_file::directory(log);
-        let log = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(log)
-            .map_err(CliError::file(log))?;
-        let output = match output {
-            Some(file) => File::create(file).map_err(CliError::file(file))?,
-            None => log.try_clone()?,
-        };
-        // In its own process group, so that Ctrl-C reaches only this process, which then stops its children.
-        command.process_group(0).stdin(Stdio::null()).stdout(output).stderr(log);
-        command.current_dir(directory);
-        Ok(Self {
-            child: Some(command.spawn()?),
-        })
-    }
-
-    /// The exit status, once the process has ended.
-    pub(crate) fn has_ended(&mut self) -> Result<Option<ExitStatus>> {
-        match &mut self.child {
-            Some(child) => Ok(child.try_wait()?),
-            None => Ok(None),
-        }
-    }
-
-    /// Sends SIGTERM, and kills the process after a timeout.
-    pub(crate) async fn stop(&mut self) {
-        let Some(mut child) = self.child.take() else { return };
-        // An error means that the process has ended already.
-        let _ = kill_process(Pid::from_child(&child), Signal::TERM);
-        let deadline = tokio::time::Instant::now() + STOP_TIMEOUT;
-        while tokio::time::Instant::now() < deadline {
-            if !matches!(child.try_wait(), Ok(None)) {
-                return;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        let _ = child.kill();
-        let _ = child.wait();
-    }
-
-    /// Leaves the process running and returns its id.
-    pub(crate) fn leave(&mut self) -> u32 {
-        self.child.take().map_or(0, |child| child.id())
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        if let Some(child) = &mut self.child {
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
 }

@@ -2,15 +2,13 @@
 
 use std::{
     fs::File,
-    io::{self, Cursor, IsTerminal, Read, Write},
+    io::{self, IsTerminal, Read, Write},
     path::{Path, PathBuf},
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use client::ClientError;
 use crypto::{
-    Zeroizing,
-    age::{Decryptor, Encryptor, Identity, Recipient},
+    age::{Encryptor, Identity, Recipient},
     dataset::DataLabel,
     shell_path,
 };
@@ -25,18 +23,13 @@ use super::{
     table::{self, Conversion},
 };
 use crate::{
-    commands::result::ask_sidecar,
     context::Context,
-    error::{CliError, Result, argument, bail, usage},
+    error::{Result, argument, bail, usage},
     support::{
-        files, local_api,
-        members::People,
-        new_file::{Work, directory, is_in_memory, refuse_existing},
+        files,
+        new_file::{Work, directory, refuse_existing},
     },
 };
-
-/// Length of the beginning that tells a folder from a file, in bytes.
-const START: u64 = 1024;
 
 /// Arguments of `cgs data encrypt`.
 #[derive(Debug, clap::Args)]
@@ -45,14 +38,14 @@ pub(crate) struct EncryptArgs {
     #[arg(value_name = "PATH")]
     source: PathBuf,
     #[command(flatten)]
-    key: KeyOption,
+    pub(super) key: KeyOption,
     /// Encrypt to this public key (age1...) instead of using a key file; can be repeated. Use this option on machines
     /// that never need to decrypt the data
     #[arg(long, value_name = "AGE1...", conflicts_with = "key")]
     recipient: Vec<Recipient>,
     /// Output file, which must not already exist; use `-` for standard output [default: next to the input]
     #[arg(long, value_name = "FILE")]
-    to: Option<PathBuf>,
+    pub(super) to: Option<PathBuf>,
     /// Validate the file against this description from `cgs table describe`, and name the output after the table
     #[arg(long, value_name = "FILE", conflicts_with = "follow_links")]
     table: Option<PathBuf>,
@@ -333,196 +326,4 @@ fn whole_file(mut file: File, from: &Place, output: (&mut impl Write, &Place), w
     progress.end();
     folder::check_unchanged(&file, &before, size, from)?;
     Ok(size)
-}
-
-// Decryption, with the owner's key file or with the key at the service.
-
-/// Arguments of `cgs data decrypt`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct DecryptArgs {
-    /// File to decrypt; use `-` to read from standard input
-    file: PathBuf,
-    #[command(flatten)]
-    key: KeyOption,
-    /// Output file or directory, which must not already exist; use `-` for standard output [default: the input name
-    /// without .age]
-    #[arg(long, value_name = "PATH")]
-    to: Option<PathBuf>,
-}
-
-/// Arguments of `cgs data open`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct OpenArgs {
-    /// Data to open, as OWNER/NAME or the ID printed by `cgs data grant`
-    name: String,
-    /// File to decrypt; use `-` to read from standard input
-    file: PathBuf,
-    /// Output file or directory, which must not already exist; use `-` for standard output
-    #[arg(long, value_name = "PATH")]
-    to: PathBuf,
-    /// Address of the sidecar's local API
-    #[arg(long, value_name = "HOST:PORT", default_value = local_api::ADDRESS)]
-    sidecar: String,
-}
-
-pub(super) async fn decrypt(args: DecryptArgs, context: &Context) -> Result {
-    let keys = args.key.read(context)?;
-    let to = match args.to {
-        Some(to) => to,
-        None => usual_name(&args.file)?,
-    };
-    write(keys, &args.file, &to, context).await
-}
-
-pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
-    let OpenArgs {
-        name,
-        file,
-        to,
-        sidecar,
-    } = &args;
-    if to != Path::new("-") {
-        refuse_existing(to)?;
-        if !is_in_memory(directory(to)) {
-            let to = to.display();
-            context.note(format!(
-                "warning: {to} is on a disk that the host may be able to read. Use a tmpfs instead"
-            ));
-        }
-    }
-    let path: Vec<String> = name.splitn(2, '/').map(encoded).collect();
-    let answer = match ask_sidecar(sidecar, &format!("/secrets/{}", path.join("/")), None).await {
-        Ok(answer) => answer,
-        Err(why) => return Err(with_member_names(why, sidecar).await),
-    };
-    let value = Zeroizing::new(answer.text("/value").to_owned());
-    // A stream is read as a file, too.
-    let path = if file == Path::new("-") {
-        Path::new("/dev/stdin")
-    } else {
-        file
-    };
-    let data = ::sidecar::open_granted(&value, path).await?;
-    let from = Place::of(file, "standard input");
-    let to = Place::of(to, "standard output");
-    let length = data.length();
-    let done = Work::run(move |work| written((data, length), &from, &to, work)).await?;
-    show(done, context)
-}
-
-/// Replaces the member IDs in a refusal with names, if the sidecar can list the members.
-async fn with_member_names(mut why: CliError, sidecar: &str) -> CliError {
-    if let CliError::Client(ClientError::Refused { message, .. }) = &mut why
-        && let Ok(listed) = ask_sidecar(sidecar, "/members", None).await
-        && let Some(Ok(members)) = listed.body.get("value").cloned().map(serde_json::from_value)
-    {
-        *message = People::new(members).in_text(message);
-    }
-    why
-}
-
-/// Encodes a segment of a path.
-fn encoded(segment: &str) -> String {
-    let keep = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    segment
-        .bytes()
-        .map(|byte| {
-            if keep(byte) {
-                char::from(byte).into()
-            } else {
-                format!("%{byte:02X}")
-            }
-        })
-        .collect()
-}
-
-/// The name of a file without the ends that encryption has added.
-fn usual_name(file: &Path) -> Result<PathBuf> {
-    let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    match name.strip_suffix(".age") {
-        Some(plain) if !plain.is_empty() && plain != ".tar" => Ok(file.with_file_name(plain)),
-        _ => Err(argument!(
-            "cannot derive an output name from {}, which is not of the form NAME.age. Specify one with --to PATH",
-            file.display()
-        )),
-    }
-}
-
-/// Decrypts a file to its target: a folder, a file or standard output.
-async fn write(keys: Vec<Identity>, file: &Path, to: &Path, context: &Context) -> Result {
-    let from = Place::of(file, "standard input");
-    let target = Place::of(to, "standard output");
-    let done = Work::run(move |work| match &from {
-        Place::Stream(_) => decrypted(&keys, io::stdin().lock(), (None, &from), &target, work),
-        Place::File(path) => {
-            let source = File::open(path).map_err(from.fault())?;
-            let length = source
-                .metadata()
-                .ok()
-                .filter(std::fs::Metadata::is_file)
-                .map(|found| found.len());
-            decrypted(&keys, source, (length, &from), &target, work)
-        }
-    })
-    .await?;
-    show(done, context)
-}
-
-/// Says what was written; nothing for standard output.
-fn show(done: Option<(PathBuf, u64)>, context: &Context) -> Result {
-    let Some((to, size)) = done else { return Ok(()) };
-    let kind = if to.is_dir() { "a directory" } else { "a file" };
-    context.show(&json!({ "path": to, "size": size }), || {
-        format!("decrypted to {} ({kind} with {size} bytes of data)", to.display())
-    })
-}
-
-/// Returns the file or folder that was written, with the bytes of its data; `None` for standard output.
-fn decrypted(
-    keys: &[Identity],
-    source: impl Read,
-    (length, from): (Option<u64>, &Place),
-    to: &Place,
-    work: &Work,
-) -> Result<Option<(PathBuf, u64)>> {
-    let content = Decryptor::new(keys, source).map_err(|why| from.fault()(why.into()))?;
-    let total = length.and_then(|length| content.content_length(length));
-    written((content, total), from, to, work)
-}
-
-/// Writes decrypted data, whose length may be known. Returns as [`decrypted`].
-fn written(
-    (mut content, total): (impl Read, Option<u64>),
-    from: &Place,
-    to: &Place,
-    work: &Work,
-) -> Result<Option<(PathBuf, u64)>> {
-    let mut progress = Progress::new(total, work);
-    let Place::File(path) = to else {
-        progress.copy((&mut content, from), (&mut io::stdout().lock(), to))?;
-        return Ok(None);
-    };
-    let mut start = Zeroizing::new(Vec::new());
-    Read::take(&mut content, START)
-        .read_to_end(&mut start)
-        .map_err(from.fault())?;
-    let is_folder = folder::is_packed(&start);
-    let mut content = Cursor::new(&*start).chain(content);
-    // The folder patients became patients.tar.age.
-    let is_archive = path.extension().is_some_and(|end| end == "tar");
-    let path = if is_folder && is_archive {
-        path.with_extension("")
-    } else {
-        path.clone()
-    };
-    refuse_existing(&path)?;
-    let size = if is_folder {
-        work.make_folder(&path, |folder| {
-            folder::unpack((&mut content, from), folder, &mut progress)
-        })?
-    } else {
-        work.write_new(&path, 0o600, |output| progress.copy((&mut content, from), (output, to)))?
-    };
-    progress.end();
-    Ok(Some((path, size)))
 }

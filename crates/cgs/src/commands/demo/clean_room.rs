@@ -16,10 +16,11 @@ use serde_json::{Value, json};
 use super::{
     Timeline,
     contract::CONTRACT,
+    datasets::DataSet,
     environment::expect,
     parties::Party,
     state::Scenario,
-    training::{self, DataSet, Measured},
+    training::{self, Measured},
 };
 use crate::{
     commands::receipt,

@@ -2,18 +2,9 @@
 //!
 //! Logistic regression, trained by gradient descent on generated patients.
 
-use std::{
-    fmt::Write as _,
-    path::{Path, PathBuf},
-};
+use std::fmt::Write as _;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use crypto::{AesKey, Zeroizing, random_bytes};
-
-use crate::{
-    error::{CliError, Result},
-    support::local_service::write,
-};
+use crate::error::{CliError, Result};
 
 /// Mean and standard deviation of heart rate, respiration and temperature.
 const USUAL: [(f64, f64); 3] = [(85.0, 20.0), (18.0, 5.0), (37.2, 0.9)];
@@ -168,7 +159,7 @@ fn rows<const N: usize>(text: &str) -> Result<Vec<[f64; N]>> {
     text.lines().skip(1).map(row).collect()
 }
 
-fn malformed(line: &str) -> CliError {
+pub(super) fn malformed(line: &str) -> CliError {
     CliError::Demo(format!("invalid training data: {line}"))
 }
 
@@ -192,44 +183,6 @@ impl Random {
     }
 }
 
-// Encrypted data sets, which only a clean room can decrypt.
-
-/// A file that the owner of the data encrypted.
-#[derive(Debug)]
-pub(super) struct DataSet {
-    /// Its name in the contract.
-    pub(super) name: &'static str,
-    /// The encrypted file, which the host may read.
-    pub(super) file: PathBuf,
-}
-
-impl DataSet {
-    /// Encrypts data into a file with AES-256-GCM, with its name as additional data. Returns the key in base64, which the owner
-    /// gives only to the service.
-    pub(super) fn protect(name: &'static str, data: &str, directory: &Path) -> Result<(Self, Zeroizing<String>)> {
-        let file = directory.join(format!("{name}.csv.enc"));
-        let key = AesKey::generate()?;
-        let sealed = key.seal_blob(random_bytes()?, name.as_bytes(), data.as_bytes())?;
-        write(&file, sealed)?;
-        Ok((Self { name, file }, Zeroizing::new(STANDARD.encode(key.as_bytes()))))
-    }
-
-    /// Decrypts the file with the released key.
-    pub(super) fn open(&self, key: &str) -> Result<String> {
-        let malformed = || {
-            CliError::Demo(format!(
-                "the released key for {} does not match the stored key",
-                self.name
-            ))
-        };
-        let bytes = STANDARD.decode(key).map(Zeroizing::new).map_err(|_| malformed())?;
-        let key = AesKey::from_bytes(bytes.as_slice().try_into().map_err(|_| malformed())?)?;
-        let sealed = std::fs::read(&self.file).map_err(CliError::file(&self.file))?;
-        let data = key.open_blob(self.name.as_bytes(), &sealed)?;
-        String::from_utf8(data.to_vec()).map_err(|_| malformed())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -248,15 +201,5 @@ mod tests {
     fn other_files_are_refused() {
         assert!(train("a\n1,2\n", BASE_MODEL).is_err());
         assert!(train(&vitals(), "a\n").is_err());
-    }
-
-    #[test]
-    fn a_file_opens_with_its_own_key_only() {
-        let directory = tempfile::tempdir().unwrap();
-        let (one, key) = DataSet::protect("one", "a,b\n1,2\n", directory.path()).unwrap();
-        let (_, other) = DataSet::protect("two", "c", directory.path()).unwrap();
-        assert_eq!(one.open(&key).unwrap(), "a,b\n1,2\n");
-        assert!(one.open(&other).is_err() && one.open("?").is_err());
-        assert!(!String::from_utf8_lossy(&std::fs::read(&one.file).unwrap()).contains("1,2"));
     }
 }

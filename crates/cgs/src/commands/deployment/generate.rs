@@ -1,18 +1,14 @@
-use std::{
-    fs::{self, File},
-    io::{ErrorKind, Read as _},
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use client::{Action, ContractState};
-use deployment::{Artifact, CheckInput, Files, Generated, Level, Order, Release, ReleaseError, Service, generate};
+use deployment::{CheckInput, Generated, Level, Order, Release, Service, generate};
 use serde_json::{Value, json};
 
-use super::{answers::AnswersRoom, measure::OwnImages};
+use super::{answers::AnswersRoom, release_files::Source, standalone_images::OwnImages};
 use crate::{
     commands::policy,
     context::{Context, Session},
-    error::{CliError, Result, argument, bail, usage},
+    error::{Result, argument, usage},
     support::{
         files,
         new_file::make_directory,
@@ -209,139 +205,4 @@ async fn propose(args: &GenerateArgs, generated: &Generated, session: &Session, 
     let mut actions = vec![Action::new("set_deployment_spec", spec)];
     actions.extend(policy::admit(&generated.host_data, contract, session, context).await?);
     voting::propose(session, context, &actions, args.proposing).await
-}
-
-// The files of a release of Azure's clean rooms.
-
-/// Largest file that is read. Others in an image layout are layers of images.
-const MAX_BYTES: u64 = 1 << 20;
-
-/// Most files that are read.
-const MAX_FILES: usize = 1000;
-
-/// Options that name a release.
-#[derive(Debug, clap::Args)]
-pub(super) struct Source {
-    /// Directory that contains an Azure clean room release, as an OCI image layout or its YAML files
-    #[arg(long, value_name = "DIR")]
-    sidecars: Option<PathBuf>,
-    /// Release to use if the directory contains several [default: 8.0.0, or the tag in the image layout]
-    #[arg(long, value_name = "VERSION", requires = "sidecars")]
-    release: Option<String>,
-    /// Pull the images from this mirror instead of Microsoft's registry
-    #[arg(long, value_name = "HOST/PATH", requires = "sidecars")]
-    registry: Option<String>,
-}
-
-impl Source {
-    /// Reads and verifies the release; `None` if none was named. The clean room that answers questions needs only a part of it.
-    pub(super) fn read(&self, is_for_answers: bool) -> Result<Option<Release>> {
-        let Some(directory) = &self.sidecars else {
-            return Ok(None);
-        };
-        let mut files = Files::new();
-        read(directory, "", &mut files)?;
-        read(&directory.join("blobs/sha256"), "blobs/sha256/", &mut files)?;
-        let read = if is_for_answers {
-            Release::read_agent
-        } else {
-            Release::read
-        };
-        let mut release = read(&files, self.release.as_deref()).map_err(|why| match why {
-            ReleaseError::Missing(artifacts) => CliError::usage(missing(directory, &artifacts)),
-            ReleaseError::Invalid(why) => usage!("{}: {why}", directory.display()),
-            other => usage!("{}: {other:?}", directory.display()),
-        })?;
-        if let Some(registry) = &self.registry {
-            registry.trim_end_matches('/').clone_into(&mut release.registry);
-        }
-        Ok(Some(release))
-    }
-
-    /// Reads the release, or says how to get one.
-    pub(super) fn require(&self, is_for_answers: bool) -> Result<Release> {
-        let latest = ReleaseError::Missing(Vec::new());
-        let first = Release::read(&Files::new(), None).err().unwrap_or(latest);
-        let artifacts = if let ReleaseError::Missing(artifacts) = first {
-            artifacts
-        } else {
-            Vec::new()
-        };
-        self.read(is_for_answers)?.ok_or_else(|| {
-            let text = missing(Path::new("release"), &artifacts);
-            argument!("an Azure clean room release is required; specify its directory with --sidecars. {text}")
-        })
-    }
-}
-
-/// Reads the small files of a directory. A missing one has none.
-fn read(directory: &Path, prefix: &str, files: &mut Files) -> Result {
-    let entries = match fs::read_dir(directory) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        entries => entries.map_err(CliError::file(directory))?,
-    };
-    for entry in entries {
-        let path = entry.map_err(CliError::file(directory))?.path();
-        let metadata = fs::metadata(&path).map_err(CliError::file(&path))?;
-        let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
-            continue;
-        };
-        if !metadata.is_file() || metadata.len() > MAX_BYTES {
-            continue;
-        }
-        if files.len() >= MAX_FILES {
-            bail!("{} contains more than {MAX_FILES} files", directory.display());
-        }
-        let mut bytes = Vec::new();
-        let file = File::open(&path).and_then(|file| file.take(MAX_BYTES).read_to_end(&mut bytes));
-        file.map_err(CliError::file(&path))?;
-        files.insert(format!("{prefix}{name}"), bytes);
-    }
-    Ok(())
-}
-
-/// Names the commands that copy artifacts to an image layout.
-fn missing(directory: &Path, artifacts: &[Artifact]) -> String {
-    let directory = directory.display().to_string();
-    let commands = artifacts.iter().map(|artifact| artifact.copy_command(&directory));
-    let commands: Vec<String> = commands.map(|command| format!("\n  {command}")).collect();
-    format!(
-        "Download the missing files with ORAS (https://oras.land), then try again:{}",
-        commands.concat()
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn source(directory: &Path) -> Source {
-        Source {
-            sidecars: Some(directory.to_owned()),
-            release: None,
-            registry: None,
-        }
-    }
-
-    #[test]
-    fn missing_artifacts_come_with_the_commands_to_copy_them() {
-        let directory = tempfile::tempdir().unwrap();
-        let why = source(&directory.path().join("new"))
-            .read(false)
-            .unwrap_err()
-            .to_string();
-        let command = "oras cp --to-oci-layout mcr.microsoft.com/azurecleanroom/sidecar-digests:8.0.0 ";
-        assert!(why.contains(command) && why.ends_with("/new:8.0.0"), "{why}");
-        let none = Source {
-            sidecars: None,
-            release: None,
-            registry: None,
-        };
-        assert!(none.read(false).unwrap().is_none());
-        let why = none.require(false).unwrap_err().to_string();
-        assert!(
-            why.contains("--sidecars") && why.ends_with(&format!("{command}release:8.0.0")),
-            "{why}"
-        );
-    }
 }

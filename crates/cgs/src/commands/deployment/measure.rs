@@ -2,23 +2,17 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
     path::{Path, PathBuf},
 };
 
 use attestation::uvm::{AZURE_FEED, AZURE_ISSUER};
-use deployment::{
-    Generated, INFRASTRUCTURE_VERSION, Order,
-    standalone::{self, Images},
-};
-use measurement::images::Image;
 use measurement::machines::{Guest, Hypervisor, Platform, Pod, PodSpec};
 use serde_json::{Map, Value, json};
 
 use crate::{
     context::Context,
-    error::{CliError, Result, argument, bail, usage},
-    output::{Table, one_line},
+    error::{CliError, Result, argument, usage},
+    output::one_line,
     support::files,
 };
 
@@ -256,165 +250,4 @@ fn measurements(
         guest.measurement().map_err(|why| CliError::usage(why.to_string()))
     };
     processors.iter().map(measure).collect()
-}
-
-// `cgs deployment layers`: measures an image.
-
-/// Compute the layer hashes of a container image
-///
-/// Azure container policies identify image layers by these hashes. They match the output of Microsoft's
-/// `dmverity-vhd roothash`, and computing them does not require Docker, a registry or network access.
-/// FILE can be an archive from `docker save`, or an OCI layout stored as an archive or a directory:
-///
-///   skopeo copy --preserve-digests docker://registry.example.com/hello:1 oci-archive:hello.tar
-///   cgs deployment layers hello.tar
-///   cgs deployment layers hello.tar --output json | jq .layers
-///
-/// The image is rejected if its content does not match its digests.
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct LayersArgs {
-    /// Archive or directory that contains the image
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
-    /// Name or digest of the image to use if the file contains several
-    #[arg(long, value_name = "NAME")]
-    image: Option<String>,
-}
-
-pub(super) fn run_layers(args: &LayersArgs, context: &Context) -> Result {
-    let failed = |why: measurement::images::Error| usage!("{}: {why}", args.file.display());
-    let image = Image::read(&args.file, args.image.as_deref()).map_err(failed)?;
-    let config = &image.config;
-    let value = json!({
-        "layers": image.root_hashes(),
-        "digests": image.digests,
-        "names": image.names,
-        "command": image.config.command(),
-        "variables": config.env,
-        "workingDir": config.working_dir,
-        "user": config.user,
-    });
-    context.show(&value, || text(&image))
-}
-
-fn text(image: &Image) -> String {
-    let mut table = Table::pairs();
-    let or_none = |text: String| if text.is_empty() { "none".to_owned() } else { text };
-    table.pair("names", or_none(image.names.join(", ")));
-    table.pair("digests", or_none(image.digests.join("\n")));
-    table.pair(
-        "command",
-        or_none(one_line(&image.config.command().join(" ")).into_owned()),
-    );
-    table.pair("layers", image.root_hashes().join("\n"));
-    table.to_string()
-}
-
-// Images for a small clean room of one's own.
-
-/// Maximum number of files in the directory.
-const MAX_FILES: usize = 1000;
-
-/// Options for a clean room whose programs are measured containers.
-#[derive(Debug, clap::Args)]
-pub(super) struct OwnImages {
-    /// Generate a minimal clean room from the image archives or OCI layouts in this directory
-    #[arg(long, value_name = "DIR", conflicts_with = "sidecars", requires_all = ["sidecar_image", "evidence_image"])]
-    images: Option<PathBuf>,
-    /// Image that contains `cgs`, as NAME@sha256:DIGEST
-    #[arg(long, value_name = "REFERENCE", requires = "images")]
-    sidecar_image: Option<String>,
-    /// Image of Microsoft's attestation agent (skr), as NAME@sha256:DIGEST
-    #[arg(long, value_name = "REFERENCE", requires = "images")]
-    evidence_image: Option<String>,
-    /// Minimum version of the Azure infrastructure containers that the host can add (`minimum_svn` in the
-    /// infrastructure fragment)
-    #[arg(long, value_name = "VERSION", default_value_t = INFRASTRUCTURE_VERSION, requires = "images")]
-    infrastructure_svn: u32,
-}
-
-impl OwnImages {
-    pub(super) fn is_given(&self) -> bool {
-        self.images.is_some()
-    }
-
-    /// Generates the clean room.
-    pub(super) fn generate(&self, order: &Order<'_>) -> Result<Generated> {
-        let directory = self.images.as_deref().unwrap_or(Path::new("."));
-        let [sidecar, evidence] =
-            [&self.sidecar_image, &self.evidence_image].map(|image| image.as_deref().unwrap_or_default());
-        let found = Found::read(directory, order.data, [sidecar, evidence])?;
-        let images = Images {
-            infrastructure: self.infrastructure_svn,
-            ..found.images()
-        };
-        standalone::generate(order, &images).map_err(|why| usage!("{}: {why}", order.contract))
-    }
-}
-
-/// The images of a clean room, measured.
-pub(super) struct Found {
-    sidecar: standalone::Image,
-    evidence: standalone::Image,
-    programs: Vec<standalone::Image>,
-}
-
-impl Found {
-    /// Finds the images of the programs in a contract, and of the sidecar and the agent for evidence.
-    pub(super) fn read(directory: &Path, data: &Value, [sidecar, evidence]: [&str; 2]) -> Result<Self> {
-        // A layout in the directory itself.
-        let mut files = vec![directory.to_path_buf()];
-        for entry in fs::read_dir(directory).map_err(CliError::file(directory))? {
-            files.push(entry.map_err(CliError::file(directory))?.path());
-            if files.len() > MAX_FILES {
-                bail!("{} contains more than {MAX_FILES} files", directory.display());
-            }
-        }
-        let programs = standalone::references(data).map_err(CliError::usage)?;
-        let programs = programs
-            .iter()
-            .map(|reference| find(&files, reference))
-            .collect::<Result<_, _>>()?;
-        Ok(Self {
-            sidecar: find(&files, sidecar)?,
-            evidence: find(&files, evidence)?,
-            programs,
-        })
-    }
-
-    pub(super) fn images(&self) -> Images<'_> {
-        Images {
-            sidecar: &self.sidecar,
-            evidence: &self.evidence,
-            programs: &self.programs,
-            infrastructure: INFRASTRUCTURE_VERSION,
-        }
-    }
-}
-
-/// Finds an image by the digest in its reference, and measures it.
-fn find(files: &[PathBuf], reference: &str) -> Result<standalone::Image> {
-    if !reference.contains("@sha256:") {
-        bail!("the image reference {reference:?} has no digest; expected NAME@sha256:DIGEST");
-    }
-    // Files of other kinds have no images.
-    let file = files.iter().find(|file| Image::is_in(file, reference).unwrap_or(false));
-    let file = file.ok_or_else(|| {
-        usage!(
-            "the image {reference} was not found in the directory. To download it, run: skopeo copy \
-             --preserve-digests docker://{reference} oci-archive:DIR/NAME.tar"
-        )
-    })?;
-    let image = Image::read(file, Some(reference));
-    let image = image.map_err(|why| usage!("{}: {why}", file.display()))?;
-    Ok(standalone::Image {
-        reference: reference.to_owned(),
-        layers: image.root_hashes(),
-        command: image.config.command(),
-        variables: image.config.env,
-        working_dir: image.config.working_dir,
-        user: image.config.user,
-        stop_signal: image.config.stop_signal,
-    })
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use client::{ClientError, assessment, resume::Checked};
+use client::assessment;
 use serde_json::json;
 use signer::KeyReference;
 
@@ -11,7 +11,7 @@ use crate::{
     commands::service::verify,
     context::{Context, Session},
     error::{CliError, Result},
-    support::{files::extend, key_files::has_passphrase, members::People, restart},
+    support::{files::extend, key_files::has_passphrase},
 };
 
 /// Become an active member by acknowledging the service state that you verified
@@ -124,87 +124,4 @@ async fn accept(session: &Session, context: &Context) -> Result<String> {
             changes.join("; ")
         ))
     })
-}
-
-// Confirmation of a restart.
-
-/// Confirm that a restarted service still has every transaction that you have seen
-///
-/// During a restart, the host could restore an older disk or start a second copy of the service. In the
-/// `witnessed` resume mode, the service therefore blocks key releases and application changes until
-/// every voting member has confirmed the restart. A member agent (`cgs agent`) confirms restarts
-/// automatically.
-///
-/// This command signs only if the ledger contains the last transaction that your profile saw before the
-/// restart. Otherwise, it reports the missing transaction and exits with code 11. You can confirm a
-/// restart only with a profile that connected to the service before the restart. If no confirmation is
-/// needed, the command tells you so.
-///
-/// Use --accept-rollback to sign without this check. None of your data is then released until you run
-/// `cgs member review` and `cgs member confirm`.
-///
-///   cgs member confirm-restart
-#[derive(Debug, clap::Args)]
-#[command(verbatim_doc_comment)]
-pub(crate) struct WitnessArgs {}
-
-pub(crate) async fn witness(_: &WitnessArgs, context: &Context) -> Result {
-    context.online(async |session| confirm(session, context).await).await
-}
-
-async fn confirm(session: &Session, context: &Context) -> Result {
-    let service = &session.service;
-    let me = session.me().ok_or(ClientError::NoIdentity)?;
-    let checked = service.check_resume(context.pin()).await?;
-    if let Some(checked) = &checked {
-        context.note(describe(checked));
-        service.witness_resume(checked).await?;
-        rollback::remind(service, context).await;
-    }
-    let (status, members) = tokio::join!(service.resume_status(), service.members());
-    let status = status?;
-    let people = People::new(members?);
-    let value = json!({
-        "counter": status.as_ref().map(|status| status.counter),
-        "transactionId": status.as_ref().map(|status| &status.statement.transaction_id),
-        "previousTransactionId": status.as_ref().map(|status| &status.statement.previous_transaction_id),
-        "lastSeenTransactionId": checked.as_ref().and_then(|checked| checked.last_seen).map(|last| last.to_string()),
-        "hasSigned": checked.is_some(),
-        "awaited": status.as_ref().map_or(&[][..], |status| &status.awaited),
-        "signed": status.as_ref().map_or(&[][..], |status| &status.signed),
-    });
-    let is_known = status
-        .as_ref()
-        .is_some_and(|status| status.signed.iter().any(|id| id == me));
-    let mine = match (&checked, is_known) {
-        (Some(_), _) => "confirmed",
-        (None, true) => "you have already confirmed the last restart",
-        (None, false) => "there is no restart for you to confirm",
-    };
-    let others = status.as_ref().and_then(|status| restart::awaited(status, &people));
-    let others = match others {
-        Some(awaited) => format!("the service is still {awaited}"),
-        None if status.is_some() => {
-            "no more confirmations are needed, and the service is serving clean rooms".to_owned()
-        }
-        None => return context.show(&value, || mine.to_owned()),
-    };
-    context.show(&value, || format!("{mine}\n{others}"))
-}
-
-/// Says what is about to be signed.
-fn describe(checked: &Checked) -> String {
-    let last = &checked.status.statement.previous_transaction_id;
-    match checked.last_seen {
-        Some(seen) => {
-            format!(
-                "the service restarted after transaction {last}. Its ledger contains {seen}, the last transaction \
-                 that you saw"
-            )
-        }
-        None => format!(
-            "the service restarted after transaction {last}. Its ledger was not checked against the last transaction \
-             that you saw"
-        ),
-    }
 }

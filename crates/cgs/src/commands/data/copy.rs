@@ -1,0 +1,117 @@
+//! Copies data in chunks and reports progress. Errors include the file name, and a signal interrupts the copy.
+
+use std::{
+    fmt,
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+};
+
+use crypto::{Zeroizing, age::AgeError};
+
+use crate::{
+    error::{CliError, Result},
+    output::Line,
+    support::new_file::Work,
+};
+
+/// Size of a piece, in bytes.
+const PIECE: usize = 256 << 10;
+
+/// A file, or a standard stream.
+#[derive(Debug, Clone)]
+pub(super) enum Place {
+    Stream(&'static str),
+    File(PathBuf),
+}
+
+impl Place {
+    /// The place that a path names: `-` is a standard stream.
+    pub(super) fn of(path: &Path, stream: &'static str) -> Self {
+        if path == Path::new("-") {
+            Self::Stream(stream)
+        } else {
+            Self::File(path.to_owned())
+        }
+    }
+
+    /// Explains why the place cannot be read or written.
+    pub(super) fn fault(&self) -> impl Fn(io::Error) -> CliError {
+        move |why| match self {
+            // A reader may have enough: that is no error.
+            Self::Stream(_) if why.kind() == io::ErrorKind::BrokenPipe => CliError::Io(why),
+            _ => match why.get_ref().and_then(|inner| inner.downcast_ref::<AgeError>()) {
+                Some(fault) => CliError::NotAsExpected(format!("{self} cannot be decrypted: {fault}")),
+                None => CliError::file(self.to_string())(why),
+            },
+        }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stream(name) => f.write_str(name),
+            Self::File(path) => write!(f, "{}", path.display()),
+        }
+    }
+}
+
+/// Bytes that were copied, of an expected number.
+pub(super) struct Progress<'a> {
+    pub(super) work: &'a Work,
+    total: u64,
+    done: u64,
+    line: Line,
+}
+
+impl<'a> Progress<'a> {
+    /// Begins to count. Of a stream, whose length is not known, nothing is shown.
+    pub(super) fn new(total: Option<u64>, work: &'a Work) -> Self {
+        let total = total.unwrap_or(u64::MAX);
+        Self {
+            work,
+            total,
+            done: 0,
+            line: Line::for_bytes(total),
+        }
+    }
+
+    /// Copies a source to its end, and returns its length.
+    pub(super) fn copy(
+        &mut self,
+        (source, from): (&mut impl Read, &Place),
+        (target, to): (&mut impl Write, &Place),
+    ) -> Result<u64> {
+        let mut buffer = Zeroizing::new(vec![0; PIECE]);
+        let start = self.done;
+        loop {
+            let read = match source.read(&mut buffer) {
+                Err(why) if why.kind() == io::ErrorKind::Interrupted => continue,
+                read => read.map_err(from.fault())?,
+            };
+            if read == 0 {
+                return Ok(self.done - start);
+            }
+            target
+                .write_all(buffer.get(..read).unwrap_or_default())
+                .map_err(to.fault())?;
+            self.add(read)?;
+        }
+    }
+
+    /// Counts bytes, and shows how far the copy is. Returns an error once the work has to stop.
+    pub(super) fn add(&mut self, bytes: usize) -> Result {
+        self.work.check()?;
+        self.done += bytes as u64;
+        if self.total < u64::MAX {
+            self.line
+                .show(self.done, format_args!("of {} MB", self.total / 1_000_000));
+        }
+        Ok(())
+    }
+
+    /// Removes the progress line.
+    pub(super) fn end(self) {
+        self.line.end();
+    }
+}

@@ -1,0 +1,81 @@
+//! Reports progress while a ledger is read.
+
+use std::{
+    io::{IsTerminal, Write, stderr},
+    path::Path,
+};
+
+use super::size;
+
+/// A progress line at the terminal for reading a ledger.
+pub(crate) struct Line {
+    /// Bytes of all chunk files; `None` without a terminal.
+    total: Option<u64>,
+    percent: Option<u64>,
+    /// Most characters that fit into one line.
+    pub(super) width: usize,
+}
+
+impl Line {
+    pub(crate) fn for_directory(directory: &Path) -> Self {
+        Self::with_total(|| size(directory))
+    }
+
+    /// A line for a download of so many bytes.
+    pub(crate) fn for_bytes(total: u64) -> Self {
+        Self::with_total(|| total)
+    }
+
+    fn with_total(total: impl FnOnce() -> u64) -> Self {
+        let total = stderr().is_terminal().then(total);
+        let terminal = terminal_size::terminal_size_of(stderr());
+        let width = terminal.map_or(80, |(width, _)| usize::from(width.0)).saturating_sub(1);
+        Self {
+            total,
+            percent: None,
+            width,
+        }
+    }
+
+    /// Updates the line if the percentage changed. `done` is in bytes, `text` describes them.
+    pub(crate) fn show(&mut self, done: u64, text: impl std::fmt::Display) {
+        let Some(total) = self.total else { return };
+        let percent = percent(done, total);
+        if self.percent.replace(percent) != Some(percent) {
+            // A terminal that is gone misses nothing.
+            let _ = write!(stderr(), "\r{}", fitted(&format!("{percent:3} % {text}"), self.width));
+        }
+    }
+
+    /// Clears the line.
+    pub(crate) fn end(self) {
+        if self.percent.is_some() {
+            let _ = write!(stderr(), "\r{}\r", fitted("", self.width));
+        }
+    }
+}
+
+/// Pads or truncates a text to `width` characters, so that it overwrites the previous one.
+fn fitted(text: &str, width: usize) -> String {
+    format!("{text:width$.width$}")
+}
+
+/// The percentage. It may end at 99, since the position tables of chunk files are not read.
+fn percent(done: u64, total: u64) -> u64 {
+    (done.saturating_mul(100) / total.max(1)).min(100)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_fitted_to_the_line() {
+        assert_eq!([fitted("größer", 4), fitted("ab", 4)], ["größ", "ab  "]);
+    }
+
+    #[test]
+    fn the_percentage_is_at_most_100() {
+        assert_eq!([percent(0, 0), percent(5, 10), percent(11, 10)], [0, 50, 100]);
+    }
+}

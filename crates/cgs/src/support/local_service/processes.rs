@@ -1,0 +1,96 @@
+//! Child processes of a local service.
+
+use std::{
+    fs::{File, OpenOptions},
+    os::unix::process::CommandExt,
+    path::Path,
+    process::{Child, Command, ExitStatus, Stdio},
+    time::Duration,
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{POLL_INTERVAL, this_program};
+use crate::{
+    error::{CliError, Result},
+    support::new_file,
+};
+
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A child process that runs this program as a node or a sidecar.
+#[derive(Debug)]
+pub(crate) struct Process {
+    child: Option<Child>,
+}
+
+impl Process {
+    /// Starts `cgs` with these arguments, as [`Self::start`] does. Unless `outlives` is set, the child stops with this process, however
+    /// that ends.
+    pub(crate) fn spawn(arguments: &[&str], log: &Path, output: Option<&Path>, outlives: bool) -> Result<Self> {
+        let mut command = this_program();
+        command.args(arguments);
+        if !outlives {
+            command.arg("--stop-with-parent");
+        }
+        Self::start(command, log, output)
+    }
+
+    /// Starts a command in the directory of its log. Standard output goes into the log too, unless a file is named for it.
+    pub(crate) fn start(mut command: Command, log: &Path, output: Option<&Path>) -> Result<Self> {
+        let directory = new_file::directory(log);
+        let log = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(log)
+            .map_err(CliError::file(log))?;
+        let output = match output {
+            Some(file) => File::create(file).map_err(CliError::file(file))?,
+            None => log.try_clone()?,
+        };
+        // In its own process group, so that Ctrl-C reaches only this process, which then stops its children.
+        command.process_group(0).stdin(Stdio::null()).stdout(output).stderr(log);
+        command.current_dir(directory);
+        Ok(Self {
+            child: Some(command.spawn()?),
+        })
+    }
+
+    /// The exit status, once the process has ended.
+    pub(crate) fn has_ended(&mut self) -> Result<Option<ExitStatus>> {
+        match &mut self.child {
+            Some(child) => Ok(child.try_wait()?),
+            None => Ok(None),
+        }
+    }
+
+    /// Sends SIGTERM, and kills the process after a timeout.
+    pub(crate) async fn stop(&mut self) {
+        let Some(mut child) = self.child.take() else { return };
+        // An error means that the process has ended already.
+        let _ = kill_process(Pid::from_child(&child), Signal::TERM);
+        let deadline = tokio::time::Instant::now() + STOP_TIMEOUT;
+        while tokio::time::Instant::now() < deadline {
+            if !matches!(child.try_wait(), Ok(None)) {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let _ = child.kill();
+        let _ = child.wait();
+    }
+
+    /// Leaves the process running and returns its id.
+    pub(crate) fn leave(&mut self) -> u32 {
+        self.child.take().map_or(0, |child| child.id())
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if let Some(child) = &mut self.child {
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+}
