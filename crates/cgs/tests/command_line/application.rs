@@ -6,6 +6,10 @@
     reason = "a panic is the failure report of a test"
 )]
 
+mod documents;
+mod policies;
+mod secrets;
+
 use std::{
     fs,
     io::{BufRead, BufReader, Write},
@@ -37,114 +41,6 @@ fn with_policy() -> (tempfile::TempDir, Node, Person) {
 }
 
 #[test]
-fn a_policy_is_tested_proposed_and_explained() {
-    let (_scratch, _node, person) = with_contract();
-    let evidence = genuine("caci/encryption/attestation.json");
-    let machine = genuine("cvm/encryption/attestation.json");
-    let none = person.say("policy show trial").ended_with(0);
-    assert!(
-        none.contains("nothing is released") && none.contains("cgs policy propose trial"),
-        "{none}"
-    );
-    let explain = format!("policy explain trial --evidence {evidence}");
-    assert!(person.say(&explain).ended_with(13).contains("cgs policy propose trial"));
-
-    person.write("other.json", &json!({"x-ms-sevsnpvm-hostdata": ["ab".repeat(32)]}));
-    person.write(
-        "policy.json",
-        &json!({"x-ms-sevsnpvm-hostdata": [HOST_DATA], "x-ms-sevsnpvm-vmpl": [0]}),
-    );
-    let missed = person
-        .say(&format!("policy test other.json --evidence {evidence}"))
-        .ended_with(13);
-    assert!(
-        missed.contains("✗ x-ms-sevsnpvm-hostdata: expected") && missed.contains(HOST_DATA),
-        "{missed}"
-    );
-    person
-        .say(&format!("policy test policy.json --evidence {evidence}"))
-        .ended_with(0);
-
-    let told = person
-        .say("policy propose trial --file policy.json --vote")
-        .ended_with(0);
-    assert!(
-        told.contains("is Accepted") && told.contains("note: a machine's owner"),
-        "{told}"
-    );
-    let explained = person.say(&explain).ended_with(0);
-    assert!(
-        explained.contains("policy: met") && explained.contains("✓ x-ms-sevsnpvm-vmpl: 0"),
-        "{explained}"
-    );
-    let other = person
-        .say(&format!("policy explain trial --evidence {machine}"))
-        .ended_with(13);
-    assert!(other.contains("snp-cvm"), "evidence of another kind: {other}");
-    fs::write(
-        person.directory.join("shown.json"),
-        person.ask("policy show trial").to_string(),
-    )
-    .unwrap();
-    person
-        .say(&format!("policy test shown.json --evidence {evidence}"))
-        .ended_with(0);
-
-    person.write("vmpl.json", &json!({"x-ms-sevsnpvm-vmpl": [0]}));
-    person.decide("policy propose trial --file vmpl.json --remove");
-    assert_eq!(
-        person.ask("policy show trial")["policy"],
-        json!({"x-ms-sevsnpvm-hostdata": [HOST_DATA]})
-    );
-
-    person.write("registers.json", &json!({"pcr4": [HOST_DATA]}));
-    let refused = person
-        .say("policy propose trial --file registers.json --kind snp-cvm")
-        .ended_with(1);
-    assert!(refused.contains("paravisor-idkeydigest"), "{refused}");
-}
-
-#[test]
-fn a_policy_that_will_be_replaced_can_be_kept() {
-    let (_scratch, node, person) = with_policy();
-    let room = CleanRoom::of(&node);
-    let none = person.say("policy keep trial").ended_with(1);
-    assert!(
-        none.contains("nothing to cancel") && none.contains("cgs policy show trial"),
-        "{none}"
-    );
-    let next = "ab".repeat(32);
-    let replace = format!("policy replace trial --host-data {next}");
-    assert!(
-        person
-            .say(&format!("{replace} --from tomorrow"))
-            .ended_with(2)
-            .contains("tomorrow")
-    );
-    person.decide(&format!("{replace} --from 2100-06-30"));
-    for shown in ["policy show trial", "contract show trial"].map(|line| person.say(line).ended_with(0)) {
-        assert!(
-            shown.contains("2100-06-30 00:00 UTC") && shown.contains("cgs policy cancel-replacement trial"),
-            "{shown}"
-        );
-    }
-    let policy = person.ask("policy show trial");
-    assert_eq!(policy["policy"]["x-ms-sevsnpvm-hostdata"], json!([HOST_DATA]));
-    assert_eq!(policy["next"]["policy"]["x-ms-sevsnpvm-hostdata"], json!([next]));
-    assert!(room.may_run("trial"), "the present policy is good until then");
-    let second = person.say(&format!("{replace} --from 2100-07-30 --vote")).ended_with(4);
-    assert!(second.contains("cancel that first"), "{second}");
-
-    assert!(person.say("policy keep trial").ended_with(0).contains("is Accepted"));
-    assert_eq!(person.ask("policy show trial")["next"], Value::Null);
-    person.decide(&replace);
-    assert!(
-        person.say("policy show trial").ended_with(0).contains(&next),
-        "at once without a date"
-    );
-}
-
-#[test]
 fn a_party_goes_on_as_another_member() {
     let (_scratch, _node, person) = open_service();
     let ada = person.with_member("ada");
@@ -164,160 +60,6 @@ fn a_party_goes_on_as_another_member() {
     );
     let terms = ada.ask("contract show trial")["termsStatus"]["terms"].clone();
     assert_eq!(terms["parties"], json!([ada.ask("member show ada")["memberId"]]));
-}
-
-#[test]
-fn a_policy_may_name_the_container_policy_itself() {
-    let (_scratch, _node, person) = with_contract();
-    let values = fs::read_to_string(genuine("caci/values.txt")).unwrap();
-    let policy = values
-        .lines()
-        .find_map(|line| line.strip_prefix("ccepolicy: "))
-        .unwrap();
-    fs::write(
-        person.directory.join("policy.rego"),
-        STANDARD.decode(policy.trim()).unwrap(),
-    )
-    .unwrap();
-    person.decide("policy propose trial --container-policy policy.rego");
-    assert_eq!(
-        person.ask("policy show trial")["policy"]["x-ms-sevsnpvm-hostdata"],
-        json!([HOST_DATA])
-    );
-    assert!(
-        person
-            .say("policy propose trial --host-data 12")
-            .ended_with(2)
-            .contains("64 hexadecimal digits")
-    );
-    person.say("policy propose trial").ended_with(2);
-}
-
-#[test]
-fn invisible_characters_of_secrets_are_reported() {
-    let (_scratch, node, person) = with_contract();
-    for (content, code, says) in [
-        (&b"\xef\xbb\xbfhunter2"[..], 0, "byte order mark"),
-        (b"hunter2\n", 0, "ends with a newline"),
-        (b"\xff\xfeh\0", 1, "UTF-16"),
-    ] {
-        fs::write(person.directory.join("password.txt"), content).unwrap();
-        let told = person
-            .say("secret put trial password --replace --file password.txt")
-            .ended_with(code);
-        assert!(told.contains(says), "{told}");
-    }
-    // openssl rand -base64 32 | cgs secret put trial key --base64
-    fs::write(
-        person.directory.join("key.txt"),
-        "q83vASNFZ4mrze8BI0VniavN7wEjRWeJq83vASNFZ4k=\n",
-    )
-    .unwrap();
-    let told = person.say("secret put trial key --base64 --file key.txt").ended_with(0);
-    assert!(told.contains("45 characters instead of the 32 bytes"), "{told}");
-    drop(node);
-}
-
-#[test]
-fn a_secret_is_replaced_only_on_demand() {
-    let (_scratch, node, person) = with_contract();
-    person.say("secret put trial key --value one").ended_with(0);
-    assert!(
-        person
-            .say("secret put trial key --value one")
-            .ended_with(0)
-            .contains("(value unchanged)")
-    );
-    let refused = person.say("secret put trial key --value two").ended_with(5);
-    assert!(
-        refused.contains("--replace") && refused.contains("nothing was stored"),
-        "{refused}"
-    );
-    assert!(
-        person
-            .say("secret put trial key --value two --replace")
-            .ended_with(0)
-            .contains("previous value of this secret was replaced")
-    );
-    person.say("secret put trial key --value one").ended_with(5);
-    person.say("secret put trial key --value two").ended_with(0);
-    person.say("secret delete trial key").ended_with(0);
-    person.say("secret put trial key --value one").ended_with(0);
-    drop(node);
-}
-
-#[test]
-fn secrets_come_from_files_or_standard_input_and_are_never_shown() {
-    let (_scratch, node, person) = with_policy();
-    let mut command = person.command(&["secret", "put", "trial", "piped", "--output", "json"]);
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    child.stdin.take().unwrap().write_all(b"very-secret").unwrap();
-    let output = child.wait_with_output().unwrap();
-    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
-    let id = serde_json::from_slice::<Value>(&output.stdout).unwrap()["secretId"]
-        .as_str()
-        .unwrap()
-        .to_owned();
-    fs::write(person.directory.join("key.bin"), [0, 255, 1]).unwrap();
-    assert!(
-        person
-            .say("secret put trial key --file key.bin")
-            .ended_with(1)
-            .contains("--base64")
-    );
-    let put = person.say("secret put trial key --file key.bin --base64").ended_with(0);
-    assert!(
-        put.contains("cgs policy show trial") && put.contains("acting as member0 on "),
-        "{put}"
-    );
-    let typed = person.say("secret put trial typed --value very-secret").ended_with(0);
-    assert!(
-        typed.contains("warning: the value is now in your shell history") && !typed.contains("very-secret"),
-        "{typed}"
-    );
-    assert!(
-        person
-            .say("secret put trail key --value=x")
-            .ended_with(4)
-            .contains("cgs contract list")
-    );
-    assert!(
-        person
-            .say("secret put trial empty --value=")
-            .ended_with(1)
-            .contains("nothing was stored")
-    );
-    for misspelt in ["secret list trail", "policy show trail"] {
-        assert!(
-            person
-                .say(misspelt)
-                .ended_with(0)
-                .contains("contract trail does not exist"),
-            "{misspelt}"
-        );
-    }
-    let listed = person.say("secret list trial").ended_with(0);
-    assert!(
-        listed.lines().count() == 3 && listed.contains(&id) && !listed.contains("very-secret"),
-        "{listed}"
-    );
-
-    let room = CleanRoom::of(&node);
-    assert_eq!(room.ask(&format!("/app/contracts/trial/secrets/{id}")), 200);
-    let released = person.ask("release list trial");
-    assert_eq!(
-        (&released[0]["kind"], &released[0]["item"]),
-        (&json!("secret"), &json!(id))
-    );
-    let transaction = released[0]["transactionId"].as_str().unwrap();
-    person
-        .say(&format!("receipt get {transaction} --file receipt.json"))
-        .ended_with(0);
 }
 
 #[test]
@@ -528,78 +270,6 @@ fn options_are_voted_on_and_off() {
     person.say("option show nothing").ended_with(4);
 }
 
-#[test]
-fn documents_are_agreed_like_contracts() {
-    let (_scratch, _node, person) = with_contract();
-    person.write("terms.json", &json!({"price": 1}));
-    let first = person.ask("document create terms --contract trial --file terms.json");
-    person
-        .say("document create terms --contract trial --file terms.json")
-        .ended_with(5);
-    let version = first["version"].as_str().unwrap();
-    person.write("terms.json", &json!({"price": 2}));
-    person
-        .say(&format!("document update terms --file terms.json --version {version}"))
-        .ended_with(0);
-    let conflict = person
-        .say(&format!("document update terms --file terms.json --version {version}"))
-        .ended_with(5);
-    assert!(conflict.contains("cgs document update terms"), "{conflict}");
-    person.say("document vote terms --accept").ended_with(1);
-    person
-        .say(&format!("document propose terms --version {version}"))
-        .ended_with(5);
-    person.ask("document propose terms");
-    let voted = person.ask("document vote terms --accept");
-    assert_eq!(voted["proposal"]["proposalState"], "Accepted");
-    let shown = person.say("document show terms --file out.json").ended_with(0);
-    assert!(shown.contains("Accepted") && shown.contains("member0:"), "{shown}");
-    assert_eq!(
-        fs::read_to_string(person.directory.join("out.json")).unwrap(),
-        "{\n  \"price\": 2\n}\n"
-    );
-    assert_eq!(person.ask("document list")[0]["id"], "terms");
-}
-
-#[test]
-fn user_documents_have_their_own_approvers() {
-    let (_scratch, _node, person) = with_contract();
-    person.write("sales.json", &json!({"rows": 1}));
-    let create =
-        "user-document create sales --contract trial --file sales.json --label type:dataset --approver member0";
-    let first = person.ask(create);
-    let update = format!(
-        "user-document update sales --file sales.json --version {}",
-        first["version"].as_str().unwrap()
-    );
-    person.say(&update).ended_with(0);
-    let shown = person.ask("user-document show sales");
-    assert_eq!(
-        (&shown["labels"], &shown["approvers"][0]["approverIdType"]),
-        (&json!({"type": "dataset"}), &json!("member"))
-    );
-    assert_eq!(person.ask("user-document list --label type:dataset")[0]["id"], "sales");
-    assert_eq!(person.ask("user-document list --label type:other"), json!([]));
-    assert!(
-        person
-            .say("user-document list --label type")
-            .ended_with(2)
-            .contains("NAME:VALUE")
-    );
-    assert_eq!(person.ask("user-document propose sales")["state"], "Open");
-    assert_eq!(person.ask("user-document withdraw sales")["state"], "Withdrawn");
-    person.ask("user-document propose sales");
-    assert_eq!(person.ask("user-document vote sales --accept")["state"], "Accepted");
-    assert!(
-        person
-            .say("user-document show sales")
-            .ended_with(0)
-            .contains("member0:     yes")
-    );
-    person.say("consent withdraw trial --document sales").ended_with(0);
-    assert_eq!(person.ask("consent show trial --document sales")["consent"], false);
-}
-
 /// Accepts a user document of the contract `trial`, with the only member as its approver.
 fn accept_document(person: &Person, id: &str, data: &Value) {
     person.write("document.json", data);
@@ -699,21 +369,6 @@ fn data_grant_warns_about_a_name_that_was_never_encrypted() {
     }
 }
 
-#[test]
-fn policy_review_reports_each_problem_once() {
-    const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
-    let (_scratch, _node, person) = with_contract();
-    let proposed = person.ask(&format!("policy propose trial --host-data {ALLOW_ALL}"));
-    let id = proposed["proposal"]["proposalId"].as_str().unwrap();
-    for line in [format!("proposal show {id}"), format!("proposal vote {id} --accept")] {
-        let said = person.say(&line).ended_with(0);
-        for problem in ["allow-all container policy", "trial has no deployment template"] {
-            assert_eq!(said.matches(problem).count(), 1, "{line}: {said}");
-        }
-        assert!(!said.contains("other finding"), "{line}: {said}");
-    }
-}
-
 /// Stops a process when the test ends.
 struct ChildGuard(Child);
 
@@ -767,22 +422,5 @@ fn invalid_argument_values_exit_with_2() {
         "sidecar --contract trial",
     ] {
         person.say(command).ended_with(2);
-    }
-}
-
-#[test]
-fn user_document_vote_repeats_the_content_only_with_verbose() {
-    let (_scratch, _node, person) = with_contract();
-    person.write("sales.json", &json!({"rows": 1}));
-    for (id, option) in [("brief", ""), ("full", " --verbose")] {
-        person.ask(&format!(
-            "user-document create {id} --contract trial --file sales.json --approver member0"
-        ));
-        person.ask(&format!("user-document propose {id}"));
-        let said = person
-            .say(&format!("user-document vote {id} --accept{option}"))
-            .ended_with(0);
-        assert!(said.contains(&format!("voting on {id}")), "{said}");
-        assert_eq!(said.contains("\"rows\": 1"), !option.is_empty(), "{said}");
     }
 }

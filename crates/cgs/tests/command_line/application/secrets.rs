@@ -1,0 +1,130 @@
+//! Contract secrets, from the command line.
+
+use super::*;
+
+#[test]
+fn invisible_characters_of_secrets_are_reported() {
+    let (_scratch, node, person) = with_contract();
+    for (content, code, says) in [
+        (&b"\xef\xbb\xbfhunter2"[..], 0, "byte order mark"),
+        (b"hunter2\n", 0, "ends with a newline"),
+        (b"\xff\xfeh\0", 1, "UTF-16"),
+    ] {
+        fs::write(person.directory.join("password.txt"), content).unwrap();
+        let told = person
+            .say("secret put trial password --replace --file password.txt")
+            .ended_with(code);
+        assert!(told.contains(says), "{told}");
+    }
+    // openssl rand -base64 32 | cgs secret put trial key --base64
+    fs::write(
+        person.directory.join("key.txt"),
+        "q83vASNFZ4mrze8BI0VniavN7wEjRWeJq83vASNFZ4k=\n",
+    )
+    .unwrap();
+    let told = person.say("secret put trial key --base64 --file key.txt").ended_with(0);
+    assert!(told.contains("45 characters instead of the 32 bytes"), "{told}");
+    drop(node);
+}
+
+#[test]
+fn a_secret_is_replaced_only_on_demand() {
+    let (_scratch, node, person) = with_contract();
+    person.say("secret put trial key --value one").ended_with(0);
+    assert!(
+        person
+            .say("secret put trial key --value one")
+            .ended_with(0)
+            .contains("(value unchanged)")
+    );
+    let refused = person.say("secret put trial key --value two").ended_with(5);
+    assert!(
+        refused.contains("--replace") && refused.contains("nothing was stored"),
+        "{refused}"
+    );
+    assert!(
+        person
+            .say("secret put trial key --value two --replace")
+            .ended_with(0)
+            .contains("previous value of this secret was replaced")
+    );
+    person.say("secret put trial key --value one").ended_with(5);
+    person.say("secret put trial key --value two").ended_with(0);
+    person.say("secret delete trial key").ended_with(0);
+    person.say("secret put trial key --value one").ended_with(0);
+    drop(node);
+}
+
+#[test]
+fn secrets_come_from_files_or_standard_input_and_are_never_shown() {
+    let (_scratch, node, person) = with_policy();
+    let mut command = person.command(&["secret", "put", "trial", "piped", "--output", "json"]);
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    child.stdin.take().unwrap().write_all(b"very-secret").unwrap();
+    let output = child.wait_with_output().unwrap();
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+    let id = serde_json::from_slice::<Value>(&output.stdout).unwrap()["secretId"]
+        .as_str()
+        .unwrap()
+        .to_owned();
+    fs::write(person.directory.join("key.bin"), [0, 255, 1]).unwrap();
+    assert!(
+        person
+            .say("secret put trial key --file key.bin")
+            .ended_with(1)
+            .contains("--base64")
+    );
+    let put = person.say("secret put trial key --file key.bin --base64").ended_with(0);
+    assert!(
+        put.contains("cgs policy show trial") && put.contains("acting as member0 on "),
+        "{put}"
+    );
+    let typed = person.say("secret put trial typed --value very-secret").ended_with(0);
+    assert!(
+        typed.contains("warning: the value is now in your shell history") && !typed.contains("very-secret"),
+        "{typed}"
+    );
+    assert!(
+        person
+            .say("secret put trail key --value=x")
+            .ended_with(4)
+            .contains("cgs contract list")
+    );
+    assert!(
+        person
+            .say("secret put trial empty --value=")
+            .ended_with(1)
+            .contains("nothing was stored")
+    );
+    for misspelt in ["secret list trail", "policy show trail"] {
+        assert!(
+            person
+                .say(misspelt)
+                .ended_with(0)
+                .contains("contract trail does not exist"),
+            "{misspelt}"
+        );
+    }
+    let listed = person.say("secret list trial").ended_with(0);
+    assert!(
+        listed.lines().count() == 3 && listed.contains(&id) && !listed.contains("very-secret"),
+        "{listed}"
+    );
+
+    let room = CleanRoom::of(&node);
+    assert_eq!(room.ask(&format!("/app/contracts/trial/secrets/{id}")), 200);
+    let released = person.ask("release list trial");
+    assert_eq!(
+        (&released[0]["kind"], &released[0]["item"]),
+        (&json!("secret"), &json!(id))
+    );
+    let transaction = released[0]["transactionId"].as_str().unwrap();
+    person
+        .say(&format!("receipt get {transaction} --file receipt.json"))
+        .ended_with(0);
+}
