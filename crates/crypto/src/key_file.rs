@@ -8,8 +8,8 @@ use zeroize::Zeroizing;
 use crate::{
     Certificate, CryptoError, KeyParts, PeerPublicKey, PublicKey, RsaKey, SigningKey, containers,
     der::{Der, INTEGER, SEQUENCE},
-    exposure::form_of_der,
     key_kind,
+    key_leak_scan::form_of_der,
     password::DecryptError,
     pem_file::{self, Block, encode_pem},
     wrap,
