@@ -1,4 +1,4 @@
-//! The caller's keys: renewal of its certificate, and its spare key. Also the removal of members who have lost theirs.
+//! The caller's keys: certificate renewal and the spare key.
 
 use std::{
     path::{Path, PathBuf},

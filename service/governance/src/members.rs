@@ -1,4 +1,4 @@
-//! Members and users: their records, and the API responses about them.
+//! Member and user records, and the API responses that describe members.
 
 mod records;
 

@@ -1,5 +1,5 @@
-//! Libraries that are linked into the binary without being crates, and the licences of all that is linked. Such libraries
-//! are those in C inside crates, a script of the web page, and the standard library.
+//! Libraries that are linked into the binary but are not crates: C libraries inside crates, a web UI script and the
+//! standard library.
 
 use std::{
     path::{Path, PathBuf},

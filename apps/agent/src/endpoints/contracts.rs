@@ -1,4 +1,4 @@
-//! Contracts and what belongs to them: deployments, clean room policies, certificate authorities, options and secrets.
+//! Endpoints for contracts and their deployments, clean room policies and certificate authorities.
 
 use client::Ballot;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Drafts of contracts and documents, with their earlier versions, and the sealed text of contracts.
+//! Drafts of contracts and documents, with their previous versions.
 
 use http::Method;
 use kv::TxId;

@@ -1,5 +1,4 @@
-//! Keys that the service holds for clean rooms: those of ID tokens, of the certificate authority of a contract, and of
-//! signed payloads.
+//! The service as an OpenID Connect issuer, and its key for ID tokens.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Requirements of the clean rooms of a contract: a policy that their evidence meets, and consent.
+//! The policy that the evidence of a contract's clean rooms must meet.
 
 use attestation::policy::Explanation;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Users who authenticate with tokens, their invitations, and the personal data in proposals about them.
+//! Users who authenticate with tokens, and their invitations.
 
 use std::collections::BTreeMap;
 

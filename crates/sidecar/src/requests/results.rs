@@ -1,5 +1,5 @@
-//! Results that leave only after their approval, and ID tokens: both may be counted, so a request without an answer is
-//! repeated as the same one.
+//! Results that are released only after approval. They may count against a limit, so a request that got no response is
+//! retried as the same request.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{CleanRoomResult, TxId};

@@ -1,4 +1,4 @@
-//! Checks of single settings, for `#[serde(deserialize_with)]`, and the settings of CCF that are ignored or refused.
+//! Validators for individual settings, for use with `#[serde(deserialize_with)]`.
 
 use std::{fmt, marker::PhantomData, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! The status of a group as this node knows it, and large messages that arrive in parts.
+//! The status of a group as this node knows it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! Encrypts files and folders, and decrypts them with the key of a file or one that the service releases.
+//! Encrypts files and folders.
 
 use std::{
     fs::File,

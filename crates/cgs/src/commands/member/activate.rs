@@ -1,4 +1,4 @@
-//! Activation of the caller's membership, and the confirmation of a restart.
+//! Activates the caller's membership.
 
 use std::path::Path;
 

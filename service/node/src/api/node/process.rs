@@ -1,4 +1,4 @@
-//! The node as a process, the restart of its service, and the members who can testify for it.
+//! Endpoints that describe the node as a process.
 
 use std::sync::atomic::Ordering::Relaxed;
 
