@@ -2,6 +2,7 @@
 //! attested software, and the powers of each single party.
 
 mod expiry;
+mod finding;
 mod findings;
 mod judged;
 mod powers;
@@ -9,7 +10,7 @@ mod shares;
 mod verifiers;
 
 pub use expiry::expiry;
-pub use findings::{
+pub use finding::{
     EVIDENCE, Finding, LAUNCH_MEASUREMENT, Level, PRIVATE_KEYS, RECOVERY_DRILLS, SERVICE_CERTIFICATE, TOKEN_AUDIENCE,
 };
 pub use judged::{Judged, JudgedMember};

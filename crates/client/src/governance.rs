@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use http::Method;
-use ledger::ballots;
 use protocol::AckStatement;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
     Action, Answer, Body, ClientError, Member, Proposal, Result, Service, ServiceInfo, application::path::segment,
+    ballot::Ballot,
 };
 
 /// Query parameter with the version of the governance API.
@@ -17,44 +17,6 @@ pub const API_VERSION: &str = "api-version=2024-07-01";
 
 /// Longest reason for a ballot, in characters.
 pub const MAX_REASON_CHARS: usize = 1000;
-
-/// Ballot of a member. `Accept` and `Reject` have the same text as those of CCF's tools, so each side recognizes the
-/// ballots of the other.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ballot {
-    /// Accept.
-    Accept,
-    /// Reject.
-    Reject,
-    /// A script that exports `vote(proposal, proposerId)`.
-    Script(String),
-}
-
-impl Ballot {
-    /// Returns the script that the service runs.
-    #[must_use]
-    pub fn script(&self) -> &str {
-        match self {
-            Self::Accept => ballots::ACCEPT,
-            Self::Reject => ballots::REJECT,
-            Self::Script(text) => text,
-        }
-    }
-
-    /// Returns whether a script is that of this ballot, with any white space between the words.
-    pub(crate) fn is_script(&self, text: &str) -> bool {
-        self.script().split_whitespace().eq(text.split_whitespace())
-    }
-
-    /// Returns the ballot with this script text.
-    #[must_use]
-    pub fn from_script(text: String) -> Self {
-        [Self::Accept, Self::Reject]
-            .into_iter()
-            .find(|ballot| ballot.script() == text)
-            .unwrap_or(Self::Script(text))
-    }
-}
 
 /// A request that only a member can make, with its signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

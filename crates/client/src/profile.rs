@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
     ClientError, Connection, Identity, NodePolicy, Result, Token, endpoint::base_url, files,
-    known_service::KnownService, pin::PinFile, recovery::RollbackFile, witnesses::key_id,
+    known_service::KnownService, pin::PinFile, rollback_file::RollbackFile, witnesses::key_id,
 };
 pub use display_names::Names;
 pub(crate) use display_names::short;

@@ -34,7 +34,6 @@ pub(crate) use predecessor::Predecessor;
 pub use predecessor::{check_address, check_ended};
 pub use recovering::{Recovering, ShareReceipt};
 pub use review::{Permission, PermissionKind};
-pub(crate) use rollback::RollbackFile;
 pub use rollback::RollbackReport;
 pub use successor::{Successor, successor};
 

@@ -16,7 +16,8 @@ use crate::{
     endpoint::{authority, base_url},
     known_service::KnownService,
     pin::{Fork, Pin, PinFile},
-    recovery::{Predecessor, RollbackFile},
+    recovery::Predecessor,
+    rollback_file::RollbackFile,
     types::Recovered,
 };
 

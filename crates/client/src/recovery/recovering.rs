@@ -5,7 +5,7 @@ use ledger::continuity::Continuity;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Predecessor, Recoveries, RollbackFile, RollbackReport,
+    Predecessor, Recoveries, RollbackReport,
     successor::{Candidate, recoveries},
 };
 use crate::{
@@ -13,6 +13,7 @@ use crate::{
     endpoint::base_url,
     error::Failures,
     pin::{Fork, Pin, PinFile},
+    rollback_file::RollbackFile,
 };
 
 /// A service that its members are recovering, for a member with a profile.
