@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::{Action, shipped_action, terms::key};
+use crate::{
+    Action, shipped_action,
+    terms::{Parties, key, parties_in},
+};
 
 /// Confirms which service is meant, and is no decision.
 const NO_DECISION: &str = "assert_service_identity";
-
-/// Parties of a contract. `None` if it names none, so that the consortium decides.
-pub type Parties = Option<Vec<String>>;
 
 /// An action of a proposal.
 #[derive(Debug, Clone, Copy)]
@@ -165,13 +165,6 @@ impl Deciders {
             .chain(self.parties.iter().cloned())
             .collect()
     }
-}
-
-/// Returns the parties in the terms of a contract.
-#[must_use]
-pub fn parties_in(terms: &Value) -> Parties {
-    let parties = terms.get(key::PARTIES)?.as_array()?;
-    Some(parties.iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
 /// A contract that replaces another one needs the parties of both. If either has none, that is the consortium.

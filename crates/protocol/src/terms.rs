@@ -7,6 +7,7 @@
 //! The types have `to_json` methods instead of `Serialize`, which would add default values to the OpenAPI document.
 
 mod document;
+pub(crate) mod results;
 #[cfg(any(test, feature = "validation"))]
 mod validation;
 
@@ -18,7 +19,7 @@ use serde_json::{Map, Value, json};
 use strict_input::amount::Amount;
 use time::{PrimitiveDateTime, format_description::BorrowedFormatItem, macros::format_description};
 
-use crate::{JsonFields as _, ResultTerms, add_some, parties_in};
+use crate::{JsonFields as _, ResultTerms, add_some};
 
 /// JSON keys of the terms, for code that must preserve or inspect the JSON as it was written.
 pub mod key {
@@ -465,6 +466,16 @@ pub fn member_list_pointers(terms: &Value) -> impl Iterator<Item = String> + use
 /// Reads a field that can be missing or `null`.
 fn optional<T: DeserializeOwned>(json: &Value, name: &str) -> serde_json::Result<Option<T>> {
     json.get(name).map_or(Ok(None), Option::deserialize)
+}
+
+/// Parties of a contract. `None` if it names none, so that the consortium decides.
+pub type Parties = Option<Vec<String>>;
+
+/// Returns the parties in the terms of a contract.
+#[must_use]
+pub fn parties_in(terms: &Value) -> Parties {
+    let parties = terms.get(key::PARTIES)?.as_array()?;
+    Some(parties.iter().filter_map(Value::as_str).map(str::to_owned).collect())
 }
 
 #[cfg(test)]
