@@ -50,6 +50,7 @@ macro_rules! pages {
         const PAGES: &[&str] = &[$($file),+];
         $(
             #[test]
+            #[ignore = "needs user namespaces"]
             fn $name() {
                 type_page($file);
             }
@@ -118,13 +119,6 @@ fn type_page(page: &str) {
     let scratch = tempfile::tempdir().unwrap();
     let log = scratch.path().join("said");
     let said = File::create(&log).unwrap();
-    if !run("true", scratch.path(), &said) {
-        println!(
-            "skipped: {page}: namespaces are forbidden: {}",
-            fs::read_to_string(log).unwrap()
-        );
-        return;
-    }
     let keys = scratch.path().join("keys");
     fs::create_dir(&keys).unwrap();
     for member in MEMBERS {

@@ -183,12 +183,10 @@ ada_and_birch_agree() {
     agree ada birch
 }
 
-# The samples of Azure's tools are kept outside of the project.
+# A synthetic release replaces the one that the guide downloads.
 release_is_fetched() {
-    local samples="$project/../shared/testdata/deployment/generated/sidecars"
-    [ -d "$samples" ] || { echo "skipped: $samples is not there"; at_the_end; exit 0; }
     as helio
-    cp -r "$samples" release
+    cp -r "$project/tests/data/deployment/synthetic/release" release
 }
 
 trial_is_written() {
