@@ -1,6 +1,9 @@
+#[expect(unreachable_pub, reason = "the suites export this function")]
+#[path = "../../../../tests/suites/src/ports.rs"]
+mod ports;
+
 use std::{
     fs,
-    net::{Ipv4Addr, TcpListener},
     os::unix::fs::chown,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
@@ -226,15 +229,6 @@ fn container(bwrap: &Path, root: &Path, volume: &Path, program: &str, command: &
     contained
 }
 
-/// Returns a port that is free like the next one, which a node uses for metrics.
-fn free_port() -> u16 {
-    let bind = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
-    let mut ports = std::iter::repeat_with(|| bind(0).unwrap().local_addr().unwrap().port());
-    ports
-        .find(|port| port.checked_add(1).is_some_and(|next| bind(next).is_ok()))
-        .unwrap()
-}
-
 /// Makes the image of the tested binary and unpacks it with a tool that is not ours.
 fn unpacked(kind: Binary, binary: &Path, umoci: &Path, directory: &Path) -> PathBuf {
     let stripped = directory.join("cgs");
@@ -293,7 +287,7 @@ fn an_unpacked_image_runs_a_node_on_a_read_only_root() {
         .unwrap_err()
         .to_string();
     assert!(refused.contains("Read-only file system"), "{refused}");
-    let port = free_port();
+    let port = ports::reserve_port().unwrap();
     let address = format!("127.0.0.1:{port}");
     let url = format!("https://127.0.0.1:{port}");
     run(&["node", "init", ".", "--founder", "ada", "--address", &address]).unwrap();
