@@ -1,6 +1,6 @@
 //! `cargo xtask counts`: how the product's code is cut into files and lines. Another checkout can be named, to compare.
 
-mod circles;
+pub(crate) mod circles;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -111,6 +111,11 @@ fn lines_before_tests(text: &str) -> impl Iterator<Item = &str> {
     text.lines().take_while(|line| !line.ends_with("mod tests {"))
 }
 
+/// Returns whether a file or directory with this name contains only tests or their support code.
+pub(crate) fn is_test_code(name: &str) -> bool {
+    name == "tests" || name == "tests.rs" || name.starts_with("testing")
+}
+
 /// Returns the source files below a directory, without those of tests.
 fn sources(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
@@ -120,7 +125,7 @@ fn sources(directory: &Path) -> Result<Vec<PathBuf>> {
     for entry in entries {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if name == "tests" || name == "tests.rs" || name.starts_with("testing") {
+        if is_test_code(&name) {
             continue;
         }
         if path.is_dir() {

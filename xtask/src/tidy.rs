@@ -1,5 +1,6 @@
 //! The project's own rules, which no other tool checks.
 
+mod cycles;
 mod sentences;
 mod skips;
 mod tokens;
@@ -45,6 +46,7 @@ pub(crate) fn complaints() -> Result<Vec<String>> {
         skips::check(name, text, &mut found);
     }
     sentences::complaints(&files, &mut found);
+    found.extend(cycles::complaints(&files));
     found.extend(pages::complaints(&files, &tests));
     Ok(found)
 }

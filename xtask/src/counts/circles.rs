@@ -33,7 +33,7 @@ struct Import {
 }
 
 /// Returns the circles of a crate, each as its sorted files. `files` has the texts by their path below `src`.
-pub(super) fn find(files: &BTreeMap<String, String>) -> Vec<Vec<String>> {
+pub(crate) fn find(files: &BTreeMap<String, String>) -> Vec<Vec<String>> {
     let names: BTreeMap<Module, &String> = files.keys().map(|file| (module_of(file), file)).collect();
     let modules: BTreeMap<Module, NamedFile> = files
         .iter()
