@@ -9,7 +9,8 @@ fn complete_terms() -> Value {
         "validUntil": "2027-06-30T00:00:00Z",
         "limits": [{"kind": "secret", "item": "ada_key", "most": 20, "perSeconds": 60}],
         "budgets": [
-            {"name": "delta", "most": 1, "exactMost": "0.000010", "warnAt": 80, "owners": ["ada"], "onlyApproved": true},
+            {"name": "delta", "most": 1, "exactMost": "0.000010", "warnAt": 80, "owners": ["ada"],
+             "onlyApproved": true},
         ],
         "replaces": "old",
         "sealed": true,
