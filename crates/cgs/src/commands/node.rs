@@ -1,6 +1,7 @@
 //! `cgs node`: runs a node, and administers the nodes of a service.
 
 mod admin;
+pub(crate) mod health;
 pub(crate) mod init;
 pub(crate) mod list;
 mod replace;

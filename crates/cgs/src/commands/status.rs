@@ -5,7 +5,7 @@ use crypto::Certificate;
 use serde_json::{Value, json};
 
 use crate::{
-    commands::{inbox, node::list::Group},
+    commands::{inbox, node::health::Group},
     context::{Context, Session},
     error::Result,
     output::{Table, short},

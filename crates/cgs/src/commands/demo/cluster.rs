@@ -6,7 +6,7 @@ use client::{Action, ClientError, NodeRole};
 
 use super::state::Scenario;
 use crate::{
-    commands::{node::list::addresses, service::set::Validity},
+    commands::{node::health::addresses, service::set::Validity},
     error::{CliError, Result},
     output::short,
 };

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use client::{Action, NodeRecord};
 use serde_json::json;
 
-use super::list::addresses;
+use super::health::addresses;
 use crate::{
     commands::service::set::Validity,
     context::Context,

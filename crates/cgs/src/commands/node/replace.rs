@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{
     admin::{self, LIST},
-    list::{addresses, is_current},
+    health::{addresses, is_current},
 };
 use crate::{
     commands::service::set::Validity,

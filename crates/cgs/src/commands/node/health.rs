@@ -1,0 +1,312 @@
+//! Cluster health, as reported by `cgs node list` and `cgs status`.
+
+mod outage;
+
+use std::{collections::BTreeSet, fmt, time::Duration};
+
+use client::{Acknowledgement, Consensus, NodeRecord, NodeRole, Service};
+
+use crate::{
+    error::Result,
+    output::{one_line, short},
+};
+use outage::Outage;
+
+/// Number of missing log entries from which a node counts as behind.
+const MIN_LAG: u64 = 100;
+
+/// Milliseconds without an answer after which a node counts as silent.
+pub(super) const MIN_SILENCE: u64 = 2000;
+
+/// Returns the published addresses of a node.
+pub(crate) fn addresses(node: &NodeRecord) -> Vec<&str> {
+    let interfaces = node.rpc_interfaces.as_object().into_iter().flatten();
+    interfaces
+        .filter_map(|(_, interface)| interface.get("publishedAddress")?.as_str())
+        .collect()
+}
+
+/// The nodes of a service.
+pub(crate) struct Group {
+    pub(super) nodes: Vec<NodeRecord>,
+    pub(super) consensus: Consensus,
+    outage: Option<Outage>,
+}
+
+impl Group {
+    /// Asks the service for its nodes. Looks for a primary for the time `limit`, since the nodes may be electing one.
+    pub(crate) async fn read(service: &Service, limit: Duration) -> Result<Self> {
+        let consensus = service.consensus_within(limit).await?;
+        // The primary answers this, if it was found: other nodes may be late, or not even know that they were removed.
+        let nodes = service.nodes().await?;
+        let outage = Outage::find(service, &nodes, &consensus).await?;
+        Ok(Self {
+            nodes,
+            consensus,
+            outage,
+        })
+    }
+
+    /// Returns the nodes that answer this client while there is no primary; `None` if a primary has told more about them.
+    pub(super) fn answering(&self) -> Option<&BTreeSet<String>> {
+        let outage = self.outage.as_ref().filter(|_| !self.consensus.is_from_primary())?;
+        Some(&outage.answering)
+    }
+
+    /// Returns the role of a node. The last primary is a backup while there is none.
+    pub(super) fn role(&self, id: &str) -> Option<NodeRole> {
+        match self.consensus.role(id) {
+            Some(NodeRole::Primary) if self.answering().is_some() => Some(NodeRole::Backup),
+            role => role,
+        }
+    }
+
+    /// Describes how far a node follows the primary, or whether it answers if there is none.
+    pub(super) fn health(&self, id: &str) -> NodeHealth {
+        match self.answering().filter(|_| self.role(id).is_some()) {
+            None => health(id, &self.consensus),
+            Some(answering) if answering.contains(id) => NodeHealth::Responding,
+            Some(_) => NodeHealth::NoResponse,
+        }
+    }
+
+    /// Says how many nodes the service has, and how many of them do not answer; `None` for a single one that does.
+    pub(crate) fn summary(&self) -> Option<String> {
+        match (self.members().count(), self.silent().count()) {
+            (0 | 1, 0) => None,
+            (all, 0) if self.consensus.is_from_primary() => Some(format!("{all}, all responding")),
+            (all, 0) => Some(all.to_string()),
+            (all, 1) => Some(format!("{all}, 1 not responding")),
+            (all, silent) => Some(format!("{all}, {silent} not responding")),
+        }
+    }
+
+    /// Returns the ids of the nodes that replicate the ledger.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &str> {
+        self.nodes
+            .iter()
+            .map(|node| node.id.as_str())
+            .filter(|id| self.role(id).is_some())
+    }
+
+    /// Returns the ids of those that do not answer, as far as it is known.
+    pub(crate) fn silent(&self) -> impl Iterator<Item = &str> {
+        self.members().filter(|id| match self.answering() {
+            Some(answering) => !answering.contains(*id),
+            None => self.is_silent(id),
+        })
+    }
+
+    /// Describes an outage, or the nodes that do not answer.
+    pub(crate) fn faults(&self) -> Vec<String> {
+        match &self.outage {
+            Some(outage) => vec![outage.text(&self.nodes, &self.consensus)],
+            None => self
+                .nodes
+                .iter()
+                .filter(|node| self.is_silent(&node.id))
+                .map(|node| self.silence(node))
+                .collect(),
+        }
+    }
+
+    /// Returns why other trusted nodes do not vote yet.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &str> {
+        let is_silent = |why: &str| {
+            self.nodes
+                .iter()
+                .any(|node| self.is_silent(&node.id) && why.contains(&node.id))
+        };
+        let waiting = self.consensus.waiting.iter().map(String::as_str);
+        waiting.filter(move |why| self.outage.is_none() && !is_silent(why))
+    }
+
+    /// Returns whether a member of the group does not answer the primary.
+    fn is_silent(&self, id: &str) -> bool {
+        let answer = self.consensus.acks.get(id);
+        answer.is_some_and(|answer| answer.last_received_ms.is_none_or(|silence| silence >= MIN_SILENCE))
+    }
+
+    /// Says which address of a node does not answer.
+    fn silence(&self, node: &NodeRecord) -> String {
+        let known = self
+            .consensus
+            .acks
+            .get(&node.id)
+            .and_then(|answer| answer.last_received_ms);
+        let asked = self
+            .consensus
+            .address(&node.id)
+            .or_else(|| addresses(node).first().copied())
+            .unwrap_or("-");
+        let id = short(&node.id);
+        let place = format!("at {} (network.node_to_node_interface)", one_line(asked));
+        if known.is_none() && self.consensus.role(&node.id) == Some(NodeRole::Learner) {
+            return format!(
+                "{id} has not yet responded to the primary's requests {place}. A newly trusted node may still be \
+                 joining. If it does not respond within a minute, check the node and its address"
+            );
+        }
+        let since = known.map_or("has never responded to the primary's requests".into(), |silence| {
+            format!("has not responded for {} s to the primary's requests", silence / 1000)
+        });
+        format!(
+            "{id} {since} {place}. Check the node and its address. If the node is permanently lost, run `cgs node \
+             replace`"
+        )
+    }
+}
+
+/// The replication state of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum NodeHealth {
+    /// The node is the primary, or a responsive backup that lacks fewer than [`MIN_LAG`] entries.
+    UpToDate,
+    /// The node responds, but lacks at least [`MIN_LAG`] entries.
+    Behind { entries: u64 },
+    /// The node responds, but the primary does not know its lag yet.
+    ReceivingLedger,
+    /// The node is the primary, but cannot reach a majority.
+    NoQuorum,
+    /// The node last responded to the primary this long ago.
+    Silent(Duration),
+    /// The node has never responded to the primary or, if there is no primary, does not respond to this client.
+    NoResponse,
+    /// There is no primary, but the node responds to this client.
+    Responding,
+    /// The primary reports nothing about the node.
+    Unknown,
+}
+
+impl fmt::Display for NodeHealth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UpToDate => f.write_str("ok"),
+            Self::Behind { entries } => write!(f, "{entries} entries behind"),
+            Self::ReceivingLedger => f.write_str("receiving the ledger"),
+            Self::NoQuorum => f.write_str("no quorum"),
+            Self::Silent(duration) => write!(f, "no response for {} s", duration.as_secs()),
+            Self::NoResponse => f.write_str("no response"),
+            Self::Responding => f.write_str("responding"),
+            Self::Unknown => f.write_str("-"),
+        }
+    }
+}
+
+/// Whether a node answers and has nearly all of the log, so that it can take the place of another one.
+pub(super) fn is_current(id: &str, group: &Consensus) -> bool {
+    health(id, group) == NodeHealth::UpToDate
+}
+
+/// Describes how far a node follows the primary, as far as the primary has said so.
+fn health(id: &str, group: &Consensus) -> NodeHealth {
+    match group.acks.get(id) {
+        None if group.primary_id.as_deref() != Some(id) => NodeHealth::Unknown,
+        None if group.has_quorum == Some(false) => NodeHealth::NoQuorum,
+        None => NodeHealth::UpToDate,
+        Some(Acknowledgement {
+            last_received_ms: None, ..
+        }) => NodeHealth::NoResponse,
+        Some(Acknowledgement {
+            last_received_ms: Some(silence),
+            ..
+        }) if *silence >= MIN_SILENCE => NodeHealth::Silent(Duration::from_millis(*silence)),
+        Some(Acknowledgement { lag: Some(lag), .. }) if *lag < MIN_LAG => NodeHealth::UpToDate,
+        Some(Acknowledgement { lag: Some(lag), .. }) => NodeHealth::Behind { entries: *lag },
+        Some(_) => NodeHealth::ReceivingLedger,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn group(consensus: Value, outage: Option<Outage>) -> Group {
+        let node = |id: &str| serde_json::from_value(json!({ "nodeId": id, "status": "Trusted" })).unwrap();
+        Group {
+            nodes: ["a", "b", "c"].map(node).into(),
+            consensus: serde_json::from_value(consensus).unwrap(),
+            outage,
+        }
+    }
+
+    #[test]
+    fn the_health_of_a_node_is_what_the_primary_says() {
+        let group: Consensus = serde_json::from_value(json!({
+            "primary_id": "a", "leadership_state": "Leader", "has_quorum": true,
+            "acks": {
+                "b": { "lag": 3, "last_received_ms": 12 }, "c": { "lag": null, "last_received_ms": null },
+                "d": { "lag": 5000, "last_received_ms": 12 }, "e": { "lag": 0, "last_received_ms": 35_700 },
+            },
+        }))
+        .unwrap();
+        let shown = ["a", "b", "c", "d", "e", "f"].map(|id| health(id, &group).to_string());
+        assert_eq!(
+            shown,
+            [
+                "ok",
+                "ok",
+                "no response",
+                "5000 entries behind",
+                "no response for 35 s",
+                "-"
+            ]
+        );
+        assert_eq!(["a", "d", "f"].map(|id| is_current(id, &group)), [true, false, false]);
+    }
+
+    #[test]
+    fn a_silent_node_is_named_with_the_address_that_the_primary_asks() {
+        let voting = group(
+            json!({
+                "primary_id": "a", "leadership_state": "Leader", "has_quorum": true,
+                "acks": { "b": { "lag": 0, "last_received_ms": 12 }, "c": { "lag": 9, "last_received_ms": null } },
+                "configs": [{ "nodes": { "a": {}, "b": {}, "c": { "address": "10.0.0.7:8090" } } }],
+            }),
+            None,
+        );
+        let faults = voting.faults();
+        assert!(
+            faults[0].starts_with("c has never responded to the primary's requests at 10.0.0.7:8090 "),
+            "{faults:?}"
+        );
+        assert!(faults[0].contains("cgs node replace"), "{faults:?}");
+    }
+
+    #[test]
+    fn a_node_that_joins_is_not_given_up() {
+        let group = group(
+            json!({
+                "primary_id": "a", "leadership_state": "Leader", "has_quorum": true,
+                "acks": { "b": { "lag": 0, "last_received_ms": 12 }, "c": { "lag": 9, "last_received_ms": null } },
+                "configs": [{ "nodes": { "a": {} } }], "learners": { "b": {}, "c": { "address": "10.0.0.7:8090" } },
+                "waiting": ["node c is trusted and does not answer", "other"],
+            }),
+            None,
+        );
+        let faults = group.faults();
+        assert!(
+            faults[0].starts_with("c has not yet responded to the primary's requests at 10.0.0.7:8090 "),
+            "{faults:?}"
+        );
+        assert!(!faults[0].contains("replace"), "{faults:?}");
+        assert_eq!((faults.len(), group.waiting().collect::<Vec<_>>()), (1, vec!["other"]));
+        assert_eq!(group.summary().as_deref(), Some("3, 1 not responding"));
+    }
+
+    #[test]
+    fn the_last_primary_is_not_ok_while_it_does_not_answer() {
+        let consensus = json!({
+            "primary_id": "a", "leadership_state": "Follower", "configs": [{ "nodes": { "a": {} } }], "learners": { "b": {} },
+        });
+        let group = group(consensus, Some(Outage::of_answering(["b".to_owned()])));
+        assert_eq!(
+            ["a", "b", "c"].map(|id| group.health(id).to_string()),
+            ["no response", "responding", "-"]
+        );
+        assert_eq!(group.role("a"), Some(NodeRole::Backup));
+        assert_eq!(group.summary().as_deref(), Some("2, 1 not responding"));
+    }
+}
