@@ -47,6 +47,11 @@ fn size(directory: &Path) -> u64 {
         .map(|file| file.len())
         .sum()
 }
+/// Formats a number with a noun that has a regular plural.
+pub(crate) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,8 +1,10 @@
 //! `cgs audit`: audits a ledger offline, on the command line and for the page.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::{
+    fs::{self, File},
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use ::audit::{
     Answer, AnsweredRow, Answers, AuditError, AuditInput, Budget, Checklist, CommandNames, Contradiction, DeskRecord,
@@ -15,10 +17,9 @@ use web_desk::signatures_in;
 use web_ui::{AuditReport, AuditVerdict, Auditor};
 
 use crate::{
-    commands::ledger::counted,
     context::Context,
     error::{CliError, Exit, Result, bail},
-    output::{Line, Table, one_line, visible, visible_in_json},
+    output::{Line, Table, counted, one_line, visible, visible_in_json},
     script_hosts,
     support::{files, key_files},
 };

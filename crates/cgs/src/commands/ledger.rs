@@ -25,10 +25,9 @@ use serde_json::{Value, json};
 use crate::{
     context::Context,
     error::{CliError, Result, bail, usage},
-    output::{Line, Table, one_line, visible, visible_in_json},
+    output::{Line, Table, counted, one_line, visible, visible_in_json},
     support::{files::extend, key_files},
 };
-
 use checkpoint::Roots;
 
 /// Most names of unrelated files that are printed.
@@ -365,11 +364,6 @@ fn by(voucher: Voucher) -> Option<&'static str> {
         Voucher::Receipt => Some("receipt"),
         Voucher::Nothing => None,
     }
-}
-
-/// Formats a number with a noun that has a regular plural.
-pub(crate) fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// Says which part of a ledger members have acknowledged. An audit also verifies votes, so it can report a longer part.

@@ -13,7 +13,7 @@ use crate::{
     commands::member::activate,
     context::{Context, Session},
     error::Result,
-    output::{Table, date, show_file},
+    output::{Table, counted, date, show_file},
     support::{
         members::People,
         restart,
@@ -191,7 +191,7 @@ async fn info(session: &Session, context: &Context) -> Result {
             "recovery",
             format!(
                 "{} needed{recoveries}",
-                crate::commands::ledger::counted(info.configuration.recovery_threshold, "share")
+                counted(info.configuration.recovery_threshold, "share")
             ),
         );
         table.to_string()

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::{
     context::{Context, rollback_notice},
     error::{CliError, Result, usage},
-    output::one_line,
+    output::{counted, one_line},
     support::{members::People, voting},
 };
 
@@ -314,10 +314,7 @@ impl RecoveryState {
             ("Recovering", None, None) if self.proposal.is_some() => {
                 let missing = self.missing_votes;
                 let whose = if missing < self.votes.len() {
-                    format!(
-                        "{} from any of",
-                        crate::commands::ledger::counted(missing as u64, "more vote")
-                    )
+                    format!("{} from any of", counted(missing as u64, "more vote"))
                 } else {
                     "a vote from".to_owned()
                 };

@@ -7,6 +7,7 @@ use serde_json::json;
 use crate::{
     context::{Context, Session},
     error::{CliError, Result},
+    output::counted,
     support::files,
 };
 
@@ -33,7 +34,7 @@ pub(super) async fn save(id: &str, directory: &Path, session: &Session, context:
         }
         format!(
             "saved {} in the directory {} ({} available from the service)",
-            crate::commands::ledger::counted(saved, "new evidence file"),
+            counted(saved, "new evidence file"),
             directory.display(),
             digests.len()
         )

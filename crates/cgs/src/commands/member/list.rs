@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use crate::{
     context::Context,
     error::{Result, bail},
-    output::{Table, date, short},
+    output::{Table, counted, date, short},
     support::{
         dates::Dates,
         files::extend,
@@ -152,7 +152,7 @@ fn describe(member: &Member, certificate: Option<&crypto::Certificate>, keys: Op
             "keys changed",
             format!(
                 "{}, most recently in transaction {last}, signed with {signer}",
-                crate::commands::ledger::counted(keys.change, "time")
+                counted(keys.change, "time")
             ),
         );
         let spare = match (&keys.next_spare_key, &keys.spare_key) {

@@ -7,10 +7,9 @@ use client::{
 use serde_json::json;
 
 use crate::{
-    commands::ledger::counted,
     context::{Context, Session},
     error::{CliError, Exit, Result},
-    output::{Table, short},
+    output::{Table, counted, short},
     support::members::name_in_column,
 };
 

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::{
     commands::ledger,
     error::{CliError, Result, usage},
-    output::{Line, Table, date, one_line, short},
+    output::{Line, Table, counted, date, one_line, short},
 };
 
 /// The service at the end of a ledger, as far as it is signed.
@@ -149,7 +149,7 @@ impl Remains {
                 "discarded",
                 format!(
                     "{} after the last signature, never confirmed to any client",
-                    crate::commands::ledger::counted(cut, "transaction")
+                    counted(cut, "transaction")
                 ),
             );
         }
