@@ -60,6 +60,7 @@ const REFERENCES: [Reference; 3] = [
             "apps/agent/src/endpoints/",
             "apps/agent/src/guard.rs",
             "apps/agent/src/call.rs",
+            "apps/agent/src/call/",
             "apps/agent/src/onboarding.rs",
             "apps/agent/src/reply.rs",
             "apps/agent/src/server.rs",

@@ -51,7 +51,7 @@ const ALLOWED: [(&str, &str, &str); 22] = [
         "the operating system's text, in errors of any crate",
     ),
     (
-        "crates/cgs/src/commands/node/list.rs",
+        "crates/cgs/src/commands/node/health.rs",
         "why",
         "the response of a node identifies the awaited node only in a sentence",
     ),
@@ -66,7 +66,7 @@ const ALLOWED: [(&str, &str, &str); 22] = [
         "words that people type for a budget",
     ),
     (
-        "crates/client/src/application/policy.rs",
+        "crates/client/src/application/runtime_options.rs",
         "message",
         "services of earlier versions name the members in a sentence only",
     ),
@@ -96,7 +96,7 @@ const ALLOWED: [(&str, &str, &str); 22] = [
         "rustls wraps the error of the certificate in others",
     ),
     (
-        "service/node/src/run/metrics.rs",
+        "service/node/src/run/metrics/process.rs",
         "Max open files",
         "a line of /proc/self/limits",
     ),
