@@ -1,0 +1,248 @@
+//! The status of the nodes while none of them is a primary with a majority.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use client::{Connection, Consensus, NodeRecord, NodeRole, Service};
+use tokio::{task::JoinSet, time::timeout};
+
+use super::{MIN_SILENCE, addresses};
+use crate::{error::Result, output::short};
+
+/// How long a node may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A group of nodes that cannot decide anything.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Outage {
+    /// Nodes that answer: the isolated primary, or this client.
+    pub(super) answering: BTreeSet<String>,
+    /// Time since a majority has answered the primary, if that one is left.
+    since: Option<Duration>,
+    /// Address of a node that has a primary, unlike the one that was asked.
+    others_at: Option<String>,
+}
+
+impl Outage {
+    /// Returns the outage, if there is one.
+    pub(super) async fn find(service: &Service, nodes: &[NodeRecord], group: &Consensus) -> Result<Option<Self>> {
+        match group.has_quorum {
+            Some(true) => Ok(None),
+            Some(false) => Ok(Some(Self::of_isolated_primary(nodes, group))),
+            // The only node has nobody to answer it.
+            None if group.is_from_primary() => Ok(None),
+            // This client has reached no primary. The nodes may have one.
+            None => {
+                let reaches_primary = timeout(TIMEOUT, service.reaches_primary());
+                let (reaches_primary, answering) = tokio::join!(reaches_primary, answering(service, nodes));
+                if reaches_primary.unwrap_or(Ok(false))? {
+                    return Ok(None);
+                }
+                let answering = answering?;
+                let others_at = answering
+                    .iter()
+                    .find(|node| node.has_primary)
+                    .map(|node| node.address.clone());
+                Ok(Some(Self {
+                    others_at,
+                    ..Self::of_answering(answering.into_iter().map(|node| node.id))
+                }))
+            }
+        }
+    }
+
+    /// Describes a group without a primary, of which these nodes answer.
+    pub(super) fn of_answering(nodes: impl IntoIterator<Item = String>) -> Self {
+        Self {
+            answering: nodes.into_iter().collect(),
+            ..Self::default()
+        }
+    }
+
+    fn of_isolated_primary(nodes: &[NodeRecord], group: &Consensus) -> Self {
+        let silence = |id: &str| match group.primary_id.as_deref() == Some(id) {
+            true => Some(0),
+            false => group.acks.get(id).and_then(|answer| answer.last_received_ms),
+        };
+        let known: BTreeMap<_, _> = nodes
+            .iter()
+            .filter_map(|node| Some((node.id.clone(), silence(&node.id)?)))
+            .collect();
+        let mut silences: Vec<_> = voters(nodes, group).map(|node| known.get(&node.id).copied()).collect();
+        // The majority was complete for as long as its last member answered.
+        silences.sort_by_key(|silence| silence.unwrap_or(u64::MAX));
+        let since = silences
+            .get(silences.len() / 2)
+            .copied()
+            .flatten()
+            .map(Duration::from_millis);
+        let answering = known
+            .into_iter()
+            .filter(|(_, silence)| *silence < MIN_SILENCE)
+            .map(|(id, _)| id)
+            .collect();
+        Self {
+            answering,
+            since,
+            others_at: None,
+        }
+    }
+
+    /// Says what is known, and what to do.
+    pub(super) fn text(&self, nodes: &[NodeRecord], group: &Consensus) -> String {
+        if let Some(address) = &self.others_at {
+            return format!(
+                "this node cannot reach the primary, but the node at {address} can. This node is either disconnected \
+                 or has been removed from the service, so its information may be out of date. To use the other node, \
+                 run `cgs login NAME --url https://{address}`"
+            );
+        }
+        let count = voters(nodes, group).count();
+        let silent: Vec<_> = voters(nodes, group)
+            .filter(|node| !self.answering.contains(&node.id))
+            .collect();
+        let since = self
+            .since
+            .map(|since| format!(" for {} s", since.as_secs()))
+            .unwrap_or_default();
+        let named = silent.iter().map(|node| match addresses(node).first() {
+            Some(address) => format!("{} at {address}", short(&node.id)),
+            None => short(&node.id).to_owned(),
+        });
+        let named = named.collect::<Vec<_>>().join(", ");
+        let nothing = "Until then, the service cannot accept changes or release anything to clean rooms.";
+        if count == 1 {
+            return format!(
+                "the only voting node is not responding: {named}. The other nodes only hold a copy of the ledger, so \
+                 you must start or reconnect it. {nothing} If the node is permanently lost, recover the service from \
+                 one of those copies. See \"Back up and recover\" in the manual."
+            );
+        }
+        if silent.len() <= (count - 1) / 2 {
+            let others = if silent.is_empty() {
+                String::new()
+            } else {
+                format!(" Not responding: {named}.")
+            };
+            return format!(
+                "there has been no primary{since}, although a majority of the {count} voting nodes are \
+                 responding.{others} The nodes elect a primary within seconds once they can reach each other, so \
+                 check their connections (network.node_to_node_interface). {nothing}"
+            );
+        }
+        format!(
+            "there has been no quorum{since}, with {} of the {count} voting nodes not responding ({named}). The \
+             service resumes automatically once you reconnect or restart them. {nothing} If they are permanently \
+             lost, recover the service from the longest copy of the ledger. See \"Back up and recover\" in the \
+             manual.",
+            silent.len()
+        )
+    }
+}
+
+/// Returns the nodes that vote. The primary is one of them.
+fn voters<'a>(nodes: &'a [NodeRecord], group: &'a Consensus) -> impl Iterator<Item = &'a NodeRecord> {
+    nodes
+        .iter()
+        .filter(|node| matches!(group.role(&node.id), Some(NodeRole::Primary | NodeRole::Backup)))
+}
+
+/// A trusted node that answers this client.
+struct Answering {
+    id: String,
+    address: String,
+    has_primary: bool,
+}
+
+/// Returns the trusted nodes that answer this client.
+async fn answering(service: &Service, nodes: &[NodeRecord]) -> Result<Vec<Answering>> {
+    let mut asked = JoinSet::new();
+    for node in nodes.iter().filter(|node| node.status == "Trusted") {
+        let addresses = addresses(node);
+        let Some((first, others)) = addresses.split_first() else {
+            continue;
+        };
+        let mut connection = Connection::new(first, service.connection().service().clone(), None)?.also_at(others)?;
+        if let Some(policy) = service.connection().required() {
+            connection = connection.requiring(policy.clone())?;
+        }
+        let id = node.id.clone();
+        let address = (*first).to_owned();
+        asked.spawn(async move {
+            let service = Service::without_pin(connection);
+            timeout(TIMEOUT, service.commit()).await.ok()?.ok()?;
+            let has_primary = matches!(timeout(TIMEOUT, service.reaches_primary()).await, Ok(Ok(true)));
+            Some(Answering {
+                id,
+                address,
+                has_primary,
+            })
+        });
+    }
+    Ok(asked.join_all().await.into_iter().flatten().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn nodes() -> Vec<NodeRecord> {
+        let node = |id: &str| {
+            let interfaces = json!({ "primary": { "publishedAddress": format!("{id}:8080") } });
+            serde_json::from_value(json!({ "nodeId": id, "status": "Trusted", "rpcInterfaces": interfaces })).unwrap()
+        };
+        ["a", "b", "c"].map(node).into()
+    }
+
+    fn group(more: &Value) -> Consensus {
+        let mut group = json!({ "primary_id": "a", "configs": [{ "nodes": { "a": {}, "b": {}, "c": {} } }] });
+        group.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        serde_json::from_value(group).unwrap()
+    }
+
+    #[test]
+    fn an_isolated_primary_says_who_is_silent_and_for_how_long() {
+        let silence = |b: u64, c: u64| json!({ "b": { "last_received_ms": b }, "c": { "last_received_ms": c } });
+        let group = group(&json!({ "has_quorum": false, "acks": silence(35_700, 61_000) }));
+        let outage = Outage::of_isolated_primary(&nodes(), &group);
+        let since = Some(Duration::from_millis(35_700));
+        assert_eq!(
+            outage,
+            Outage {
+                since,
+                ..Outage::of_answering(["a".to_owned()])
+            }
+        );
+        let text = outage.text(&nodes(), &group);
+        assert!(text.starts_with(
+            "there has been no quorum for 35 s, with 2 of the 3 voting nodes not responding (b at b:8080, "
+        ));
+        assert!(text.contains("recover the service"), "{text}");
+    }
+
+    #[test]
+    fn a_dead_primary_is_named_if_no_other_node_votes() {
+        let outage = Outage::of_answering(["b".to_owned()]);
+        let group = json!({ "primary_id": "a", "configs": [{ "nodes": { "a": {} } }], "learners": { "b": {} } });
+        let text = outage.text(&nodes(), &serde_json::from_value(group).unwrap());
+        assert!(
+            text.starts_with("the only voting node is not responding: a at a:8080. The other nodes"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn nodes_that_answer_may_not_reach_each_other() {
+        let outage = Outage::of_answering(["b".to_owned(), "c".to_owned()]);
+        let text = outage.text(&nodes(), &group(&json!({})));
+        assert!(
+            text.starts_with("there has been no primary, although a majority of the 3 voting nodes are responding."),
+            "{text}"
+        );
+        assert!(text.contains("Not responding: a at a:8080. The nodes elect"), "{text}");
+    }
+}
