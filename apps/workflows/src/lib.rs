@@ -33,6 +33,7 @@ mod consequences;
 pub mod consortium;
 pub mod log;
 mod phrase;
+pub mod pods;
 pub mod policy_change;
 pub mod policy_lint;
 mod remarks;

@@ -8,7 +8,6 @@ use serde_json::Value;
 use super::relay::{fill, get, id, parse, pass, reply, require_object};
 use crate::{
     call::Call,
-    pods::note_for_pods,
     reply::{Replied, Reply},
     routes::{Route, routes},
 };
@@ -41,7 +40,7 @@ async fn put_secret(call: Call) -> Replied {
     let mut stored = parse(&answer)?;
     let service = call.upstream.service().await?;
     let id = stored.text("secretId").unwrap_or_default();
-    let note = note_for_pods(&service, call.param("id"), id).await;
+    let note = workflows::pods::note_for_pods(&service, call.param("id"), id).await;
     match (note, stored.as_object_mut()) {
         (Some(note), Some(members)) => {
             members.insert("note".into(), note.into());

@@ -316,7 +316,7 @@ fn awaiting<'a>(visit: &'a PageContext, contract: &str) -> Vec<&'a InboxItem> {
 async fn note_for_pods(visit: &PageContext, contract: &str, stored: Option<&str>) -> Option<String> {
     let owner = visit.session.member_id().unwrap_or_default();
     let id = format!("{owner}_{}", stored?);
-    agent::note_for_pods(visit.service(), contract, &id).await
+    workflows::pods::note_for_pods(visit.service(), contract, &id).await
 }
 
 /// Returns the terms in force; `None` for a contract that is not accepted.

@@ -151,7 +151,7 @@ pub(crate) async fn serve_with_trials(
     trials: PageTrials,
 ) -> Result {
     let tools = web_ui::Tools {
-        auditor: Some(std::sync::Arc::new(crate::commands::audit::PageAudits)),
+        auditor: Some(std::sync::Arc::new(crate::commands::audit::web::PageAudits)),
         founder: Some(std::sync::Arc::new(crate::commands::ui::Founding)),
         trial: Some(std::sync::Arc::new(trials)),
     };

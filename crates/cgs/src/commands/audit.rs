@@ -1,5 +1,7 @@
 //! `cgs audit`: audits a ledger offline, on the command line and for the page.
 
+pub(crate) mod web;
+
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
@@ -7,14 +9,12 @@ use std::{
 };
 
 use ::audit::{
-    Answer, AnsweredRow, Answers, AuditError, AuditInput, Budget, Checklist, CommandNames, Contradiction, DeskRecord,
-    MAX_CHECKLIST_BYTES, Report, Signer, TimeZone, Verdict,
+    Answer, AnsweredRow, Answers, AuditError, AuditInput, Budget, Checklist, CommandNames, Contradiction,
+    MAX_CHECKLIST_BYTES, Report, TimeZone, Verdict,
 };
-use crypto::{Certificate, shell_path};
+use crypto::shell_path;
 use sandbox::{Pool, PoolOptions};
 use serde_json::json;
-use web_desk::signatures_in;
-use web_ui::{AuditReport, AuditVerdict, Auditor};
 
 use crate::{
     context::Context,
@@ -137,7 +137,7 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
         );
     }
     let entries = EntriesFile::of(args)?;
-    let records = args.records.iter().map(|record| desk_record(record));
+    let records = args.records.iter().map(|record| web::desk_record(record));
     let records = records.collect::<Result<Vec<_>>>()?;
     let pool = script_pool().map_err(CliError::Audit)?;
     let directory = crate::commands::ledger::in_directory(&args.dir)?;
@@ -226,27 +226,6 @@ impl Drop for EntriesFile<'_> {
         // It is there after a failure only.
         let _ = fs::remove_file(&self.unfinished);
     }
-}
-
-/// Verifies the record of a desk, and returns who has signed what.
-fn desk_record(file: &Path) -> Result<DeskRecord> {
-    let (verified, signatures) = signatures_in(file).map_err(|why| CliError::Argument(why.to_string()))?;
-    let signers = signatures.into_iter().flat_map(|signature| {
-        let signer = Signer {
-            name: signature.name,
-            id: signature.id,
-            asked_by: signature.asked_by,
-            proven: signature.proven,
-        };
-        let transactions = signature.transactions.into_iter();
-        transactions.map(move |transaction| (transaction, signer.clone()))
-    });
-    Ok(DeskRecord {
-        members: verified.members,
-        from: verified.from,
-        until: verified.until,
-        signers: signers.collect(),
-    })
 }
 
 /// Starts the processes for scripts, one for each processor.
@@ -459,51 +438,6 @@ fn describe(
         .map(|transaction| format!("at {transaction}: "))
         .unwrap_or_default();
     format!("{at}{what}\nexpected: {expected}\nfound:    {found}")
-}
-
-// Audit reports for the pages of the agent.
-
-/// Audits in this process; scripts run in others.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct PageAudits;
-
-impl Auditor for PageAudits {
-    fn audit(
-        &self,
-        ledger: &Path,
-        service: &Certificate,
-        contract: &str,
-        progress: &mut dyn FnMut(u64),
-    ) -> Result<AuditReport, String> {
-        let pool = script_pool()?;
-        let input = AuditInput {
-            contract: Some(contract),
-            ..AuditInput::new(ledger, service)
-        };
-        let report = ::audit::audit(&input, &pool, progress).map_err(|why| why.to_string())?;
-        let html = html(&report, &TimeZone::default());
-        let json = json(&report);
-        let html = html.map_err(|why| why.to_string())?;
-        let json = json.map_err(|why| why.to_string())?;
-        Ok(shown(&report, html, json))
-    }
-}
-
-fn shown(report: &Report, html: String, json: String) -> AuditReport {
-    AuditReport {
-        verdict: match report.verdict {
-            Verdict::Agrees => AuditVerdict::Agrees,
-            Verdict::NotFullyChecked => AuditVerdict::NotFullyChecked,
-            Verdict::Contradicts => AuditVerdict::Contradicts,
-        },
-        contradictions: report.more_contradictions + report.contradictions.len() as u64,
-        covered: report.ledger.covered.clone(),
-        proposals: report.recomputed.proposals,
-        ballots: report.recomputed.ballots,
-        limited: report.recomputed.limited,
-        html,
-        json,
-    }
 }
 
 #[cfg(test)]

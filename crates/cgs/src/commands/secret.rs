@@ -171,7 +171,7 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
              attestation policy (see `cgs policy show {contract}`)"
         ))
     })?;
-    if let Some(note) = agent::note_for_pods(session, contract, &id).await {
+    if let Some(note) = workflows::pods::note_for_pods(session, contract, &id).await {
         context.note(format!("note: {}", one_line(&note)));
     }
     Ok(())

@@ -158,7 +158,7 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
         why => failed(why),
     })?;
     let tools = web_ui::Tools {
-        auditor: Some(Arc::new(crate::commands::audit::PageAudits)),
+        auditor: Some(Arc::new(crate::commands::audit::web::PageAudits)),
         founder: None,
         trial: Some(Arc::new(crate::support::query_engine::PageTrials::default())),
     };

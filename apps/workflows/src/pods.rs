@@ -29,7 +29,7 @@ pub async fn note_for_pods(service: &Service, contract: &str, id: &str) -> Optio
 async fn parties(service: &Service, contract: &str) -> client::Result<Vec<String>> {
     let now = service.contract(contract).await?;
     let terms = if now.state == ContractState::Accepted {
-        workflows::terms::in_force(&service.contract_terms(contract).await?)
+        crate::terms::in_force(&service.contract_terms(contract).await?)
     } else {
         let draft = service.contract_json(contract).await?;
         draft

@@ -1,0 +1,75 @@
+//! Connects the audit to the web UI, which requests reports, and to the team portal, whose audit log identifies signers.
+
+use std::path::Path;
+
+use ::audit::{AuditInput, DeskRecord, Report, Signer, TimeZone, Verdict};
+use crypto::Certificate;
+use web_desk::signatures_in;
+use web_ui::{AuditReport, AuditVerdict, Auditor};
+
+use super::{html, json, script_pool};
+use crate::error::{CliError, Result};
+
+/// Audits in this process; scripts run in others.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PageAudits;
+
+impl Auditor for PageAudits {
+    fn audit(
+        &self,
+        ledger: &Path,
+        service: &Certificate,
+        contract: &str,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<AuditReport, String> {
+        let pool = script_pool()?;
+        let input = AuditInput {
+            contract: Some(contract),
+            ..AuditInput::new(ledger, service)
+        };
+        let report = ::audit::audit(&input, &pool, progress).map_err(|why| why.to_string())?;
+        let html = html(&report, &TimeZone::default());
+        let json = json(&report);
+        let html = html.map_err(|why| why.to_string())?;
+        let json = json.map_err(|why| why.to_string())?;
+        Ok(shown(&report, html, json))
+    }
+}
+
+fn shown(report: &Report, html: String, json: String) -> AuditReport {
+    AuditReport {
+        verdict: match report.verdict {
+            Verdict::Agrees => AuditVerdict::Agrees,
+            Verdict::NotFullyChecked => AuditVerdict::NotFullyChecked,
+            Verdict::Contradicts => AuditVerdict::Contradicts,
+        },
+        contradictions: report.more_contradictions + report.contradictions.len() as u64,
+        covered: report.ledger.covered.clone(),
+        proposals: report.recomputed.proposals,
+        ballots: report.recomputed.ballots,
+        limited: report.recomputed.limited,
+        html,
+        json,
+    }
+}
+
+/// Verifies the record of a desk, and returns who has signed what.
+pub(super) fn desk_record(file: &Path) -> Result<DeskRecord> {
+    let (verified, signatures) = signatures_in(file).map_err(|why| CliError::Argument(why.to_string()))?;
+    let signers = signatures.into_iter().flat_map(|signature| {
+        let signer = Signer {
+            name: signature.name,
+            id: signature.id,
+            asked_by: signature.asked_by,
+            proven: signature.proven,
+        };
+        let transactions = signature.transactions.into_iter();
+        transactions.map(move |transaction| (transaction, signer.clone()))
+    });
+    Ok(DeskRecord {
+        members: verified.members,
+        from: verified.from,
+        until: verified.until,
+        signers: signers.collect(),
+    })
+}
