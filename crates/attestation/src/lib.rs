@@ -22,6 +22,8 @@
 //! and tokens, are judged as of the time at which they were issued. Validity dates of the certificates of AMD and NVIDIA are not
 //! checked (D30): their devices sign for years, and minimum firmware versions take the place of revocation.
 
+#![warn(missing_docs)]
+
 mod binding;
 mod bytes;
 mod cache;

@@ -29,6 +29,8 @@
 //! - If the profile has a [`NodePolicy`], a node must present attestation evidence that meets it before any request is
 //!   sent.
 
+#![warn(missing_docs)]
+
 mod application;
 pub mod assessment;
 pub mod backup;

@@ -17,6 +17,8 @@
 //! Secrets are zeroed on drop, and `Debug` prints `…` in their place. Randomness comes from the operating system; pure
 //! crates receive it as arguments.
 
+#![warn(missing_docs)]
+
 /// Implements `Debug` with the name of a type alone, since its content is secret or long.
 macro_rules! opaque {
     ($name:ident $(<$inner:ident>)?) => {

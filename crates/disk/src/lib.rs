@@ -16,6 +16,8 @@
 //! Every sync takes its purpose as the argument `what`. It appears in error messages, and tests use it to skip that
 //! sync.
 
+#![warn(missing_docs)]
+
 mod real;
 mod sim;
 

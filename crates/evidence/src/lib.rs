@@ -22,6 +22,8 @@
 //!
 //! [`DerivedKeys`] seal data that only the same guest on the same processor may read; [`GuestDevice`] asks the processor for them.
 
+#![warn(missing_docs)]
+
 mod agents;
 mod canned;
 mod certificates;

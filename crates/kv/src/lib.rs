@@ -8,6 +8,8 @@
 //! Maps, keys and values are those of CCF's ledger: a map is *public* exactly if its name starts with `public:`; keys
 //! and values are bytes.
 
+#![warn(missing_docs)]
+
 mod entries;
 mod state;
 mod tx;

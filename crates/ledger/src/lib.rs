@@ -8,6 +8,8 @@
 //! Invariant: no clock, no randomness, no sockets. Keys, times and random bytes are arguments. Files are read through
 //! `std::io` traits and written through [`disk::Disk`]; only [`files`] opens files, and only for reading.
 
+#![warn(missing_docs)]
+
 pub mod ballots;
 pub mod chunk;
 pub mod continuity;

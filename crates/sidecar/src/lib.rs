@@ -27,6 +27,8 @@
 //! Released values stay in memory and are never printed. The only exception is [`TokenFile`], because cloud SDKs read
 //! ID tokens from files.
 
+#![warn(missing_docs)]
+
 mod clean_room;
 mod committed;
 mod credentials;

@@ -7,6 +7,8 @@
 //! [`RefreshToken`] renews the sign-in of a person. An [`Application`] of Entra and a [`ServiceAccount`] of Google get tokens with a
 //! credential of their own.
 
+#![warn(missing_docs)]
+
 mod assertion;
 mod azure;
 mod google;
