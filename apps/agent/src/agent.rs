@@ -29,16 +29,16 @@ use crate::{
     workspace::{Workspace, set_identity},
 };
 
-/// Default directory of the token cache of a Microsoft sign-in, as in the image of cgs-client.
+/// Default directory of the token cache for Microsoft sign-in. It matches the cgs-client container image.
 const TOKEN_CACHE: &str = "/app/token_cache";
-/// Default time between two checks of the service.
+/// Default interval between checks of the service.
 const WATCH_INTERVAL: Duration = Duration::from_secs(60);
-/// Longest time for which a page waits for news.
+/// Maximum time that a page waits for news from the service.
 const NEWS_PATIENCE: Duration = Duration::from_secs(1);
-/// Shortest token for other machines, in characters.
+/// Minimum length of the remote access token, in characters.
 const MIN_TOKEN_CHARS: usize = 16;
 
-/// Settings of an agent.
+/// Settings for a member agent.
 #[derive(Debug)]
 #[must_use]
 pub struct Settings {
@@ -56,8 +56,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Creates the settings of an agent that is configured by `POST /configure`. It remembers its identity and its
-    /// services in `directory`, which no other agent may use.
+    /// Creates settings for an agent that is configured through `POST /configure`. The agent stores its identity and
+    /// known services in `directory`, which must not be shared with another agent.
     pub fn new(directory: PathBuf) -> Self {
         Self {
             directory,
@@ -74,7 +74,7 @@ impl Settings {
         }
     }
 
-    /// Speaks for a profile that `cgs login` has created, and refuses `POST /configure`.
+    /// Makes the agent use a profile created by `cgs login`. The agent then rejects `POST /configure`.
     pub fn for_profile(self, profiles: Profiles, name: String) -> Self {
         Self {
             profile: Some((profiles, name)),
@@ -82,8 +82,8 @@ impl Settings {
         }
     }
 
-    /// Lets a member without a profile begin: with a key, and with an invitation to a service. The profile is stored under this
-    /// name, or under one after that of the member.
+    /// Lets a member without a profile get started by creating a key and accepting an invitation. The new profile is
+    /// stored as `name`, or under a name derived from the member's name.
     pub fn for_newcomer(self, profiles: Profiles, name: Option<String>) -> Self {
         Self {
             newcomer: Some(Newcomer { profiles, name }),
@@ -91,14 +91,16 @@ impl Settings {
         }
     }
 
-    /// Serves pages only, and only to browsers that have opened an address from [`page_address`](crate::page_address). Other
-    /// users of this machine are refused, as far as the system tells them apart.
+    /// Serves only the web UI, and only to browsers that have opened a login link from
+    /// [`page_address`](crate::page_address). Other users of this machine are rejected, provided that the operating
+    /// system can identify them.
     pub fn for_pages_only(mut self) -> Self {
         self.guard = self.guard.for_pages_only();
         self
     }
 
-    /// Also answers browsers of other users of this machine, or of unknown ones: the connections of Windows are not listed on WSL.
+    /// Also serves browsers that belong to other or unidentified users of this machine. This is needed on WSL, which
+    /// does not list connections from Windows.
     pub fn for_any_user(mut self) -> Self {
         self.guard = self.guard.for_any_user();
         self
@@ -112,7 +114,7 @@ impl Settings {
         }
     }
 
-    /// Sets the directory with the token cache for users with the authentication mode `MsLogin`.
+    /// Sets the token cache directory for users with the authentication mode `MsLogin`.
     pub fn with_token_cache(self, directory: PathBuf) -> Self {
         Self {
             token_cache: directory,
@@ -120,10 +122,10 @@ impl Settings {
         }
     }
 
-    /// Accepts requests from other machines if they have this token.
+    /// Accepts requests from other machines if they present this token.
     ///
     /// # Errors
-    /// [`AgentError::Setting`] for a token that is too short or cannot be sent in a header.
+    /// Returns [`AgentError::Setting`] if the token is too short or cannot be sent in a header.
     pub fn with_token(mut self, token: &str) -> Result<Self> {
         let is_visible = token.bytes().all(|byte| byte.is_ascii_graphic());
         if token.len() < MIN_TOKEN_CHARS || !is_visible {
@@ -137,13 +139,13 @@ impl Settings {
         Ok(self)
     }
 
-    /// Requires the token of requests from this machine too.
+    /// Requires the token for requests from this machine as well.
     pub fn requiring_token_of_all(mut self) -> Self {
         self.guard = self.guard.requiring_token_of_all();
         self
     }
 
-    /// Sends new items of the inbox to this URL.
+    /// Sends new inbox items to this webhook URL.
     pub fn with_webhook(self, url: String) -> Self {
         Self {
             webhook: Some(url),
@@ -151,12 +153,12 @@ impl Settings {
         }
     }
 
-    /// Tells people what awaits the member, and by when to answer.
+    /// Enables reminders about what is waiting for the member and when a response is due.
     pub fn with_reminders(self, reminders: Reminders) -> Self {
         Self { reminders, ..self }
     }
 
-    /// Sets the address of the page, which messages name.
+    /// Sets the web UI URL that notifications link to.
     pub fn with_page(self, url: String) -> Self {
         Self {
             page: Some(url),
@@ -164,7 +166,7 @@ impl Settings {
         }
     }
 
-    /// Sets the time between two checks of the service; one minute by default.
+    /// Sets the interval between checks of the service. The default is one minute.
     pub fn with_watch_interval(self, interval: Duration) -> Self {
         Self {
             watch_interval: interval,
@@ -172,7 +174,7 @@ impl Settings {
         }
     }
 
-    /// Sets the folder from which clean rooms read encrypted data. The page puts tables there.
+    /// Sets the folder from which clean rooms read encrypted data. The web UI stores uploaded tables there.
     pub fn with_data_store(self, folder: PathBuf) -> Self {
         Self {
             data_store: Some(folder),
@@ -181,22 +183,22 @@ impl Settings {
     }
 }
 
-/// The place of the profile that a newcomer will get.
+/// Where to store the profile of a member who does not have one yet.
 #[derive(Debug, Clone)]
 pub(crate) struct Newcomer {
     pub(crate) profiles: Profiles,
-    /// Name of the profile; `None` for one after the name of the member.
+    /// Profile name, or `None` to derive it from the member's name.
     pub(crate) name: Option<String>,
 }
 
-/// A member's or user's agent. Clones share its state.
+/// An agent that acts for a member or user. Clones share the same state.
 #[derive(Debug, Clone)]
 pub struct Agent(pub(crate) Arc<Inner>);
 
 #[derive(Debug)]
 pub(crate) struct Inner {
     pub(crate) home: Home,
-    /// Name of the profile that the agent speaks for.
+    /// Name of the profile that the agent acts for.
     pub(crate) profile: Option<String>,
     pub(crate) newcomer: Option<Newcomer>,
     local_idp: Option<String>,
@@ -206,32 +208,33 @@ pub(crate) struct Inner {
     pub(crate) reminding: Reminding,
     pub(crate) news: NewsReader,
     pub(crate) openings: Openings,
-    /// The news that pages have shown last.
+    /// The most recently fetched news, shown when a new fetch fails or times out.
     latest_news: Mutex<Vec<News>>,
-    /// Signatures that wait for a second person, if somebody keeps such.
+    /// Source of the signatures awaiting dual approval, if one has been registered.
     pub(crate) held_signatures: OnceLock<Arc<dyn HeldSignatures>>,
     pub(crate) watch_interval: Duration,
     pub(crate) data_store: Option<PathBuf>,
     pub(crate) watched: Watched,
     pub(crate) restarts: Restarts,
-    /// When the agent has signed the state of the service.
+    /// When the agent last signed an acknowledgement of the service state.
     pub(crate) last_signature: LastSignature,
     /// Notified when the workspace changes.
     pub(crate) reconfigured: Notify,
     workspace: Mutex<Arc<Workspace>>,
-    /// Held by the one request that configures the agent.
+    /// Lock held by a request while it configures the agent.
     pub(crate) configuring: tokio::sync::Mutex<()>,
 }
 
 impl Agent {
-    /// Opens an agent with the identity of its profile, or with that of the last `POST /configure`. Nothing is sent.
+    /// Opens an agent with the identity from its profile or from the last `POST /configure`. No requests are sent.
     ///
     /// # Errors
     /// See [`AgentError`].
     pub async fn open(settings: Settings) -> Result<Self> {
         let reminding = Reminding::new(settings.reminders, settings.webhook.as_deref(), settings.page)?;
         if let Some((profiles, name)) = &settings.profile {
-            // Before the agent creates its directory, which can be in that of the profile.
+            // Load the profile first, because the agent's directory, created next, may be inside the profile's
+            // directory.
             profiles.load(name)?;
         }
         let home = Home::open(settings.directory)?;
@@ -265,23 +268,24 @@ impl Agent {
         Ok(Self(Arc::new(inner)))
     }
 
-    /// Returns whether requests with a token are accepted, so that the agent may listen for other machines.
+    /// Returns `true` if a remote access token is set, which allows the agent to listen for other machines.
     #[must_use]
     pub fn has_token(&self) -> bool {
         self.0.guard.has_token()
     }
 
-    /// Returns whether the agent has an identity. Otherwise `POST /configure` gives it one.
+    /// Returns `true` if the agent has an identity. If not, `POST /configure` provides one.
     #[must_use]
     pub fn is_configured(&self) -> bool {
         self.0.workspace().caller.is_some()
     }
 
-    /// Opens the configured service, unless it is open. It must have all that this agent has seen.
+    /// Returns a session with the configured service, connecting first if necessary. The service's ledger must contain
+    /// every transaction that this agent has seen.
     ///
     /// # Errors
-    /// `Exception` for an agent without identity or service, `ServiceRolledBack`, `ServiceNotProven`, and other errors of
-    /// the connection.
+    /// Returns `Exception` if the agent has no identity or service. Also returns `ServiceRolledBack`,
+    /// `ServiceNotProven` and other connection errors.
     pub async fn session(&self) -> Result<Session, Failure> {
         let workspace = self.0.workspace();
         let upstream = Upstream::new(workspace.service.clone(), workspace.caller.clone(), None);
@@ -293,14 +297,14 @@ impl Agent {
         })
     }
 
-    /// Returns the problem that the last check of the service has found.
+    /// Returns the problem found by the last check of the service, if any.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         self.0.watched.problem()
     }
 
-    /// Returns the end of the day by which to answer an item of the inbox, in seconds since 1970; `None` if nobody has set days for
-    /// it.
+    /// Returns the deadline for responding to an inbox item, as the end of a day in seconds since the Unix epoch.
+    /// Returns `None` if no response period is configured for the item.
     #[must_use]
     pub fn answer_by(&self, item: &InboxItem) -> Option<i64> {
         let workspace = self.0.workspace();
@@ -308,8 +312,10 @@ impl Agent {
         self.0.reminding.answer_by(workspace.service.as_ref()?.url(), me, item)
     }
 
-    /// Returns what the member may want to know, and what awaits no signature of it. A page does not wait until the service has named the
-    /// ends of thousands of contracts: it gets the earlier news then, and the next one the present ones.
+    /// Returns news for the member: updates that may be of interest but need no signature.
+    ///
+    /// Fetching the end dates of thousands of contracts can be slow. On timeout, this method returns the previous news
+    /// and lets the fetch finish in the background for the next call.
     pub async fn news(&self) -> Vec<News> {
         let agent = self.clone();
         let reading = tokio::spawn(async move {
@@ -327,21 +333,22 @@ impl Agent {
         self.0.latest_news.lock().clone()
     }
 
-    /// Returns the signatures of the last days that no second person has confirmed.
+    /// Returns the dual approvals from the last few days that ended without a second user's confirmation.
     pub async fn ended_signatures(&self) -> Vec<EndedSignature> {
         self.0.ended_signatures().await
     }
 
-    /// Has people also told of signatures that wait for a second person. Only the first call has an effect.
+    /// Registers a source of signatures awaiting dual approval, so that notifications include them. Only the first call
+    /// has an effect.
     pub fn tell_of(&self, held: Arc<dyn HeldSignatures>) {
         let _ = self.0.held_signatures.set(held);
     }
 
-    /// Signs a statement of the member for others than the service. `kind` must be none of the types of governance requests. It
-    /// can take a while: a token may need a touch.
+    /// Signs a statement by the member that is intended for recipients other than the service. `kind` must not be a
+    /// governance request type. Signing can be slow, because a hardware token may need a touch.
     ///
     /// # Errors
-    /// 500 for a user, who has no key; errors of the key.
+    /// Returns 500 if the agent acts for a user, who has no key. Also fails if the key cannot be used.
     pub async fn sign_statement(&self, kind: &'static str, statement: &[u8]) -> Result<Vec<u8>, Failure> {
         let workspace = self.0.workspace();
         let member = workspace.member().cloned().ok_or_else(Failure::not_configured)?;
@@ -354,7 +361,7 @@ impl Agent {
 }
 
 impl Inner {
-    /// As [`Agent::ended_signatures`].
+    /// See [`Agent::ended_signatures`].
     pub(crate) async fn ended_signatures(&self) -> Vec<EndedSignature> {
         let Some(held) = self.held_signatures.get().cloned() else {
             return Vec::new();
@@ -362,20 +369,19 @@ impl Inner {
         spawn_blocking(move || held.ended()).await.unwrap_or_default()
     }
 
-    /// Returns the present workspace.
     pub(crate) fn workspace(&self) -> Arc<Workspace> {
         self.workspace.lock().clone()
     }
 
-    /// Replaces the workspace. Requests in progress keep the earlier one.
+    /// Replaces the workspace. Requests in progress continue to use the previous workspace.
     pub(crate) fn replace(&self, workspace: Workspace) {
         *self.workspace.lock() = Arc::new(workspace);
         self.latest_news.lock().clear();
         self.reconfigured.notify_one();
     }
 
-    /// Restores the workspace of the last `POST /configure`. If its key cannot be read, the agent is not configured: the
-    /// passphrase may be lost with a restart of the machine.
+    /// Restores the workspace from the last `POST /configure`. If its key cannot be read, for example because a reboot
+    /// lost the passphrase, the agent starts unconfigured.
     async fn stored(&self) -> Result<Workspace> {
         let Some(stored) = self.home.workspace()? else {
             return Ok(Workspace::default());
@@ -409,7 +415,7 @@ impl Inner {
         };
         let services = self.home.services();
         if let Some(name) = &stored.service {
-            // The process may have ended while it was configured again.
+            // Apply the identity again, in case the process exited partway through a reconfiguration.
             set_identity(&services, name, Some(&caller))?;
         }
         let service = stored
@@ -429,7 +435,7 @@ impl Inner {
         Member::read(certificate, key).await.map_err(|why| why.to_string())
     }
 
-    /// Provides the passphrase of a stored key to the connections that read it.
+    /// Makes the passphrase of a stored key available to the connections that read the key.
     fn unlock(&self, key: &Path) -> Result<(), String> {
         let passphrase = passphrase_for_stored_key(key, self.home.directory())?;
         let passphrase = passphrase.ok_or("its passphrase was kept only in memory, and the machine has restarted")?;
@@ -437,10 +443,10 @@ impl Inner {
         Ok(())
     }
 
-    /// Returns the source of tokens for a user.
+    /// Returns the token source for a user with the given authentication mode.
     ///
     /// # Errors
-    /// A text that names the missing setting.
+    /// Returns a message that identifies the missing setting.
     pub(crate) fn token_source(&self, mode: AuthMode) -> Result<TokenSource, String> {
         match mode {
             AuthMode::LocalIdp => self.local_idp.clone().map(TokenSource::LocalIdp).ok_or_else(|| {
@@ -457,7 +463,7 @@ impl Inner {
 pub(crate) struct Watched(Mutex<Option<String>>);
 
 impl Watched {
-    /// Returns the problem that the last check has found.
+    /// Returns the problem found by the last check of the service, if any.
     pub(crate) fn problem(&self) -> Option<String> {
         self.0.lock().clone()
     }

@@ -1,7 +1,9 @@
-//! The browsers that may use the pages of an agent. Each opens a one-time address, and is known by a cookie from then on.
+//! Tracks which browsers may use an agent's web UI. Each browser opens a one-time login link, and is then recognised by
+//! a cookie.
 //!
-//! Browsers send a cookie to all ports of a host, also to those of other users of the machine. A cookie alone therefore opens
-//! pages only, and only for the user of the agent ([`crate::control_socket`]).
+//! Browsers send a cookie to every port of a host, including ports that belong to other users of the machine. A cookie
+//! alone therefore grants access only to the web UI, and only to the OS user who runs the agent
+//! ([`crate::control_socket`]).
 
 use std::{
     collections::VecDeque,
@@ -17,19 +19,20 @@ use crypto::{Digest, Zeroizing, random_bytes, sha256};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use supervisor::Mutex;
 
-/// Path of one-time addresses, and of the second attempt after a link.
+/// Path of one-time login links. The same-site retry after a cross-site link also uses this path.
 pub(crate) const OPEN: &str = "/ui/open";
-/// Most addresses that wait for a browser. A further one replaces the oldest.
+/// Maximum number of unused login links. A further link evicts the oldest.
 const MAX_ADDRESSES: usize = 16;
-/// Time for which an address waits.
+/// Time after which an unused login link expires.
 const MAX_ADDRESS_AGE: Duration = Duration::from_secs(24 * 3600);
-/// Most known browsers.
+/// Maximum number of signed-in browsers.
 const MAX_BROWSERS: usize = 64;
 
-/// One-time addresses and known browsers.
+/// Unused login links and signed-in browsers.
 #[derive(Debug)]
 pub(crate) struct Browsers {
-    /// Port of the agent. Cookies have its number in their name, since agents of one machine share the cookies of a browser.
+    /// The agent's port. It is part of the cookie name, because a browser sends the same cookies to all agents on one
+    /// machine.
     port: u16,
     state: Mutex<BrowserState>,
 }
@@ -40,12 +43,12 @@ struct BrowserState {
     browsers: VecDeque<Digest>,
 }
 
-/// Answer to a request for [`OPEN`].
+/// Outcome of a request to [`OPEN`].
 #[derive(Debug)]
 pub(crate) enum Opened {
-    /// The browser is known now, or was before.
+    /// The browser has just signed in, or was already signed in.
     Known(Response<Body>),
-    /// The address was used, has expired, or never was one.
+    /// The login link is invalid, has expired or was already used.
     Unknown,
 }
 
@@ -57,10 +60,10 @@ impl Browsers {
         }
     }
 
-    /// Creates an address that opens the pages in one browser.
+    /// Creates a one-time login link that signs in a single browser.
     ///
     /// # Errors
-    /// The system has no random numbers.
+    /// Fails if the system's random number generator fails.
     pub(crate) fn new_address(&self) -> crypto::Result<Zeroizing<String>> {
         let key = secret()?;
         let mut state = self.state.lock();
@@ -68,14 +71,14 @@ impl Browsers {
             state.addresses.pop_front();
         }
         state.addresses.push_back((sha256(key.as_bytes()), Instant::now()));
-        // Not `localhost`: that name can lead to ::1, where another user may listen.
+        // Avoid `localhost`, which can resolve to ::1, where another user may be listening.
         Ok(Zeroizing::new(format!(
             "http://127.0.0.1:{}{OPEN}?key={}",
             self.port, *key
         )))
     }
 
-    /// Returns whether a request has the cookie of a known browser.
+    /// Returns `true` if the request carries the cookie of a signed-in browser.
     pub(crate) fn knows(&self, headers: &HeaderMap) -> bool {
         let name = format!("{}=", self.cookie());
         let cookies = headers
@@ -92,10 +95,11 @@ impl Browsers {
         format!("cgs-{}", self.port)
     }
 
-    /// Answers a request for a one-time address (`key`), or the second attempt after a link from elsewhere (`to`).
+    /// Handles a one-time login link (the `key` parameter), or the same-site retry after a cross-site link (the `to`
+    /// parameter).
     ///
     /// # Errors
-    /// The system has no random numbers.
+    /// Fails if the system's random number generator fails.
     pub(crate) fn open(&self, headers: &HeaderMap, query: &str) -> crypto::Result<Opened> {
         let field = |name: &str| {
             query
@@ -129,7 +133,7 @@ impl Browsers {
         Ok(Opened::Known(response))
     }
 
-    /// Uses up an address.
+    /// Consumes a login link, and returns whether it was valid.
     fn take(&self, key: &str) -> bool {
         let mut state = self.state.lock();
         let digest = sha256(key.as_bytes());
@@ -143,7 +147,7 @@ fn secret() -> crypto::Result<Zeroizing<String>> {
     Ok(Zeroizing::new(hex::encode(random_bytes::<32>()?)))
 }
 
-/// Returns whether a text is the path of a page, and not an address elsewhere.
+/// Returns `true` if `path` is a path within the web UI, rather than an external URL.
 fn is_page(path: &str) -> bool {
     path.strip_prefix("/ui")
         .is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '?']))
@@ -153,8 +157,8 @@ fn see_other(target: HeaderValue) -> Response<Body> {
     (StatusCode::SEE_OTHER, [(header::LOCATION, target)]).into_response()
 }
 
-/// Returns a page that asks for the same page again. A link on another site brings no `SameSite=Strict` cookie; the second
-/// request comes from this site, and brings it.
+/// Returns a page that redirects back to the requested page. A link from another site carries no `SameSite=Strict`
+/// cookie, but the second request originates from this site and does carry it.
 pub(crate) fn ask_again(uri: &Uri) -> Response<Body> {
     let target = uri.path_and_query().map_or("/ui", |target| target.as_str());
     let address = format!("{OPEN}?to={}", utf8_percent_encode(target, NON_ALPHANUMERIC));

@@ -1,4 +1,5 @@
-//! A request to an endpoint: its parameters, its body, and the headers that choose service and identity.
+//! A parsed request to an agent endpoint: its parameters, its body, and the headers that select the service and
+//! identity.
 
 mod headers;
 
@@ -12,19 +13,18 @@ use strict_input::json::from_kept_json;
 
 use crate::{agent::Inner, reply::Failure, upstream::Upstream};
 
-/// Media type of forms with files.
 const FORM: &str = "multipart/form-data";
 
-/// A request to an endpoint.
+/// A parsed request to an agent endpoint.
 #[derive(Debug)]
 pub(crate) struct Call {
-    /// The service that the request is for.
+    /// The service that the request targets.
     pub(crate) upstream: Arc<Upstream>,
-    /// JSON body; null without one.
+    /// The JSON body, or null if there is none.
     pub(crate) body: Value,
-    /// Form with files, if the body is one.
+    /// The body, if it is a multipart form.
     pub(crate) form: Option<Form>,
-    /// Query as received, without the question mark.
+    /// The raw query string, without the leading `?`.
     pub(crate) query: String,
     params: Vec<Param>,
     agent: Option<Arc<Inner>>,
@@ -33,12 +33,11 @@ pub(crate) struct Call {
 /// A body with the media type `multipart/form-data`.
 #[derive(Debug, Clone)]
 pub(crate) struct Form {
-    /// Media type with the boundary.
+    /// The `Content-Type` header, including the multipart boundary.
     pub(crate) content_type: HeaderValue,
     pub(crate) bytes: Bytes,
 }
 
-/// The body of a request.
 #[derive(Debug)]
 pub(crate) enum CallContent {
     Json(Value),
@@ -46,10 +45,10 @@ pub(crate) enum CallContent {
 }
 
 impl CallContent {
-    /// Parses a body: a form, or JSON with any other media type. An empty one is null.
+    /// Parses a request body as a multipart form, or as JSON for any other media type. An empty body becomes null.
     ///
     /// # Errors
-    /// 400 for invalid JSON, and for numbers that would not be kept.
+    /// Returns 400 for invalid JSON, and for numbers that cannot be preserved exactly.
     pub(crate) fn parse(headers: &HeaderMap, bytes: Bytes) -> Result<Self, Failure> {
         let content_type = headers.get(header::CONTENT_TYPE);
         let is_form = |kind: &&HeaderValue| {
@@ -77,7 +76,6 @@ impl From<Value> for CallContent {
     }
 }
 
-/// A path parameter.
 #[derive(Debug)]
 struct Param {
     name: &'static str,
@@ -86,10 +84,10 @@ struct Param {
 }
 
 impl Call {
-    /// Creates a call with the path parameters as received.
+    /// Creates a call from raw, percent-encoded path parameters.
     ///
     /// # Errors
-    /// 400 for a parameter that is not percent-encoded UTF-8.
+    /// Returns 400 if a parameter is not percent-encoded UTF-8.
     pub(crate) fn new(
         upstream: Arc<Upstream>,
         content: impl Into<CallContent>,
@@ -124,7 +122,7 @@ impl Call {
         })
     }
 
-    /// Adds the agent, for the endpoints about itself.
+    /// Attaches the agent, for endpoints that operate on the agent itself.
     #[must_use]
     pub(crate) fn of(self, agent: Arc<Inner>) -> Self {
         Self {
@@ -133,20 +131,20 @@ impl Call {
         }
     }
 
-    /// Returns the agent.
+    /// Returns the agent attached to this call.
     ///
     /// # Errors
-    /// 500 outside a server.
+    /// Returns 500 if no agent is attached, which happens only outside a server.
     pub(crate) fn agent(&self) -> Result<&Arc<Inner>, Failure> {
         self.agent.as_ref().ok_or_else(Failure::not_configured)
     }
 
-    /// Returns a path parameter, percent-decoded. Empty for a name that the route does not have.
+    /// Returns a percent-decoded path parameter, or an empty string if the route has no such parameter.
     pub(crate) fn param(&self, name: &str) -> &str {
         self.find(name).map_or("", |param| &param.decoded)
     }
 
-    /// Returns a path parameter as received, to be put into another path.
+    /// Returns a path parameter without decoding it, for use in another path.
     pub(crate) fn raw_param(&self, name: &str) -> &str {
         self.find(name).map_or("", |param| &param.raw)
     }
@@ -155,7 +153,7 @@ impl Call {
         self.params.iter().find(|param| param.name == name)
     }
 
-    /// Returns a member of the JSON body. Names are compared without regard to case, and null counts as absent.
+    /// Returns a field of the JSON body. Field names are case-insensitive, and null counts as absent.
     pub(crate) fn field(&self, name: &str) -> Option<&Value> {
         let members = self.body.as_object()?;
         let exact = members.get(name);
@@ -168,7 +166,7 @@ impl Call {
         field.filter(|value| !value.is_null())
     }
 
-    /// Returns a member of the JSON body that is a text and not empty.
+    /// Returns a field of the JSON body if it is a non-empty string.
     pub(crate) fn text(&self, name: &str) -> Option<&str> {
         self.field(name).and_then(Value::as_str).filter(|text| !text.is_empty())
     }

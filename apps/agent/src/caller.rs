@@ -1,5 +1,4 @@
-//! The identity of the agent: a member's key, or the source of a user's tokens, such as the cached sign-in of a Microsoft
-//! account.
+//! The agent's identity: either a member's key, or a source of user tokens such as a cached Microsoft account sign-in.
 
 mod microsoft_login;
 mod msal_cache;
@@ -16,35 +15,37 @@ use sidecar::LocalIdp;
 use crate::reply::Failure;
 pub(crate) use microsoft_login::{MsLogin, parse_identity};
 
-/// Azure Resource Manager, the audience of the tokens that cgs-client sends.
+/// OAuth scope of Azure Resource Manager, which is the audience of the tokens that cgs-client sends.
 const AZURE_SCOPE: &str = "https://management.azure.com/.default";
 
 const OF_MICROSOFT_ACCOUNTS: [&str; 5] = ["oid", "preferred_username", "name", "sub", "tid"];
 
-/// The identity of the agent.
+/// The identity that the agent acts as.
 #[derive(Debug)]
 pub(crate) enum Caller {
-    /// A member. The key stays where it is; each connection reads it.
+    /// A member. The key is not copied: each connection reads it from its original location.
     Member(Member),
-    /// A user with tokens.
+    /// A user who authenticates with tokens.
     User(TokenSource),
 }
 
-/// Certificate and key of a member.
+/// A member's certificate and the location of its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) id: String,
-    /// Certificate, PEM.
+    /// PEM-encoded certificate.
     pub(crate) certificate: String,
-    /// File or reference of the certificate.
+    /// File path or key reference from which the certificate is read.
     pub(crate) certificate_file: PathBuf,
-    /// File or reference of the key.
+    /// File path or key reference of the signing key.
     pub(crate) key_file: PathBuf,
 }
 
 impl Member {
-    /// Reads certificate and key, which can take a while: the key can be in a token or in a vault. A vault makes new versions of a
-    /// certificate by itself, and each is another member: so the references name the present one.
+    /// Reads the member's certificate and key. This can be slow if the key is in a hardware token or a vault.
+    ///
+    /// A vault creates new certificate versions automatically, and each version would be a different member, so the
+    /// references are pinned to the current version.
     pub(crate) async fn read(certificate_file: PathBuf, key_file: PathBuf) -> client::Result<Self> {
         let read = move || {
             let identity = Identity::read(&certificate_file, &key_file)?;
@@ -69,25 +70,24 @@ impl Member {
         tokio::task::spawn_blocking(read).await.map_err(stopped)?
     }
 
-    /// Returns whether the key is in a token, which may wait for a touch when nobody is there.
+    /// Returns `true` if the key is in a hardware token, which may block waiting for a touch while unattended.
     pub(crate) fn has_token(&self) -> bool {
         matches!(KeyReference::parse(&self.key_file), Some(Ok(KeyReference::Token(_))))
     }
 }
 
-/// Source of the user's tokens, by the names of cgs-client.
+/// Source of a user's tokens. The variant names match cgs-client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum AuthMode {
-    /// The sign-in of Azure's command line, or of a managed identity.
+    /// An Azure CLI sign-in or a managed identity.
     AzureLogin,
-    /// The sign-in of a Microsoft account.
+    /// A Microsoft account sign-in.
     MsLogin,
     /// An identity provider on this machine.
     LocalIdp,
 }
 
 impl AuthMode {
-    /// Returns the mode with this name.
     pub(crate) fn named(name: &str) -> Option<Self> {
         [Self::AzureLogin, Self::MsLogin, Self::LocalIdp]
             .into_iter()
@@ -103,21 +103,21 @@ impl AuthMode {
     }
 }
 
-/// Provider of tokens. Each request asks for one, since only the provider knows how long it is valid.
+/// Provider of user tokens. It is queried on every request, because only the provider knows how long a token is valid.
 #[derive(Debug, Clone)]
 pub(crate) enum TokenSource {
     /// The token file of a profile.
     File(PathBuf),
     /// URL of a local identity provider.
     LocalIdp(String),
-    /// The sign-in of a Microsoft account.
+    /// A Microsoft account sign-in.
     MsLogin(Arc<MsLogin>),
-    /// The sign-in of Azure.
+    /// An Azure CLI sign-in or a managed identity.
     AzureLogin,
 }
 
 impl TokenSource {
-    /// Returns the mode; `None` for a token file.
+    /// Returns the corresponding authentication mode, or `None` for a token file.
     pub(crate) fn mode(&self) -> Option<AuthMode> {
         match self {
             Self::File(_) => None,
@@ -127,10 +127,10 @@ impl TokenSource {
         }
     }
 
-    /// Returns a token.
+    /// Obtains a token from the provider.
     ///
     /// # Errors
-    /// 502 `TokenMissing` if the provider gives none.
+    /// Returns 502 `TokenMissing` if the provider does not supply a token.
     pub(crate) async fn token(&self) -> Result<Zeroizing<String>, Failure> {
         let missing = |why: String| Failure::new(502, "TokenMissing", why);
         let token = match self {
@@ -155,7 +155,7 @@ impl TokenSource {
 }
 
 impl Caller {
-    /// Returns the source of tokens; `None` for a member.
+    /// Returns the user's token source, or `None` if the caller is a member.
     pub(crate) fn tokens(&self) -> Option<&TokenSource> {
         match self {
             Self::Member(_) => None,
@@ -163,7 +163,6 @@ impl Caller {
         }
     }
 
-    /// Returns the member; `None` for a user.
     pub(crate) fn member(&self) -> Option<&Member> {
         match self {
             Self::Member(member) => Some(member),
@@ -171,13 +170,12 @@ impl Caller {
         }
     }
 
-    /// Returns the id of the member; `None` for a user.
     pub(crate) fn member_id(&self) -> Option<&str> {
         self.member().map(|member| member.id.as_str())
     }
 }
 
-/// Claims that `GET /show` has, by the kind of account.
+/// Token claims that `GET /show` reports for work accounts. Microsoft accounts have a separate list.
 const OF_WORK_ACCOUNTS: [&str; 9] = [
     "oid",
     "unique_name",
@@ -190,8 +188,8 @@ const OF_WORK_ACCOUNTS: [&str; 9] = [
     "tid",
 ];
 
-/// Returns the claims of a token that name its owner, with null for missing ones. The token is not verified: it is the
-/// caller's own.
+/// Returns the claims that identify a token's owner, with null for missing claims. The token is not verified, because
+/// it is the caller's own.
 pub(crate) fn claims(token: &str, mode: Option<AuthMode>) -> Value {
     let payload = token
         .split('.')

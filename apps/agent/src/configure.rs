@@ -1,5 +1,5 @@
-//! `POST /configure`: the identity of the agent and its service, in the form that cgs-client takes. Refusals are texts,
-//! as there. A refused request changes nothing.
+//! `POST /configure`, which sets the agent's identity and service using the same form as cgs-client. As in cgs-client,
+//! errors are plain text. A rejected request changes nothing.
 
 use std::{path::Path, sync::Arc};
 
@@ -25,7 +25,7 @@ use crate::{
     workspace::{Target, Workspace, set_identity},
 };
 
-/// The fields of the form. Names are compared without regard to case.
+/// Fields of the `POST /configure` form. Field names are case-insensitive.
 #[derive(Default)]
 struct ConfigureFields {
     endpoint: Option<String>,
@@ -63,14 +63,14 @@ impl ConfigureFields {
                 "authmode" => fields.auth_mode = text()?,
                 "servicecertpemfile" => fields.service_certificate = text()?,
                 "servicecertdiscovery" => fields.discovery = text()?,
-                // The reference ignores others as well.
+                // Azure CGS also ignores unknown fields.
                 _ => {}
             }
         }
         Ok(fields)
     }
 
-    /// Returns the identity, of which exactly one kind must be given.
+    /// Returns the identity given in the form. Exactly one kind of identity must be specified.
     fn identity(&mut self) -> Result<GivenIdentity, Failure> {
         let has_certificate = self.certificate.is_some();
         match (has_certificate, self.certificate_id.take(), self.auth_mode.take()) {
@@ -105,7 +105,7 @@ impl ConfigureFields {
         }
     }
 
-    /// Returns the service; `None` if headers of each request will name it.
+    /// Returns the service given in the form, or `None` if each request will specify the service in its headers.
     fn target(&self) -> Result<Option<Target>, Failure> {
         if self.service_certificate.is_some() && self.discovery.is_some() {
             return Err(Failure::text(
@@ -147,23 +147,23 @@ impl ConfigureFields {
     }
 }
 
-/// Returns whether a certificate is in a vault. Other references are for the owner of the agent only: that of a token names a
-/// library, which the process would load.
+/// Returns `true` if `id` refers to a certificate in a vault. Other key references are reserved for the agent's owner,
+/// because a hardware token reference specifies a library that the process would load.
 fn is_in_vault(id: &str) -> bool {
     matches!(KeyReference::parse(Path::new(id)), Some(Ok(KeyReference::Vault(_))))
 }
 
-/// The identity in a form.
+/// The identity as submitted in the `POST /configure` form.
 enum GivenIdentity {
-    /// Files with certificate and key of a member.
+    /// Contents of a member's certificate file and key file.
     Files(Zeroizing<Vec<u8>>, Zeroizing<Vec<u8>>),
-    /// URL of a certificate with its key in a vault.
+    /// URL of a certificate whose key is in a vault.
     InVault(String),
-    /// A user with tokens.
+    /// A user who authenticates with tokens.
     User(AuthMode),
 }
 
-/// An identity whose files are parsed.
+/// A submitted identity whose certificate and key files have been parsed.
 enum ParsedIdentity {
     Keys(Box<(Certificate, SigningKey)>),
     InVault(String),
@@ -183,10 +183,11 @@ impl GivenIdentity {
 }
 
 impl Inner {
-    /// Replaces identity and service of the agent by those of a form.
+    /// Replaces the agent's identity and service with the values in a `POST /configure` form.
     ///
     /// # Errors
-    /// 400 with the texts of cgs-client; errors of the vault, the identity provider and the discovery.
+    /// Returns 400, with the same messages as cgs-client, for an invalid form. Also fails if the vault, the identity
+    /// provider or certificate discovery fails.
     pub(crate) async fn configure(&self, form: Option<&Form>) -> Result<(), Failure> {
         if let Some(profile) = &self.profile {
             return Err(Failure::text(format!(
@@ -204,7 +205,8 @@ impl Inner {
             None => (None, None),
             Some(mut target) => {
                 if let Some(discovery) = &target.discovery {
-                    // The profile is that of the present certificate: a service that was set up anew has another one.
+                    // Choose the profile by the service's current certificate, because a service that was set up again
+                    // has a different certificate.
                     target.certificate = Some(discovery.certificate().await?);
                 }
                 let invalid = |why: Failure| match why.status() {
@@ -255,7 +257,7 @@ impl Inner {
         }
     }
 
-    /// Writes certificate and key. The key is encrypted.
+    /// Writes the member's certificate and encrypted key to the agent's directory.
     async fn store_identity(&self, (certificate, key): (Certificate, SigningKey)) -> Result<Member, Failure> {
         let files = self.home.new_identity()?;
         let directory = self.home.directory().to_path_buf();

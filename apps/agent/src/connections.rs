@@ -1,5 +1,5 @@
-//! The connections of an HTTP server: their number, their duration, and their end. The agent has one, and each program that serves
-//! the pages itself.
+//! Connection management for an HTTP server: limits on the number and duration of connections, and graceful shutdown.
+//! Used by the agent and by any program that serves the web UI itself.
 
 use std::{
     convert::Infallible,
@@ -27,27 +27,27 @@ use tokio::{
     task::JoinSet,
 };
 
-/// Longest duration of a connection.
+/// Maximum lifetime of a connection.
 const MAX_DURATION: Duration = Duration::from_secs(3600);
-/// Slowest body that a request may have, in bytes a second: a table of 256 MB takes half an hour then.
+/// Minimum transfer rate of a request body, in bytes per second. At this rate, a 256 MB table takes half an hour.
 const SLOWEST_BODY: u64 = 128 << 10;
-/// Pause after a connection could not be accepted, for example for lack of file descriptors.
+/// Delay before retrying after `accept` fails, for example because file descriptors ran out.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// The limits of a server.
+/// Connection limits and timeouts of an HTTP server.
 #[derive(Debug, Clone, Copy)]
 pub struct ConnectionLimits {
-    /// Most connections. Further ones wait in the queue of the socket.
+    /// Maximum number of concurrent connections. Further connections wait in the socket's backlog.
     pub connections: usize,
-    /// Time for the headers of a request, and for the next request on a connection.
+    /// Timeout for receiving a request's headers, which is also the idle timeout between requests.
     pub headers: Duration,
-    /// Time for a request with its body.
+    /// Timeout for a whole request, including its body.
     pub request: Duration,
-    /// Time for pending requests when the server stops.
+    /// Grace period for in-flight requests when the server shuts down.
     pub grace: Duration,
 }
 
-/// The connections of a server.
+/// The set of open connections of an HTTP server.
 #[derive(Debug)]
 pub struct Connections {
     limits: ConnectionLimits,
@@ -56,7 +56,6 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Creates the list, which is empty.
     #[must_use]
     pub fn new(limits: ConnectionLimits) -> Self {
         Self {
@@ -66,7 +65,7 @@ impl Connections {
         }
     }
 
-    /// Accepts connections, and has `serve` speak with each client. Never returns.
+    /// Accepts connections and spawns `serve` for each client. Never returns.
     pub async fn accept<F>(&mut self, listener: &TcpListener, serve: impl Fn(TcpStream, SocketAddr, Connection) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -94,12 +93,13 @@ impl Connections {
                     tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
                 }
             }
-            // Removes finished tasks, so that the set does not grow.
+            // Reap finished tasks so that the set does not grow without bound.
             while self.open.try_join_next().is_some() {}
         }
     }
 
-    /// Has all connections end after their pending requests. Those that take too long are dropped.
+    /// Closes every connection once its in-flight request completes. Connections that outlast the grace period are
+    /// dropped.
     pub async fn end(mut self) {
         self.stopping.send_replace(true);
         let grace = self.limits.grace;
@@ -111,7 +111,7 @@ impl Connections {
     }
 }
 
-/// A connection that was accepted.
+/// An accepted connection, with the server's limits and shutdown signal.
 #[derive(Debug)]
 pub struct Connection {
     limits: ConnectionLimits,
@@ -119,8 +119,9 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Speaks HTTP/1.1 on a stream until the client leaves or the server stops. Browsers keep no response and guess no type, unless
-    /// `answer` says otherwise, and no other site can load one.
+    /// Serves HTTP/1.1 on a stream until the client disconnects or the server stops. Security headers stop browsers
+    /// from caching responses or sniffing their type, unless `answer` overrides this, and stop other sites from loading
+    /// them.
     pub async fn serve<S, F>(mut self, stream: S, answer: impl Fn(Request<Body>) -> F)
     where
         S: AsyncRead + AsyncWrite + Unpin + 'static,
@@ -152,7 +153,8 @@ impl Connection {
     }
 }
 
-/// Answers a request within a time, to which that for its body is added: large files arrive slowly. Returns `None` if it takes longer.
+/// Runs a request handler with a timeout of `limit`, extended in proportion to the body bytes received, because large
+/// files arrive slowly. Returns `None` on timeout.
 pub async fn answer_within<F: Future>(
     limit: Duration,
     request: Request<Body>,

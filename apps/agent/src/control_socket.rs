@@ -1,4 +1,5 @@
-//! The socket at which `cgs ui` gets a one-time address from a running agent. Only the user of the agent can connect.
+//! The Unix socket through which `cgs ui` obtains a one-time login link from a running agent. Only the OS user who runs
+//! the agent can connect.
 
 use std::{
     fs::{self, File},
@@ -17,17 +18,17 @@ use crate::browser_sessions::Browsers;
 
 const SOCKET: &str = "page.sock";
 
-/// Longest path of a socket that all systems accept, in bytes.
+/// Maximum length of a socket path that all systems accept, in bytes.
 const MAX_PATH_BYTES: usize = 100;
 
 const MAX_ADDRESS_BYTES: u64 = 1024;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause after a connection could not be accepted.
+/// Delay before retrying after `accept` fails.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// The listening socket in the directory of an agent. Its file is removed with it.
+/// The listening socket in an agent's directory. The socket file is deleted on drop.
 #[derive(Debug)]
 pub(crate) struct Entrance {
     listener: UnixListener,
@@ -36,13 +37,14 @@ pub(crate) struct Entrance {
 
 impl Drop for Entrance {
     fn drop(&mut self) {
-        // It may be gone already, with the directory.
+        // The file may already have been deleted along with its directory.
         let _ = fs::remove_file(&self.file);
     }
 }
 
 impl Entrance {
-    /// Listens in the directory of an agent, which must hold its lock: a socket there is that of an earlier agent.
+    /// Binds the socket in an agent's directory. The caller must hold the directory's lock, so any existing socket is
+    /// left over from a previous agent.
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         let file = directory.join(SOCKET);
         match fs::remove_file(&file) {
@@ -56,7 +58,7 @@ impl Entrance {
         })
     }
 
-    /// Gives an address to each client. Never returns.
+    /// Sends a new login link to each client that runs as the same OS user. Never returns.
     pub(crate) async fn answer(&self, browsers: &Browsers) {
         let user = rustix::process::geteuid().as_raw();
         loop {
@@ -68,16 +70,17 @@ impl Entrance {
                 continue;
             }
             let Ok(address) = browsers.new_address() else { continue };
-            // A client that has gone needs no address.
+            // Ignore write errors, since a client that has disconnected needs no link.
             let _ = tokio::time::timeout(TIMEOUT, stream.write_all(address.as_bytes())).await;
         }
     }
 }
 
-/// Returns an address that opens the pages of a running agent in one browser; `None` if no agent with pages uses the directory.
+/// Returns a one-time login link for the web UI of a running agent, or `None` if no agent with a web UI is using the
+/// directory.
 ///
 /// # Errors
-/// Errors of the socket.
+/// Fails on socket I/O errors.
 pub async fn page_address(directory: &Path) -> io::Result<Option<String>> {
     let connected = match short(directory) {
         Ok((_open, path)) => UnixStream::connect(path).await,
@@ -98,7 +101,8 @@ pub async fn page_address(directory: &Path) -> io::Result<Option<String>> {
     }
 }
 
-/// Returns a path of the socket that is short enough. It is valid as long as the file is open.
+/// Returns a path to the socket that fits the length limit. If a directory handle is also returned, the path is valid
+/// only while that handle is open.
 fn short(directory: &Path) -> io::Result<(Option<File>, PathBuf)> {
     let path = directory.join(SOCKET);
     if path.as_os_str().as_bytes().len() <= MAX_PATH_BYTES {

@@ -1,8 +1,12 @@
-//! Signs the state of the service once a day, without a person.
+//! Signs an acknowledgement of the service state once a day, without user interaction.
 //!
-//! Members vouch for the history of a service up to their last signatures, and auditors can find out what was forged before them. By the
-//! date of a signature a contract ends in time, also where the host sets its clock back. And a member without whom a recovered service was
-//! opened gets its data released again, unless it has accepted a rollback: only a person can confirm the consents after that.
+//! This has three purposes:
+//!
+//! - Members vouch for the service's history up to their latest signatures, so auditors can detect anything forged
+//!   before them.
+//! - The date of a signature makes contracts expire on time, even if the host sets its clock back.
+//! - If a recovered service was opened without this member, the signature resumes the release of the member's data.
+//!   This does not apply if the member has accepted a rollback, after which only a person can confirm the consents.
 
 use std::time::{Duration, Instant};
 
@@ -13,12 +17,12 @@ use crate::caller::Member;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// When the agent has signed last; `None` before the first time.
+/// Time of the agent's last daily signature, or `None` before the first.
 #[derive(Debug, Default)]
 pub(crate) struct LastSignature(Mutex<Option<Instant>>);
 
 impl LastSignature {
-    /// Returns whether it is time for the next signature, which is made now.
+    /// Returns `true` if the next daily signature is due, and if so records it as made now.
     fn is_due(&self) -> bool {
         let mut last = self.0.lock();
         let is_due = last.is_none_or(|last| last.elapsed() >= DAY);
@@ -29,10 +33,10 @@ impl LastSignature {
     }
 }
 
-/// Signs the state of the service if a day has passed, or if a recovered service waits for the member. The service has all that the agent
-/// has seen, or it would not be open. Returns whether it has signed.
+/// Acknowledges the service state if a day has passed, or if a recovered service is waiting for the member. Returns
+/// whether it signed. An open connection guarantees that the service's ledger contains everything the agent has seen.
 pub(crate) async fn sign(last: &LastSignature, member: &Member, service: &Service, inbox: &[InboxItem]) -> bool {
-    // A signature accepts a membership, and ends a removal. Both are up to a person.
+    // A signature would accept a membership or cancel a removal, and only a person may decide either.
     let is_personal = |item: &InboxItem| matches!(item.kind, InboxKind::Membership | InboxKind::OwnRemoval);
     if member.has_token() || inbox.iter().any(is_personal) {
         return false;

@@ -1,4 +1,4 @@
-//! Discovery of the service certificate, in the format of cgs-client.
+//! Service certificate discovery, configured in the same format as cgs-client.
 
 use crypto::Certificate;
 use serde::{Deserialize, Serialize};
@@ -7,10 +7,10 @@ use sidecar::{Digests, SidecarError};
 
 use crate::reply::Failure;
 
-/// Most accepted values of the host data.
+/// Maximum number of accepted host data values.
 const MAX_HOST_DATA: usize = 64;
 
-/// Endpoint that proves the service certificate, and the expected evidence. Members have the names of the reference.
+/// The endpoint that attests the service certificate, and the evidence to expect from it. Field names match Azure CGS.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Discovery {
@@ -22,10 +22,10 @@ pub(crate) struct Discovery {
 }
 
 impl Discovery {
-    /// Parses and checks the settings.
+    /// Parses and validates the discovery settings.
     ///
     /// # Errors
-    /// A text that names the member at fault.
+    /// Returns a message that identifies the invalid field.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let discovery: Self =
             serde_json::from_str(text).map_err(|why| format!("Invalid serviceCertDiscovery value: {why}"))?;
@@ -64,7 +64,8 @@ impl Discovery {
                          true."
                     ));
                 }
-                // The command line of Azure sends both empty if neither is given, and means that any is accepted.
+                // The Azure CLI sends both digests as empty strings if neither is given, meaning that any digest is
+                // accepted.
                 (false, None) if digests.iter().any(|(_, digest)| digest.is_some()) => {
                     return Err(format!("serviceCertDiscovery.{name} must be specified."));
                 }
@@ -74,10 +75,10 @@ impl Discovery {
         Ok(())
     }
 
-    /// Requests the service certificate and verifies the evidence.
+    /// Fetches the service certificate and verifies its attestation evidence.
     ///
     /// # Errors
-    /// 502 with the check that failed.
+    /// Returns 502, identifying the check that failed.
     pub(crate) async fn certificate(&self) -> Result<Certificate, Failure> {
         let digests = given(self.constitution_digest.as_ref()).zip(given(self.js_app_bundle_digest.as_ref()));
         let discovery = sidecar::Discovery {
@@ -97,7 +98,7 @@ impl Discovery {
         })
     }
 
-    /// Returns the settings as `GET /show` has them.
+    /// Returns the settings in the JSON format of `GET /show`.
     pub(crate) fn shown(&self) -> Value {
         json!({
             "certificateDiscoveryEndpoint": self.certificate_discovery_endpoint,

@@ -1,5 +1,6 @@
-//! The requests to the Docker Engine API by which Azure's command line finds its client: the version, a container with its
-//! ports, and its image. Every container name is answered with this agent, so `--governance-client` can have any value.
+//! Emulates the Docker Engine API endpoints that the Azure CLI uses to find its governance client: the version, a
+//! container and its ports, and the container's image. Every container name resolves to this agent, so
+//! `--governance-client` can have any value.
 
 use std::{
     fmt,
@@ -26,18 +27,18 @@ use tokio::{
 
 const API_VERSION: &str = "1.44";
 
-/// Port of cgs-client in its container, by which clients look up the port on the host.
+/// Port of cgs-client inside its container. Clients use it as the key to look up the host port.
 const CONTAINER_PORT: &str = "8080/tcp";
 
 const REPOSITORY: &str = "cgs-agent";
 
 const MAX_NAME_CHARS: usize = 255;
 
-/// Listener of the Docker Engine API.
+/// A listener that serves the emulated Docker Engine API.
 #[derive(Debug)]
 pub struct DockerApi {
     listener: Listener,
-    /// Port of the agent on the loopback address.
+    /// The agent's port on the loopback interface.
     port: u16,
 }
 
@@ -47,7 +48,7 @@ enum Listener {
     Unix(UnixListener, SocketFile),
 }
 
-/// The file of a listening socket, which is removed with it.
+/// Path of a listening Unix socket. The file is deleted on drop.
 #[derive(Debug)]
 struct SocketFile(PathBuf);
 
@@ -60,10 +61,10 @@ impl Drop for SocketFile {
 }
 
 impl DockerApi {
-    /// Listens at `address` for clients of the agent at `port`.
+    /// Listens on `address`, directing clients to the agent on `port`.
     ///
     /// # Errors
-    /// Errors of the listener, for example if another process uses the address.
+    /// Fails if the address cannot be bound, for example because another process is using it.
     pub async fn bind(address: &DockerAddress, port: u16) -> io::Result<Self> {
         let listener = match address {
             DockerAddress::Tcp(address) => Listener::Tcp(TcpListener::bind(address).await?),
@@ -75,10 +76,10 @@ impl DockerApi {
         Ok(Self { listener, port })
     }
 
-    /// Returns the value of `DOCKER_HOST` for clients.
+    /// Returns the `DOCKER_HOST` value that clients should use.
     ///
     /// # Errors
-    /// Errors of the listener.
+    /// Fails if the listener's address cannot be determined.
     pub fn docker_host(&self) -> io::Result<String> {
         Ok(match &self.listener {
             Listener::Tcp(listener) => format!("tcp://{}", listener.local_addr()?),
@@ -86,10 +87,10 @@ impl DockerApi {
         })
     }
 
-    /// Answers requests until `stop` completes.
+    /// Serves requests until `stop` completes.
     ///
     /// # Errors
-    /// Errors of the listener.
+    /// Fails if the listener fails.
     pub async fn serve(self, stop: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
         let state = Arc::new(Engine {
             port: self.port,
@@ -103,7 +104,8 @@ impl DockerApi {
     }
 }
 
-/// Removes the socket of a process that has ended. Any other file stays, and `bind` fails.
+/// Removes a socket file left behind by a process that has exited. Any other file is left in place, so that `bind`
+/// fails.
 async fn remove_stale(path: &PathBuf) -> io::Result<()> {
     match UnixStream::connect(path).await {
         Err(why) if why.kind() == io::ErrorKind::ConnectionRefused => {
@@ -118,14 +120,14 @@ async fn remove_stale(path: &PathBuf) -> io::Result<()> {
     }
 }
 
-/// Returns a JSON document with its type.
+/// Builds a response with a JSON body.
 fn document(value: &Value) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, "application/json")], value.to_string())
 }
 
 struct Engine {
     port: u16,
-    /// Digest of the running program, which stands for that of its image.
+    /// Digest of the running executable, reported as the image digest.
     image: OnceCell<Digest>,
 }
 
@@ -144,7 +146,7 @@ impl Engine {
     }
 }
 
-/// An error, with its message.
+/// An error response of the Docker Engine API: a status and a message.
 struct Refusal(StatusCode, String);
 
 impl IntoResponse for Refusal {
@@ -196,13 +198,13 @@ async fn respond(engine: &Engine, method: &Method, path: &str) -> Result<Respons
     }
 }
 
-/// Removes the API version from a path: `/v1.44/version`.
+/// Strips the API version prefix from a path such as `/v1.44/version`.
 fn without_version(path: &str) -> &str {
     let Some((version, rest)) = path.strip_prefix("/v").and_then(|path| path.split_once('/')) else {
         return path;
     };
     let is_version = !version.is_empty() && version.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    // The slash before the rest.
+    // Keep the slash that precedes `rest`.
     if is_version {
         path.get(path.len() - rest.len() - 1..).unwrap_or(path)
     } else {
@@ -216,15 +218,15 @@ fn unknown() -> Refusal {
     Refusal(StatusCode::NOT_FOUND, message.into())
 }
 
-// Addresses.
+// Parsing of `DOCKER_HOST` addresses.
 
-/// Address of the Docker Engine API, written as in `DOCKER_HOST`: `tcp://127.0.0.1:PORT` or `unix:///PATH`.
+/// Address of the Docker Engine API in `DOCKER_HOST` syntax: `tcp://127.0.0.1:PORT` or `unix:///PATH`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DockerAddress {
-    /// An address of this machine.
+    /// A TCP address on the loopback interface.
     Tcp(SocketAddr),
-    /// A socket file.
+    /// The path of a Unix socket.
     Unix(PathBuf),
 }
 
@@ -275,25 +277,25 @@ impl fmt::Display for DockerAddress {
     }
 }
 
-// Documents of the API.
+// JSON responses of the Docker Engine API.
 
-/// Digest of the running program, hex.
+/// Hex-encoded digest of the running executable.
 #[derive(Debug)]
 struct Digest(String);
 
 impl Digest {
-    /// Returns whether an image id means this program. Clients ask with and without the algorithm.
+    /// Returns `true` if the image ID refers to this executable. Clients send IDs both with and without the `sha256:`
+    /// prefix.
     fn is(&self, id: &str) -> bool {
         id.strip_prefix("sha256:").unwrap_or(id) == self.0
     }
 }
 
-/// Returns the digest of the running program.
 fn program_digest() -> io::Result<Digest> {
     crypto::sha256_of(File::open("/proc/self/exe")?).map(|digest| Digest(hex::encode(digest)))
 }
 
-/// Returns whether Docker allows a container to have this name.
+/// Returns `true` if `name` is a valid Docker container name.
 fn is_container_name(name: &str) -> bool {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.' | b'-');
     let begins = name.starts_with(|first: char| first.is_ascii_alphanumeric());
@@ -312,7 +314,7 @@ fn version(api: &str) -> Value {
     })
 }
 
-/// Returns the container of a name: this program, with the port of the agent in place of that of cgs-client.
+/// Describes this program as a running container called `name`, with cgs-client's port mapped to the agent's port.
 fn container(name: &str, image: &Digest, port: u16) -> Value {
     let reference = format!("{REPOSITORY}:{}", env!("CARGO_PKG_VERSION"));
     json!({
@@ -340,7 +342,7 @@ fn image(image: &Digest) -> Value {
     })
 }
 
-/// Returns Docker's name of the processor architecture.
+/// Returns Docker's name for the CPU architecture.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

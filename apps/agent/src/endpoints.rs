@@ -1,4 +1,4 @@
-//! The endpoints of cgs-client, a file for each subject.
+//! The cgs-client API endpoints, with one module per topic.
 
 mod contracts;
 mod documents;
@@ -20,7 +20,6 @@ use http::Method;
 
 use crate::routes::{self, Found, Route};
 
-/// Returns all routes.
 fn all() -> impl Iterator<Item = &'static Route> {
     let files = [
         workspace::ROUTES,
@@ -40,7 +39,8 @@ fn all() -> impl Iterator<Item = &'static Route> {
     files.into_iter().flatten()
 }
 
-/// Finds the endpoint of a request. The error has the methods of the path; it has none if there is no such path.
+/// Finds the route for a request. On failure, returns the methods that the path allows, which is an empty list for an
+/// unknown path.
 pub(crate) fn find<'a>(method: &Method, path: &'a str) -> Result<Found<'a>, Vec<&'static str>> {
     routes::find(all(), method, path)
 }
@@ -51,7 +51,7 @@ mod tests {
 
     use super::*;
 
-    /// The suite `agent` sends the recorded requests to an agent of a live service.
+    /// The `agent` test suite replays these recorded requests against an agent connected to a live service.
     #[test]
     fn every_route_has_a_recorded_exchange() {
         let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/data/agent-api.txt");

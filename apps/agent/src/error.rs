@@ -4,26 +4,26 @@ use std::path::PathBuf;
 
 use client::ClientError;
 
-/// Why an agent cannot start. The texts name the setting at fault.
+/// The reason why an agent failed to start. Each message identifies the setting at fault.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AgentError {
-    /// The profile, its key or its service.
+    /// The profile, its key or its service cannot be used.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A file of the agent cannot be read or written.
+    /// One of the agent's files cannot be read or written.
     #[error("{}: {source}", path.display())]
     File {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// The error of the file system.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// Another agent uses the directory.
+    /// Another agent is already using the directory.
     #[error("another agent is using {}: stop that agent, or use a different directory for this \
         one", directory.display())]
     InUse {
-        /// The directory.
+        /// Path of the locked directory.
         directory: PathBuf,
     },
     /// A setting is invalid.
@@ -31,5 +31,5 @@ pub enum AgentError {
     Setting(String),
 }
 
-/// The result of opening an agent.
+/// A result whose error type defaults to [`AgentError`].
 pub type Result<T, E = AgentError> = std::result::Result<T, E>;

@@ -1,8 +1,8 @@
-//! Decides which requests reach the agent, which holds a key and signs without asking.
+//! Decides which requests may reach the agent, which holds a key and signs without asking for confirmation.
 //!
-//! Programs on this machine need no token, since the existing clients of cgs-client send none. A web page of another site
-//! runs on this machine too: it is told apart by `Host` (a name that was made to resolve to this machine), `Origin` and
-//! `Sec-Fetch-Site`. Other machines need the token.
+//! Local programs need no token, because existing clients of cgs-client send none. Other websites can also send
+//! requests from this machine through a browser. Those requests are detected by the `Host` (DNS rebinding), `Origin`
+//! and `Sec-Fetch-Site` headers. Requests from other machines need the token.
 
 use std::net::IpAddr;
 
@@ -11,35 +11,35 @@ use http::{HeaderMap, Method, Uri, header, uri::Authority};
 
 use crate::reply::Failure;
 
-/// Header with the token, for requests whose `Authorization` is meant for the service.
+/// Alternative header for the agent's token, for requests whose `Authorization` header is meant for the service.
 const TOKEN_HEADER: &str = "x-cgs-agent-token";
 const FETCH_SITE: &str = "sec-fetch-site";
 const FETCH_MODE: &str = "sec-fetch-mode";
 const FETCH_DEST: &str = "sec-fetch-dest";
 
-/// The rules of an agent.
+/// An agent's access control rules.
 #[derive(Debug, Default)]
 pub(crate) struct Guard {
-    /// SHA-256 of the token, so that a comparison takes the same time for any other one.
+    /// SHA-256 digest of the token. Comparing digests prevents timing from revealing how much of a guess is correct.
     token: Option<Digest>,
     is_for_all: bool,
     is_for_pages: bool,
     is_for_any_user: bool,
 }
 
-/// Origin of an accepted request for a page.
+/// Where an accepted web UI request came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// A program with the token of the agent.
+    /// A program that presented the agent's token.
     Token,
-    /// The user, or a page of the agent.
+    /// Direct navigation by the user, or one of the agent's own pages.
     Own,
-    /// A link of another site or program, which the user has followed.
+    /// A link that the user followed from another site or program.
     Link,
 }
 
 impl Guard {
-    /// Accepts requests with this token.
+    /// Accepts requests that present this token.
     pub(crate) fn with_token(self, token: &str) -> Self {
         Self {
             token: Some(sha256(token.as_bytes())),
@@ -47,7 +47,7 @@ impl Guard {
         }
     }
 
-    /// Requires the token of requests from this machine too.
+    /// Requires the token for requests from this machine as well.
     pub(crate) fn requiring_token_of_all(self) -> Self {
         Self {
             is_for_all: true,
@@ -55,7 +55,7 @@ impl Guard {
         }
     }
 
-    /// Accepts requests for pages only, from browsers that are known, of the user of this process.
+    /// Accepts only web UI requests, and only from signed-in browsers that run as the same OS user as this process.
     pub(crate) fn for_pages_only(self) -> Self {
         Self {
             is_for_pages: true,
@@ -63,7 +63,7 @@ impl Guard {
         }
     }
 
-    /// Answers connections whose user the system does not know, or that are of another one.
+    /// Also accepts connections from other or unidentified OS users.
     pub(crate) fn for_any_user(self) -> Self {
         Self {
             is_for_any_user: true,
@@ -75,25 +75,25 @@ impl Guard {
         self.token.is_some()
     }
 
-    /// Returns whether the agent is for a person, who confirms restarts on the page.
+    /// Returns `true` if the agent is used interactively by a person, who confirms restarts in the web UI.
     pub(crate) fn is_for_own_user(&self) -> bool {
         self.is_for_pages
     }
 
-    /// Returns whether connections of other users of this machine are refused.
+    /// Returns `true` if connections from other users of this machine are rejected.
     pub(crate) fn refuses_other_users(&self) -> bool {
         self.is_for_pages && !self.is_for_any_user
     }
 
-    /// Returns whether pages need the cookie of a known browser.
+    /// Returns `true` if web UI requests must carry the cookie of a signed-in browser.
     pub(crate) fn needs_known_browser(&self) -> bool {
         self.is_for_all || self.is_for_pages
     }
 
-    /// Checks a request to the API.
+    /// Checks whether an API request is allowed.
     ///
     /// # Errors
-    /// 401 without the token where it is required, 403 for a request that a web page of another site can have sent.
+    /// Returns 401 if a required token is missing, and 403 if the request could have come from another website.
     pub(crate) fn check(&self, peer: IpAddr, uri: &Uri, headers: &HeaderMap) -> Result<(), Failure> {
         if self.is_authenticated(headers) {
             return Ok(());
@@ -113,10 +113,10 @@ impl Guard {
         }
     }
 
-    /// Checks a request for a page, but not the cookie. Other sites may only lead a user to a page.
+    /// Checks whether a web UI request is allowed, without checking its cookie. Other sites may only link to a page.
     ///
     /// # Errors
-    /// As [`Self::check`].
+    /// See [`Self::check`].
     pub(crate) fn check_page(
         &self,
         peer: IpAddr,
@@ -163,7 +163,8 @@ fn token_missing() -> Failure {
     Failure::new(401, "AgentTokenMissing", message)
 }
 
-/// Returns the host of a request if it is this machine: another name can have been made to resolve to it.
+/// Returns the request's host if it is `localhost` or a loopback address. Any other name could be a DNS rebinding
+/// attack.
 fn own_host(uri: &Uri, headers: &HeaderMap) -> Result<Authority, Failure> {
     let hosts: Vec<_> = headers.get_all(header::HOST).iter().collect();
     let host = match hosts.as_slice() {
@@ -177,7 +178,8 @@ fn own_host(uri: &Uri, headers: &HeaderMap) -> Result<Authority, Failure> {
         })
 }
 
-/// Returns whether a request is from a program, from the user, or from a page of the agent.
+/// Returns `true` if the request comes from a non-browser program, from direct navigation, or from one of the agent's
+/// own pages.
 fn is_of_own_page(host: &Authority, headers: &HeaderMap) -> bool {
     let text = |name: &str| {
         headers
@@ -195,7 +197,7 @@ fn other_site() -> Failure {
     Failure::new(403, "OriginNotAllowed", message)
 }
 
-/// Returns whether a host is this machine by its name alone, without a resolver.
+/// Returns `true` if the host is `localhost` or a loopback address. No DNS lookup is performed.
 fn is_local(host: &Authority) -> bool {
     let name = host.host().trim_start_matches('[').trim_end_matches(']');
     name.eq_ignore_ascii_case("localhost") || name.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())

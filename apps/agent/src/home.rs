@@ -1,4 +1,4 @@
-//! The directory of an agent: its identity, the services that it knows, and their pins.
+//! The agent's state directory, which holds its identity, its known services and their pinned receipts.
 
 mod passphrase;
 
@@ -30,52 +30,52 @@ const SERVICES: &str = "services";
 
 const LOCK: &str = "lock";
 
-/// The settings of the last `POST /configure`.
+/// The persisted settings from the last `POST /configure`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Stored {
     pub(crate) caller: StoredCaller,
-    /// Name of the profile of the configured service.
+    /// Profile name of the configured service.
     pub(crate) service: Option<String>,
     pub(crate) discovery: Option<Discovery>,
 }
 
-/// The configured identity.
+/// The persisted form of the agent's identity.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub(crate) enum StoredCaller {
-    /// A member.
+    /// A member configured through `POST /configure`.
     Member {
-        /// File or reference of the certificate.
+        /// File path or key reference from which the certificate is read.
         certificate: PathBuf,
-        /// File or reference of the key.
+        /// File path or key reference of the signing key.
         key: PathBuf,
-        /// Certificate in a vault, as it was given.
+        /// The vault certificate URL exactly as submitted, if the key is in a vault.
         signing_cert_id: Option<String>,
     },
-    /// A user.
+    /// A user who authenticates with tokens.
     User { auth_mode: AuthMode },
-    /// A member whose key is outside of this directory.
+    /// A member whose key is stored outside the agent's directory.
     Own { certificate: PathBuf, key: PathBuf },
-    /// The caller and the service of a profile.
+    /// The identity and service come from the named profile.
     Profile { name: String },
 }
 
-/// The directory of an agent. No other agent can use it at the same time.
+/// An agent's state directory, locked so that no other agent can use it at the same time.
 #[derive(Debug)]
 pub(crate) struct Home {
     directory: PathBuf,
     _lock: File,
 }
 
-/// Files of a new identity.
+/// Paths of the certificate and key files for a new identity.
 #[derive(Debug)]
 pub(crate) struct IdentityFiles {
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
 }
 
-/// Returns the profile for which another agent speaks that uses this directory now; `None` if there is none.
+/// If a running agent holds the lock on this directory, returns the name of the profile that it acts for.
 pub fn busy_profile(directory: &Path) -> Option<String> {
     let lock = File::open(directory.join(LOCK)).ok()?;
     if !matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
@@ -111,17 +111,17 @@ impl Home {
         &self.directory
     }
 
-    /// Returns the profiles of the services.
+    /// Returns the profile store for the services that the agent knows.
     pub(crate) fn services(&self) -> Profiles {
         Profiles::in_directory(self.directory.join(SERVICES))
     }
 
-    /// Reads the configured workspace.
+    /// Reads the persisted workspace, if there is one.
     pub(crate) fn workspace(&self) -> Result<Option<Stored>> {
         self.read(WORKSPACE)
     }
 
-    /// Stores the workspace, and removes the identities that it does not use.
+    /// Persists the workspace and deletes any identities that it does not use.
     pub(crate) fn keep_workspace(&self, stored: &Stored) -> Result<()> {
         self.write(WORKSPACE, stored)?;
         let used = match &stored.caller {
@@ -141,7 +141,7 @@ impl Home {
         Ok(())
     }
 
-    /// Reads a JSON file of the agent.
+    /// Reads a JSON file from the agent's directory, or returns `None` if it does not exist.
     pub(crate) fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>> {
         let path = self.directory.join(name);
         let Some(bytes) = read_file(&path).map_err(failed(&path))? else {
@@ -152,14 +152,14 @@ impl Home {
             .map_err(|why| failed(&path)(why.into()))
     }
 
-    /// Replaces a JSON file of the agent.
+    /// Writes a JSON file in the agent's directory, replacing any existing file.
     pub(crate) fn write<T: Serialize>(&self, name: &str, value: &T) -> Result<()> {
         let path = self.directory.join(name);
         let text = serde_json::to_vec_pretty(value).map_err(|why| failed(&path)(why.into()))?;
         strict_input::text::replace(&path, &text, Access::Owner).map_err(failed(&path))
     }
 
-    /// Returns the files for a new identity, in a new directory. They do not exist yet.
+    /// Creates a directory for a new identity, and returns the paths of its files, which do not exist yet.
     pub(crate) fn new_identity(&self) -> Result<IdentityFiles> {
         let random: [u8; 8] = random_bytes().map_err(|why| AgentError::Client(why.into()))?;
         let directory = self.directory.join(IDENTITIES).join(hex::encode(random));
@@ -171,7 +171,7 @@ impl Home {
     }
 }
 
-/// Returns the name of the profile for a service: an address, with the certificate or discovery that was given for it.
+/// Derives a profile name from a service's URL and the certificate or discovery settings given for it.
 pub(crate) fn service_name(url: &str, anchor: &[u8]) -> String {
     let digest = sha256_parts(&[url.as_bytes(), b"\n", anchor]);
     hex::encode(digest.get(..16).unwrap_or_default())

@@ -1,4 +1,4 @@
-//! A member's agent: it holds the key, and serves the REST API of cgs-client to the programs of the member.
+//! The member agent, which holds a member's key and serves the cgs-client REST API to the member's programs.
 //!
 //! ```no_run
 //! use agent::{Agent, Settings};
@@ -11,15 +11,16 @@
 //! # }
 //! ```
 //!
-//! `POST /configure` gives the agent its identity, unless it speaks for a [profile](Settings::for_profile). An uploaded key
-//! is stored encrypted. Programs on the same machine need no token; web pages of other sites and other machines are
-//! refused.
+//! The agent gets its identity from `POST /configure`, unless it acts for a [profile](Settings::for_profile). An
+//! uploaded key is stored encrypted. Local programs need no token, while requests from other websites and other
+//! machines are rejected.
 //!
-//! [`serve_with_pages`] also serves pages of another crate, whose [`Session`] is the agent's own. [`page_address`] opens them in
-//! one browser, which an agent [for pages](Settings::for_pages_only) requires.
+//! [`serve_with_pages`] additionally serves a web UI from another crate, which shares the agent's [`Session`].
+//! [`page_address`] creates a login link for one browser, which a [web-UI-only](Settings::for_pages_only) agent
+//! requires.
 //!
-//! The agent also watches the service: it keeps the pins, counts the items that await a decision, and can have [people
-//! told](Reminders) of them.
+//! The agent also monitors the service. It updates the pinned receipts, counts the items that await a decision, and can
+//! [send reminders](Reminders) about them.
 
 mod agent;
 mod browser_sessions;

@@ -1,4 +1,4 @@
-//! The connection to one service, and its pin.
+//! The agent's connection to one service, and the pinned receipt for that service.
 
 use std::sync::Arc;
 
@@ -12,42 +12,43 @@ use supervisor::Mutex;
 
 use crate::{discovery::Discovery, reply::Failure};
 
-/// File of a profile with the last receipt that its client has seen.
+/// Name of the profile file that holds the pinned receipt.
 const PIN: &str = "pin.json";
 
-/// Owner of a profile.
+/// Indicates who manages a profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner {
-    /// The agent, which completes the profile on first use.
+    /// The agent manages the profile, and completes it on first use.
     Agent,
-    /// The user, who has created it with `cgs login`.
+    /// The user created the profile with `cgs login`.
     User,
 }
 
-/// A check that the service has all that this agent has seen.
+/// A successful check that the service's ledger contains every transaction that this agent has seen.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pinned {
-    /// The last transaction that the check includes.
+    /// ID of the last transaction that the check covers.
     pub transaction: String,
-    /// Time of the check, in seconds since 1970.
+    /// Time of the check, in seconds since the Unix epoch.
     pub at: i64,
 }
 
-/// A service that the agent knows: its profile, and the connection, which the first request opens. Opening checks that
-/// the service continues the pinned history.
+/// A service that the agent knows: its profile, and a connection that is opened on the first request. Opening verifies
+/// that the service's history extends the pinned receipt.
 #[derive(Debug)]
 pub(crate) struct ServiceLink {
     live: LiveService<ProfileOfAgent>,
-    /// The open service, and the same one without the identity of the agent, for requests with a token.
+    /// Caches the open service together with an unauthenticated copy of it, which is used for requests that carry a
+    /// token.
     anonymous: Mutex<Option<(Arc<Service>, Arc<Service>)>>,
 }
 
 impl ServiceLink {
-    /// Uses an existing profile without sending anything.
+    /// Creates a link from an existing profile, without contacting the service.
     ///
     /// # Errors
-    /// Errors of the profile.
+    /// Fails if the profile cannot be loaded.
     pub(crate) fn new(
         profiles: &Profiles,
         name: &str,
@@ -68,27 +69,27 @@ impl ServiceLink {
         })
     }
 
-    /// Returns the address of the service.
     pub(crate) fn url(&self) -> &str {
         &self.live.source().url
     }
 
-    /// Returns the discovery of the service certificate, if it has one.
+    /// Returns the service certificate discovery settings, if any.
     pub(crate) fn discovery(&self) -> Option<&Discovery> {
         self.live.source().discovery.as_ref()
     }
 
-    /// Reads the present profile. Its certificate is a later one than the given one if the service was recovered.
+    /// Loads the current profile. If the service was recovered, the profile's certificate is newer than the configured
+    /// certificate.
     pub(crate) fn profile(&self) -> client::Result<Profile> {
         self.live.source().profile()
     }
 
-    /// Returns the open service, unless it has lost transactions that it showed before.
+    /// Returns the open service. Fails if the service has lost transactions that it previously reported.
     pub(crate) async fn service(&self) -> Result<Arc<Service>, Failure> {
         Ok(self.live.service().await?)
     }
 
-    /// Sends a request, authenticated with the key of the member, or with a token. Repeats it as
+    /// Sends a request, authenticated with `token` if given and otherwise with the member's key. Retries as
     /// [`LiveService::send`] does.
     pub(crate) async fn send(
         &self,
@@ -113,7 +114,8 @@ impl ServiceLink {
         Ok(self.live.send(method == Method::GET, request).await?)
     }
 
-    /// Reads with a request that changes nothing, whatever its method is. A node that does not answer is left for the next one.
+    /// Sends a request that has no side effects, regardless of its HTTP method. If a node does not respond, the next
+    /// node is tried.
     pub(crate) async fn read(&self, method: Method, path: &str, token: Option<&str>) -> Result<Answer, Failure> {
         let request = |service: Arc<Service>| {
             let method = method.clone();
@@ -131,20 +133,20 @@ impl ServiceLink {
         Ok(self.live.send(true, request).await?)
     }
 
-    /// Moves the pin to the last response.
+    /// Advances the pinned receipt to the latest response.
     ///
     /// # Errors
-    /// 502 `ServiceRolledBack` if the service does not continue the pin.
+    /// Returns 502 `ServiceRolledBack` if the service's history does not extend the pinned receipt.
     pub(crate) async fn keep_pin(&self) -> Result<(), Failure> {
         Ok(self.live.keep_pin().await?)
     }
 
-    /// Returns the last successful check.
+    /// Returns the last successful check of the pinned receipt.
     pub(crate) fn pinned(&self) -> Option<Pinned> {
         self.live.source().pinned.lock().clone()
     }
 
-    /// Returns the service without the identity of the agent.
+    /// Returns a copy of `service` that does not authenticate with the agent's identity.
     fn anonymous(&self, service: &Arc<Service>) -> client::Result<Arc<Service>> {
         let mut known = self.anonymous.lock();
         if let Some((_, anonymous)) = known.as_ref().filter(|(of, _)| Arc::ptr_eq(of, service)) {
@@ -155,8 +157,8 @@ impl ServiceLink {
         Ok(anonymous)
     }
 
-    /// Returns the service without the identity of the agent, whose key may need a person. It need not be open, and nothing is
-    /// checked: use this only for what the service tells everybody.
+    /// Returns an unauthenticated handle to the service, for when using the agent's key might need user interaction.
+    /// The service need not be open and the pinned receipt is not checked, so use this only for public information.
     pub(crate) fn without_identity(&self) -> client::Result<Arc<Service>> {
         if let Some(service) = self.live.opened() {
             return self.anonymous(&service);
@@ -170,7 +172,7 @@ impl ServiceLink {
         Ok(Arc::new(Service::without_pin(nobody.connection()?)))
     }
 
-    /// Returns the service for typed calls with a token.
+    /// Returns a typed service client that authenticates with `token`.
     pub(crate) async fn service_as(&self, token: &str) -> Result<Arc<Service>, Failure> {
         let service = self.service().await?;
         let connection = service.connection().without_identity()?;
@@ -180,7 +182,7 @@ impl ServiceLink {
     }
 }
 
-/// A profile that an agent speaks for.
+/// The profile that an agent acts for, from which connections to the service are opened.
 #[derive(Debug)]
 struct ProfileOfAgent {
     profiles: Profiles,
@@ -188,7 +190,7 @@ struct ProfileOfAgent {
     url: String,
     owner: Owner,
     discovery: Option<Discovery>,
-    /// The last successful check.
+    /// The last successful check of the pinned receipt.
     pinned: Mutex<Option<Pinned>>,
 }
 
@@ -250,14 +252,14 @@ impl ProfileOfAgent {
         Ok(service)
     }
 
-    /// Records the policy for the nodes of a service that this agent contacts for the first time.
+    /// Records the node policy of a service that this agent is contacting for the first time (trust on first use).
     async fn meet(&self) -> client::Result<()> {
         let profile = self.profile()?;
         if profile.nodes.is_some() {
             return Ok(());
         }
         match trust_on_first_use(&profile.url, &profile.service()?).await {
-            // Opening the profile handles it.
+            // A changed service identity is handled later, when the profile is opened.
             Err(ClientError::ServiceChanged { .. }) | Ok(None) => Ok(()),
             Ok(policy) => self.update(|profile| profile.nodes = policy),
             Err(why) => Err(why),
@@ -270,7 +272,7 @@ impl ProfileOfAgent {
         self.profiles.save(&self.name, &profile)
     }
 
-    /// Opens the profile on another thread: reading a key can block, for example in a token or a vault.
+    /// Opens the profile on a blocking thread, because reading a key from a hardware token or vault can block.
     async fn open_profile(&self) -> client::Result<Service> {
         let profiles = self.profiles.clone();
         let name = self.name.clone();

@@ -6,21 +6,21 @@ use prometheus_client::{
 
 pub(crate) const CONTENT_TYPE: &str = prometheus_text::CONTENT_TYPE;
 
-/// Labels of a request: route and status.
+/// Label names and values of a metric, such as a request's route and status.
 type Labels = Vec<(&'static str, String)>;
 
-/// Outcome of a restart that awaits the member's confirmation.
+/// Outcome of the agent's attempt to confirm a service restart on the member's behalf.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Confirmation {
-    /// Confirmed.
+    /// The agent signed the confirmation.
     Signed,
-    /// A transaction is missing, or the agent cannot tell.
+    /// The agent refused, because a transaction is missing or it cannot rule that out.
     Refused,
-    /// The key or the service has not answered.
+    /// The signing key or the service did not respond.
     Failed,
 }
 
-/// The counters of an agent. None has ids, names or addresses.
+/// The agent's Prometheus metrics. None of them contains IDs, names or addresses.
 #[derive(Debug)]
 pub(crate) struct Metrics {
     registry: Registry,
@@ -63,7 +63,7 @@ impl Default for Metrics {
     }
 }
 
-/// Returns a new metric, which the registry has too.
+/// Creates a metric and adds it to `registry`.
 fn registered<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
     let metric = M::default();
     registry.register(name, help, metric.clone());
@@ -103,7 +103,7 @@ impl Metrics {
         self.inbox.set(i64::try_from(items).unwrap_or(i64::MAX));
     }
 
-    /// Returns the metrics in the text format of Prometheus.
+    /// Encodes the metrics in the Prometheus text format.
     pub(crate) fn page(&self) -> String {
         let mut page = String::new();
         // Writing to a String cannot fail.

@@ -1,5 +1,5 @@
-//! The first steps of a member: a key, and the service to which an invitation leads. Then there is a profile, as after
-//! `cgs login`.
+//! Onboarding for a new member: creating a key and joining a service by invitation. The result is a profile, just as
+//! after `cgs login`.
 
 use std::{
     fs, io,
@@ -24,30 +24,31 @@ use crate::{
     workspace::Workspace,
 };
 
-/// Directory of the keys beside the profiles. No profile can have this name, so that removing one keeps the key.
+/// Name of the key directory inside the profile store. It is not a valid profile name, so removing a profile never
+/// deletes a key.
 const KEYS: &str = ".keys";
-/// Validity of the certificate of a member, as `cgs member keygen` makes it.
+/// Validity period of a member certificate, in days. It matches `cgs member keygen`.
 const DAYS: u32 = 365;
 const MAX_NAME_CHARS: usize = 64;
-/// Most members with the same name.
+/// Maximum number of keys or profiles that can share a base name, distinguished by a numeric suffix.
 const MAX_SAME: usize = 100;
 
-/// The public part of a member's key, which the consortium needs.
+/// The public part of a member's key, which the consortium needs in order to add the member.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct MemberKey {
-    /// Id of the member.
     pub id: String,
-    /// Name in the certificate.
+    /// The member's name, taken from its certificate.
     pub name: String,
-    /// Certificate, PEM; after it the public key for a recovery share, if there is one.
+    /// The PEM-encoded certificate, followed by the public key for a recovery share if there is one.
     pub public: String,
-    /// File with the private key, or its reference.
+    /// File path or key reference of the private key.
     pub file: PathBuf,
 }
 
 impl Agent {
-    /// Returns the file of the key that the agent has made or taken, and cannot read: its passphrase is missing, or was mistyped.
+    /// Returns the path of a key that the agent created or imported but cannot read, because its passphrase is missing
+    /// or wrong.
     #[must_use]
     pub fn locked_key(&self) -> Option<PathBuf> {
         if self.0.newcomer.is_none() || self.0.workspace().caller.is_some() {
@@ -59,10 +60,10 @@ impl Agent {
         }
     }
 
-    /// Reads the [locked](Self::locked_key) key with its passphrase.
+    /// Unlocks the [locked key](Self::locked_key) with its passphrase.
     ///
     /// # Errors
-    /// 400 for a wrong passphrase; 409 if no key is locked.
+    /// Returns 400 if the passphrase is wrong, and 409 if no key is locked.
     pub async fn unlock(&self, passphrase: Zeroizing<String>) -> Result<(), Failure> {
         let _one = self.0.configuring.lock().await;
         let stored = self.0.home.workspace()?.map(|stored| stored.caller);
@@ -78,8 +79,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Returns whether the agent can still get a key, and join a service by an invitation. An agent with an uploaded key cannot:
-    /// the program that has sent the key names the service too.
+    /// Returns `true` if the agent can still obtain a key and join a service by invitation. An agent with an uploaded
+    /// key cannot, because the program that uploaded the key also chooses the service.
     #[must_use]
     pub fn is_newcomer(&self) -> bool {
         let workspace = self.0.workspace();
@@ -90,13 +91,13 @@ impl Agent {
             && member.is_none_or(|member| member.is_some_and(is_own))
     }
 
-    /// Returns the key of the member; `None` for a user, and for an agent without an identity.
+    /// Returns the member's public key details, or `None` if the agent acts for a user or has no identity.
     #[must_use]
     pub fn member_key(&self) -> Option<MemberKey> {
         let workspace = self.0.workspace();
         let member = workspace.caller.as_deref()?.member()?;
         let certificate = Certificate::from_pem(&member.certificate).ok()?;
-        // Written beside the certificate, as `cgs member keygen` does.
+        // The recovery share's public key is stored next to the certificate, following `cgs member keygen`.
         let share = member
             .certificate_file
             .to_str()
@@ -110,15 +111,16 @@ impl Agent {
         })
     }
 
-    /// Creates the key of a new member, and one for a recovery share. An empty passphrase leaves the files unencrypted.
+    /// Generates a signing key and a recovery share key for a new member. If the passphrase is empty, the files are not
+    /// encrypted.
     ///
     /// # Errors
-    /// 400 for an invalid name; 409 if the agent has an identity already.
+    /// Returns 400 if the name is invalid, and 409 if the agent already has an identity.
     pub async fn make_key(&self, name: &str, passphrase: Zeroizing<String>) -> Result<(), Failure> {
         let name = check_name(name)?.to_owned();
         let make = move || {
             let key = SigningKey::generate(Curve::P384)?;
-            // An hour ago, so that it is valid for machines whose clocks are behind.
+            // Backdate the certificate by an hour, so that it is valid on machines whose clocks are behind.
             let certificate = self_signed(
                 &key,
                 &name,
@@ -133,12 +135,12 @@ impl Agent {
         self.take(make, passphrase).await
     }
 
-    /// Takes a key that the member has already, in any format that `cgs login` reads. The passphrase is that of the file, and
-    /// encrypts the copy here.
+    /// Imports a member's existing key, in any format that `cgs login` accepts. The passphrase decrypts the file and
+    /// encrypts the stored copy.
     ///
     /// # Errors
-    /// 400 for files that are not a member's certificate and key, and without a passphrase; 409 if the agent has an identity
-    /// already.
+    /// Returns 400 if the passphrase is empty or the files are not a member's certificate and key. Returns 409 if the
+    /// agent already has an identity.
     pub async fn take_key(&self, certificate: &[u8], key: &[u8], passphrase: Zeroizing<String>) -> Result<(), Failure> {
         if passphrase.is_empty() {
             let message =
@@ -189,10 +191,11 @@ impl Agent {
         Ok(())
     }
 
-    /// Connects to the service of an invitation, to judge it. Nothing is stored, and nothing binds the member.
+    /// Connects to an invitation's service so that it can be assessed. Nothing is stored, and the member commits to
+    /// nothing.
     ///
     /// # Errors
-    /// 409 if the agent speaks to another service; errors of the connection.
+    /// Returns 409 if the agent is already connected to a different service. Also fails on connection errors.
     pub async fn visit(&self, invitation: &Invitation) -> Result<Arc<Service>, Failure> {
         let workspace = self.0.workspace();
         let certificate = invited_service(invitation)?;
@@ -210,10 +213,10 @@ impl Agent {
         Ok(tokio::task::spawn_blocking(connect).await??)
     }
 
-    /// Stores the profile for the service of an invitation, unless there is one. From then on the agent speaks to this service.
+    /// Stores a profile for an invitation's service, unless one exists. The agent uses this service from then on.
     ///
     /// # Errors
-    /// As [`Self::visit`]; errors of the files.
+    /// Fails for the same reasons as [`Self::visit`], and on file I/O errors.
     pub async fn join(&self, invitation: &Invitation) -> Result<(), Failure> {
         let _one = self.0.configuring.lock().await;
         let workspace = self.0.workspace();
@@ -236,7 +239,7 @@ impl Agent {
         let selected = profiles.current()?.filter(|selected| profiles.load(selected).is_ok());
         profiles.save(&name, &profile)?;
         if let Some(selected) = selected {
-            // A stored profile becomes the selected one, which terminals would notice.
+            // Saving a profile also selects it. Restore the previous selection so that the CLI is unaffected.
             profiles.save(&selected, &profiles.load(&selected)?)?;
         }
         let joined = Workspace::of_profile(profiles, &name).await?;
@@ -252,10 +255,10 @@ impl Agent {
     }
 }
 
-/// Public and private key for a recovery share, PEM.
+/// PEM-encoded public and private keys for a recovery share.
 type SharePair = (String, Zeroizing<String>);
 
-/// Writes the files of a member, as `cgs member keygen` does. Returns those of certificate and key.
+/// Writes a member's files in the same layout as `cgs member keygen`, and returns the certificate and key paths.
 fn store_key(
     directory: &Path,
     certificate: &Certificate,
@@ -264,7 +267,7 @@ fn store_key(
     passphrase: &Zeroizing<String>,
 ) -> Result<(PathBuf, PathBuf)> {
     private_files::create_directory(directory).map_err(failed(directory))?;
-    // The profile has these paths, and must not depend on the directory of this process.
+    // These paths are stored in the profile, so they must not depend on the working directory.
     let directory = &std::path::absolute(directory).map_err(failed(directory))?;
     let name = name_in(certificate.subject());
     let is_free = |name: &str| {
@@ -335,8 +338,8 @@ fn check_name(name: &str) -> Result<&str, Failure> {
     Err(Failure::invalid("InvalidInput", why))
 }
 
-/// Returns the common name in the subject of a certificate, or all of the subject. Names of companies can have commas, so the name
-/// ends where the next attribute begins.
+/// Returns the common name from a certificate subject, or the whole subject if it has none. Company names can contain
+/// commas, so the name ends only where the next attribute begins.
 fn name_in(subject: &str) -> String {
     let Some((_, rest)) = subject
         .split_once("CN=")
@@ -357,7 +360,7 @@ fn name_in(subject: &str) -> String {
     name
 }
 
-/// Converts a name to one for files and profiles, with a number if it is taken.
+/// Converts a name into a slug for files and profiles, appending a number if the slug is taken.
 fn free_name(name: &str, is_free: impl Fn(&str) -> bool) -> Result<String> {
     let mut plain = String::new();
     for letter in any_ascii::any_ascii(name).to_lowercase().chars() {

@@ -1,12 +1,12 @@
-//! Addresses of the pages about what people are told of, for messages and for the pages themselves.
+//! Web UI paths for inbox items and news, used both in notifications and in the web UI itself.
 
 use client::{InboxItem, InboxKind, News, NewsKind};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// Characters that are escaped in a path; points too, which lead out of it.
+/// Characters that are percent-encoded in a URL path segment. Dots are included, because `..` would escape the path.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
-/// Returns the path of the page on which an item of the inbox is answered.
+/// Returns the path of the page on which the member can respond to an inbox item.
 #[must_use]
 pub fn item_page(item: &InboxItem) -> String {
     let id = escape(&item.id);
@@ -27,7 +27,7 @@ pub fn item_page(item: &InboxItem) -> String {
     }
 }
 
-/// Returns the path of the page that has more about news.
+/// Returns the path of the page with details about a news item.
 #[must_use]
 pub fn news_page(news: &News) -> String {
     let contract = escape(news.contract.as_deref().unwrap_or_default());

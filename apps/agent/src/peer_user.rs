@@ -6,19 +6,19 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// Lists of sockets, in the format of proc(5).
+/// The kernel's TCP socket tables, in the format described in proc(5).
 const LISTS: [&str; 2] = ["/proc/net/tcp", "/proc/net/tcp6"];
 
-/// State of an open connection. Closed sockets have no owner any more, and are listed as those of root.
+/// TCP state code of an open connection. Closed sockets no longer have an owner, and are listed as belonging to root.
 const ESTABLISHED: &str = "01";
 
-/// A list can miss a socket while others change.
+/// Number of times to search the socket tables. A read can miss a socket while other sockets are changing.
 const ATTEMPTS: usize = 3;
 
 const ROOT: u32 = 0;
 
-/// Returns whether the client of a connection is the user of this process, or root. Systems without a list of sockets cannot
-/// tell: there it is true.
+/// Returns `true` if the connection's client runs as the same user as this process, or as root. Also returns `true` on
+/// systems without socket tables, where the user cannot be determined.
 pub(crate) async fn is_own_user(client: SocketAddr, server: SocketAddr) -> bool {
     let user = rustix::process::geteuid().as_raw();
     let look = move || {
@@ -51,7 +51,7 @@ fn user_of(list: &File, client: SocketAddr, server: SocketAddr) -> Option<u32> {
     })
 }
 
-/// Formats an address as the kernel does: 32-bit words in the byte order of the machine.
+/// Formats a socket address as in the kernel's socket tables: 32-bit words in native byte order.
 fn listed(address: SocketAddr) -> String {
     let bytes = match address.ip() {
         IpAddr::V4(ip) => ip.octets().to_vec(),
@@ -64,7 +64,7 @@ fn listed(address: SocketAddr) -> String {
     format!("{words}:{:04X}", address.port())
 }
 
-/// As [`listed`], for a client with an IPv6 socket.
+/// Like [`listed`], but maps an IPv4 address to IPv6, for a client that uses an IPv6 socket.
 fn mapped(address: SocketAddr) -> String {
     match address.ip() {
         IpAddr::V4(ip) => listed(SocketAddr::new(ip.to_ipv6_mapped().into(), address.port())),

@@ -1,4 +1,4 @@
-//! The answers of endpoints, and errors.
+//! Success and error responses of the agent's endpoints.
 
 use axum::{
     body::Body,
@@ -19,7 +19,8 @@ const JSON: &str = "application/json";
 
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// The answer of an endpoint. Its status is 200, the only one that clients of cgs-client take for success.
+/// A successful response from an endpoint. The status defaults to 200, which is the only status that clients of
+/// cgs-client treat as success.
 #[derive(Debug, Clone)]
 pub(crate) struct Reply {
     status: StatusCode,
@@ -27,11 +28,10 @@ pub(crate) struct Reply {
     tx_id: Option<TxId>,
 }
 
-/// The outcome of an endpoint.
 pub(crate) type Replied = Result<Reply, Failure>;
 
 impl Reply {
-    /// Returns an empty body, with the transaction of the answer.
+    /// Creates a reply with an empty body and the transaction ID of the service's response.
     pub(crate) fn empty(answer: &Answer) -> Self {
         Self {
             status: StatusCode::OK,
@@ -40,7 +40,7 @@ impl Reply {
         }
     }
 
-    /// Returns the JSON body and the transaction of the answer.
+    /// Creates a reply that relays the JSON body and transaction ID of the service's response.
     pub(crate) fn json(answer: &Answer) -> Self {
         Self {
             content: Some((JSON, answer.body.clone())),
@@ -48,7 +48,7 @@ impl Reply {
         }
     }
 
-    /// Returns a JSON document.
+    /// Creates a reply with a JSON body.
     pub(crate) fn value(value: &Value) -> Self {
         Self {
             status: StatusCode::OK,
@@ -57,7 +57,7 @@ impl Reply {
         }
     }
 
-    /// Returns a text.
+    /// Creates a reply with a plain-text body.
     pub(crate) fn text(text: impl Into<Bytes>) -> Self {
         Self {
             status: StatusCode::OK,
@@ -75,7 +75,7 @@ impl Reply {
         }
     }
 
-    /// Adds the transaction of an answer.
+    /// Copies the transaction ID from the service's response.
     #[must_use]
     pub(crate) fn with_transaction_of(self, answer: &Answer) -> Self {
         Self {
@@ -84,7 +84,7 @@ impl Reply {
         }
     }
 
-    /// Replaces the status, for the few endpoints that pass on another one.
+    /// Overrides the status, for the few endpoints that do not respond with 200.
     #[must_use]
     pub(crate) fn with_status(self, status: StatusCode) -> Self {
         Self { status, ..self }
@@ -106,7 +106,7 @@ impl IntoResponse for Reply {
 
 // Errors of endpoints.
 
-/// The error of an endpoint: a status of 400 or more, and a body for programs and people.
+/// An error response from an endpoint, with a status of 400 or above and a body that both programs and people can read.
 #[derive(Debug, Clone)]
 pub struct Failure {
     status: StatusCode,
@@ -117,7 +117,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Creates an error with `{"error":{"code","message"}}`.
+    /// Creates an error with the JSON body `{"error":{"code","message"}}`.
     #[must_use]
     pub fn new(status: u16, code: &str, message: impl AsRef<str>) -> Self {
         let body = json!({ "error": { "code": code, "message": message.as_ref() } });
@@ -130,7 +130,7 @@ impl Failure {
         }
     }
 
-    /// Creates the error for a service that has not received the request, so that any can be repeated.
+    /// Creates the error for a request that never reached the service, and is therefore always safe to retry.
     fn unsent(message: &str) -> Self {
         let error = json!({ "code": "ServiceUnreachable", "message": message, "isSent": false });
         Self {
@@ -139,12 +139,12 @@ impl Failure {
         }
     }
 
-    /// Creates an error about the request: 400 with `{"error":{"code","message"}}`.
+    /// Creates a 400 error with the JSON body `{"error":{"code","message"}}`.
     pub(crate) fn invalid(code: &str, message: impl AsRef<str>) -> Self {
         Self::new(400, code, message)
     }
 
-    /// Creates an error about the request whose body is a text, as `/configure` has it.
+    /// Creates a 400 error with a plain-text body, as used by `/configure`.
     pub(crate) fn text(message: impl Into<String>) -> Self {
         Self {
             kind: TEXT,
@@ -153,12 +153,12 @@ impl Failure {
         }
     }
 
-    /// Creates the error of cgs-client for requests that need an identity which the agent does not have.
+    /// Creates the error that cgs-client returns when a request needs an identity and none is configured.
     pub(crate) fn not_configured() -> Self {
         Self::unconfigured("Invoke /configure first to setup signing configuration.")
     }
 
-    /// Creates the error of cgs-client for an agent that lacks an identity or a service.
+    /// Creates an error in cgs-client's format for an agent that has no identity or no service.
     pub(crate) fn unconfigured(message: &str) -> Self {
         Self {
             is_unconfigured: true,
@@ -166,7 +166,7 @@ impl Failure {
         }
     }
 
-    /// Passes on an error of the service: its status and body.
+    /// Relays the status and body of an error response from the service.
     pub(crate) fn of(answer: &Answer) -> Self {
         let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&answer.body).is_ok();
         Self {
@@ -178,7 +178,7 @@ impl Failure {
         }
     }
 
-    /// Adds the time after which a retry can succeed, in seconds.
+    /// Sets the `Retry-After` delay, in seconds.
     #[must_use]
     pub(crate) fn retry_after(self, seconds: u64) -> Self {
         Self {
@@ -187,13 +187,14 @@ impl Failure {
         }
     }
 
-    /// Returns the status.
+    /// Returns the HTTP status code.
     #[must_use]
     pub fn status(&self) -> u16 {
         self.status.as_u16()
     }
 
-    /// Returns whether the agent lacks an identity or a service, which `/configure` or the first page sets up.
+    /// Returns `true` if the error means that the agent has no identity or service yet. `/configure` or the start page
+    /// sets them up.
     #[must_use]
     pub fn is_unconfigured(&self) -> bool {
         self.is_unconfigured
@@ -205,7 +206,8 @@ impl Failure {
         self.error("code")
     }
 
-    /// Returns the message for people. The body keeps that of the service, with the trace of a script.
+    /// Returns a human-readable message. The body retains the service's original message, including any script stack
+    /// trace.
     #[must_use]
     pub fn message(&self) -> String {
         let message = self
@@ -220,7 +222,8 @@ impl Failure {
     }
 }
 
-/// Returns the status of an error. One that is none would tell the caller of a success.
+/// Converts a number to an error status. Anything other than 4xx or 5xx becomes 502, so that the caller cannot mistake
+/// it for success.
 fn status_of(status: u16) -> StatusCode {
     let status = StatusCode::from_u16(status).ok();
     status
@@ -254,8 +257,8 @@ impl From<AgentError> for Failure {
 }
 
 impl From<ClientError> for Failure {
-    /// Keeps status, code and message of an error of the service. Errors between agent and service become 502, 503, or 504 if the
-    /// service may have carried out the request.
+    /// Preserves the status, code and message of an error from the service. Failures between the agent and the service
+    /// become 502 or 503, or 504 if the service may have executed the request.
     fn from(why: ClientError) -> Self {
         let (status, code) = match &why {
             why if why.is_outcome_unknown() => (504, "OutcomeUnknown"),

@@ -1,4 +1,5 @@
-//! Encrypted files of results that the programs of the member have decrypted, piece by piece. The plain data are in the answers only.
+//! Decrypts result files chunk by chunk for the member's programs. The plaintext is only returned in responses, and is
+//! never written to disk.
 
 use std::{
     collections::BTreeMap,
@@ -14,26 +15,26 @@ use workflows::results::note_read;
 
 use crate::reply::Failure;
 
-/// Files that are open at the same time. Each has one piece in memory.
+/// Maximum number of result files open at the same time. Each holds one chunk in memory.
 const MAX_OPENINGS: usize = 32;
 
-/// Time after which a file is forgotten whose next piece has not come.
+/// Time without a new chunk after which an open file is closed.
 const IDLE: Duration = Duration::from_secs(600);
 
-/// The open files, by their ids.
+/// The result files that are being decrypted, keyed by opening ID.
 #[derive(Debug, Default)]
 pub(crate) struct Openings(Mutex<BTreeMap<String, OpenFile>>);
 
-/// The encrypted file of a result, of which some pieces have come.
+/// Decryption state of one result file.
 pub(crate) struct OpenFile {
     service: Arc<Service>,
     contract: String,
     result: CleanRoomResult,
-    /// `None` once the last piece has come.
+    /// The streaming decryptor, or `None` once the last chunk has arrived.
     decryption: Option<Decryption>,
-    /// Number of the next piece.
+    /// Index of the next expected chunk.
     next: u64,
-    /// The piece before, in case its answer was lost.
+    /// The previous decrypted chunk, retained for a retry in case its response was lost.
     latest: Zeroizing<Vec<u8>>,
     used: Instant,
 }
@@ -49,15 +50,15 @@ impl fmt::Debug for OpenFile {
 }
 
 impl Openings {
-    /// Forgets the files that nobody reads any more, with their keys.
+    /// Closes idle files and discards their keys.
     pub(crate) fn forget_idle(&self) {
         self.0.lock().retain(|_, file| file.used.elapsed() < IDLE);
     }
 
-    /// Fails if too many files are open already.
+    /// Checks that another file can be opened.
     ///
     /// # Errors
-    /// 503 `TooManyRequests`.
+    /// Returns 503 `TooManyRequests` if too many files are already open.
     pub(crate) fn check_room(&self) -> Result<(), Failure> {
         self.forget_idle();
         if self.0.lock().len() < MAX_OPENINGS {
@@ -70,10 +71,10 @@ impl Openings {
         Err(Failure::new(503, "TooManyRequests", message).retry_after(1))
     }
 
-    /// Adds a file, and returns its id, which nobody can guess.
+    /// Registers an open file and returns its unguessable ID.
     ///
     /// # Errors
-    /// As [`Self::check_room`]; 500 if the system has no random numbers.
+    /// Fails if [`Self::check_room`] does. Returns 500 if the random number generator fails.
     pub(crate) fn add(&self, file: OpenFile) -> Result<String, Failure> {
         self.check_room()?;
         let id = random_bytes::<16>().map_err(client::ClientError::from)?;
@@ -82,10 +83,11 @@ impl Openings {
         Ok(id)
     }
 
-    /// Decrypts a piece. The last one is answered only if the file is what the clean room has announced.
+    /// Decrypts one chunk. The last chunk is returned only if the whole file matches what the clean room submitted.
     ///
     /// # Errors
-    /// 404 `OpeningNotFound`; 400 `ResultFileInvalid`, after which the file is not open any more.
+    /// Returns 404 `OpeningNotFound` if the file is not open. Returns 400 `ResultFileInvalid` and closes the file if
+    /// the data is invalid.
     pub(crate) fn decrypt(
         &self,
         id: &str,
@@ -93,7 +95,7 @@ impl Openings {
         piece: Vec<u8>,
         is_last: bool,
     ) -> Result<Zeroizing<Vec<u8>>, Failure> {
-        // Other files are read meanwhile.
+        // Take the file out of the map, so that other files can be decrypted concurrently.
         let mut file = self.0.lock().remove(id).ok_or_else(not_open)?;
         let content = file.decrypt(number, Zeroizing::new(piece), is_last)?;
         file.used = Instant::now();
@@ -101,14 +103,14 @@ impl Openings {
         Ok(content)
     }
 
-    /// Forgets a file that was read, or that nobody wants to read further.
+    /// Closes a file that has been read or abandoned.
     pub(crate) fn close(&self, id: &str) {
         self.0.lock().remove(id);
     }
 }
 
 impl OpenFile {
-    /// Begins with the key of a result, whose description is known.
+    /// Starts decrypting a result with its key. The result's description must be available.
     pub(crate) fn new(service: Arc<Service>, contract: String, result: CleanRoomResult, key: &[u8; 32]) -> Self {
         Self {
             service,
@@ -141,7 +143,8 @@ impl OpenFile {
         Ok(content)
     }
 
-    /// Compares the whole file with the announcement, and notes that the member has read it.
+    /// Verifies the whole file against the result that the clean room submitted, and records that the member has read
+    /// it.
     fn finish(&mut self) -> Result<(), Failure> {
         match self.decryption.take().map(Decryption::finish) {
             Some(read) if note_read(&self.service, &self.contract, &self.result, &read)? => Ok(()),
@@ -179,7 +182,8 @@ mod tests {
 
     const KEY: [u8; 32] = [7; 32];
 
-    /// Returns the pieces of the encrypted content, and a place with the opened file of the result that announced `announced`.
+    /// Encrypts `content` and opens it as a result whose description commits to `announced`. Returns the encrypted
+    /// chunks, the open files and the opening ID.
     fn opened(content: &[u8], announced: &[u8]) -> (Vec<Vec<u8>>, Openings, String) {
         let key = SigningKey::generate(Curve::P256).unwrap();
         let validity = Validity {

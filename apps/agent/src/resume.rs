@@ -1,4 +1,4 @@
-//! Confirms restarts of the service without a person, as long as nothing is missing.
+//! Automatically confirms restarts of the service, provided that no transactions are missing.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use crate::{
     workspace::Workspace,
 };
 
-/// Time between two looks for a restart, at services whose members confirm it.
+/// Interval between polls for a restart, on services whose members must confirm restarts.
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
-/// Most checks of the service that one restart causes besides the usual ones.
+/// Maximum number of extra service checks that one restart can trigger.
 const MAX_NOTICES: u32 = 3;
 const WITNESSED: &str = "witnessed";
 
-/// The restart that the agent has noticed last.
+/// Tracks the most recent service restart that the agent has noticed.
 #[derive(Debug, Default)]
 pub(crate) struct Restarts(Mutex<Restart>);
 
@@ -30,7 +30,7 @@ struct Restart {
 }
 
 impl Restarts {
-    /// Returns whether a restart is a reason to check the service at once.
+    /// Records a sighting of the restart, and returns whether it should trigger an immediate check of the service.
     fn notice(&self, nonce: &str) -> bool {
         self.with(nonce, |restart| {
             restart.notices += 1;
@@ -38,7 +38,7 @@ impl Restarts {
         })
     }
 
-    /// Returns whether the owner of a token may be asked for a signature: once for each restart.
+    /// Returns `true` if the owner of a hardware token may be prompted for a signature. Each restart allows one prompt.
     fn may_ask(&self, nonce: &str) -> bool {
         self.with(nonce, |restart| !std::mem::replace(&mut restart.is_asked, true))
     }
@@ -55,11 +55,11 @@ impl Restarts {
     }
 }
 
-/// Confirms the last restart of the service if that is up to the member and the service has all that the agent has seen.
-/// Returns the problem if it has to be done by hand.
+/// Confirms the service's last restart, if the member's confirmation is needed and the ledger contains everything that
+/// the agent has seen. Returns a description of the problem if the restart must be confirmed manually.
 ///
 /// # Errors
-/// The difference, for a service that was rolled back.
+/// Returns the discrepancy if the service was rolled back.
 pub(crate) async fn confirm(
     restarts: &Restarts,
     metrics: &Metrics,
@@ -93,7 +93,7 @@ pub(crate) async fn confirm(
 
 struct Signed {
     transaction: String,
-    /// Number of members whose confirmations are missing.
+    /// Number of members who have not confirmed the restart yet.
     awaited: usize,
 }
 
@@ -114,8 +114,9 @@ async fn sign(restarts: &Restarts, member: &Member, service: &Service) -> client
     }))
 }
 
-/// Waits until the service was restarted and awaits the member. Asks without the key, which may need a touch for each
-/// connection. Never returns for a service whose members confirm no restarts.
+/// Waits until the service has restarted and needs this member's confirmation. Polls without the member's key, because
+/// a hardware token may need a touch for each connection. Never returns if the service does not require members to
+/// confirm restarts.
 pub(crate) async fn awaited(restarts: &Restarts, workspace: &Workspace) {
     let (Some(member), Some(link)) = (workspace.member(), &workspace.service) else {
         return std::future::pending().await;
@@ -140,7 +141,7 @@ pub(crate) async fn awaited(restarts: &Restarts, workspace: &Workspace) {
     }
 }
 
-/// Returns the resume mode; `None` while the service does not answer.
+/// Returns the service's resume mode, or `None` if the service does not respond.
 async fn mode(link: &ServiceLink) -> Option<String> {
     let state = link.without_identity().ok()?.node_state().await.ok()?;
     Some(state.resume.map_or_else(String::new, |resume| resume.mode))

@@ -1,5 +1,4 @@
-//! Routes to endpoints. Paths are matched as ASP.NET matches them: without regard to case, and with or without a
-//! trailing slash.
+//! Routes requests to endpoints. As in ASP.NET, path matching ignores case and a trailing slash.
 
 use std::pin::Pin;
 
@@ -7,16 +6,17 @@ use http::Method;
 
 use crate::{call::Call, reply::Replied};
 
-/// The future of an endpoint.
+/// The boxed future that an endpoint handler returns.
 pub(crate) type Answering = Pin<Box<dyn Future<Output = Replied> + Send>>;
-/// An endpoint.
+/// An endpoint's handler function.
 pub(crate) type Endpoint = fn(Call) -> Answering;
 
-/// Longest request body of most routes, in bytes; the same limit as that of the service.
+/// Default maximum size of a request body, in bytes. It matches the service's own limit.
 const MAX_BODY_BYTES: usize = 1 << 20;
 
-/// Makes a table of routes, a row each: the method, the path with its parameters in braces, and the function that answers, whose
-/// arguments after the [`Call`] follow its name. A number after the path is the limit of the request body, in bytes.
+/// Builds a route table. Each row gives the method, the path with parameters in braces, and the handler. Any handler
+/// arguments after the [`Call`] go in parentheses after its name. A number in brackets after the path sets the request
+/// body limit, in bytes.
 macro_rules! routes {
     ($($method:ident $path:literal $([$max_body:expr])? => $answer:ident $(($($argument:expr),+))?;)*) => {
         &[$(
@@ -29,14 +29,14 @@ macro_rules! routes {
 }
 pub(crate) use routes;
 
-/// A row of the table that [`routes`] makes.
+/// One row of a route table built by [`routes`].
 #[derive(Debug)]
 pub(crate) struct Route {
     pub(crate) method: Method,
-    /// Path with its parameters in braces, without a trailing slash.
+    /// Path pattern with parameters in braces, and no trailing slash.
     pub(crate) path: &'static str,
     pub(crate) endpoint: Endpoint,
-    /// Longest request body, in bytes.
+    /// Maximum size of the request body, in bytes.
     pub(crate) max_body: usize,
 }
 
@@ -50,13 +50,13 @@ impl Route {
         }
     }
 
-    /// Takes longer bodies.
+    /// Overrides the route's request body limit.
     pub(crate) const fn with_body(mut self, max_body: usize) -> Self {
         self.max_body = max_body;
         self
     }
 
-    /// Compares the path of a request with that of the route.
+    /// Matches a request path against the route's pattern, and returns the path parameters on success.
     fn matches<'a>(&self, path: &'a str) -> Option<Vec<(&'static str, &'a str)>> {
         let mut params = Vec::new();
         let mut given = segments(path);
@@ -71,7 +71,8 @@ impl Route {
         given.next().is_none().then_some(params)
     }
 
-    /// Orders routes for the same path: literal segments before parameters, from the left.
+    /// Sort key for routes that match the same path: literal segments take precedence over parameters, from left to
+    /// right.
     fn generality(&self) -> Vec<bool> {
         segments(self.path).map(|segment| segment.starts_with('{')).collect()
     }
@@ -82,14 +83,15 @@ fn segments(path: &str) -> impl Iterator<Item = &str> {
     path.strip_suffix('/').unwrap_or(path).split('/')
 }
 
-/// A route, and the path parameters of a request.
+/// A matched route and the request's path parameters.
 #[derive(Debug)]
 pub(crate) struct Found<'a> {
     pub(crate) route: &'static Route,
     pub(crate) params: Vec<(&'static str, &'a str)>,
 }
 
-/// Finds the route of a request. The error has the methods of the path; it has none if there is no such path.
+/// Finds the route for a request. On failure, returns the methods that the path allows, which is an empty list for an
+/// unknown path.
 pub(crate) fn find<'a>(
     routes: impl Iterator<Item = &'static Route>,
     method: &Method,

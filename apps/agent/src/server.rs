@@ -1,4 +1,4 @@
-//! The HTTP server of the agent: connections, their limits, and the way from a request to its endpoint.
+//! The agent's HTTP server: connection handling, limits, and dispatch of requests to endpoints.
 
 use std::{
     future::Future,
@@ -31,9 +31,9 @@ use crate::{
     reply::{Failure, Reply},
 };
 
-/// Requests in progress.
+/// Maximum number of concurrent requests.
 const REQUESTS: Limit = Limit::slots("requests", 128);
-/// Time for a request, without that for a long body.
+/// Base timeout for a request. A large body extends it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 const LIMITS: ConnectionLimits = ConnectionLimits {
     connections: 256,
@@ -41,16 +41,16 @@ const LIMITS: ConnectionLimits = ConnectionLimits {
     request: REQUEST_TIMEOUT,
     grace: Duration::from_secs(5),
 };
-/// Time for the last pins at shutdown.
+/// Time allowed for updating the pinned receipts at shutdown.
 const PIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// Path of the pages, and their name in the metrics.
+/// Path prefix of the web UI. It is also the route label for web UI requests in the metrics.
 const PAGES: &str = "/ui";
-/// Pages that need no known browser, such as the stylesheet.
+/// Path prefix of resources that need no signed-in browser, such as the stylesheet.
 const PUBLIC_PAGES: &str = "/ui/static/";
-/// Page for browsers that are not known.
+/// Path of the page shown to browsers that are not signed in.
 const LOCKED_PAGE: &str = "/ui/static/locked";
 
-/// What the connections share.
+/// State shared by all connections.
 #[derive(Debug, Clone)]
 struct Server {
     agent: Agent,
@@ -63,24 +63,25 @@ struct Server {
 #[derive(Debug, Clone, Copy)]
 struct Peer {
     ip: IpAddr,
-    /// Whether it is another user of this machine whom the agent refuses.
+    /// Whether the client is another user of this machine, whom the agent rejects.
     is_refused: bool,
 }
 
-/// Serves the API and watches the service until `stop` completes. Then pending requests are answered, and the pins are
-/// stored.
+/// Serves the API and monitors the service until `stop` completes. Then finishes in-flight requests and saves the
+/// pinned receipts.
 ///
 /// # Errors
-/// An address of other machines needs an agent with a token.
+/// Fails if the listener is reachable from other machines and the agent has no token.
 pub async fn serve(listener: TcpListener, agent: Agent, stop: impl Future<Output = ()>) -> io::Result<()> {
     serve_with_pages(listener, agent, Router::new(), stop).await
 }
 
-/// As [`serve`], with pages. They get the requests for `/`, `/ui` and all paths below it that the agent accepts. If it accepts
-/// known browsers only, others get `/ui/static/locked`, and what else is below `/ui/static/`.
+/// Like [`serve`], but also serves a web UI. `pages` receives the accepted requests for `/`, `/ui` and every path under
+/// `/ui`. If the agent requires a signed-in browser, other browsers can reach only `/ui/static/`, and are shown
+/// `/ui/static/locked` for everything else.
 ///
 /// # Errors
-/// As [`serve`].
+/// See [`serve`].
 pub async fn serve_with_pages(
     listener: TcpListener,
     agent: Agent,
@@ -120,7 +121,7 @@ pub async fn serve_with_pages(
     Ok(())
 }
 
-/// Opens the socket for `cgs ui`. Without it the agent serves all the same.
+/// Opens the socket from which `cgs ui` obtains login links. If this fails, the agent runs without it.
 fn open_entrance(agent: &Agent) -> Option<Entrance> {
     let entrance = Entrance::open(agent.0.home.directory());
     entrance
@@ -128,7 +129,7 @@ fn open_entrance(agent: &Agent) -> Option<Entrance> {
         .ok()
 }
 
-/// Gives addresses to `cgs ui`. Never returns.
+/// Serves login links to `cgs ui`. Never returns.
 async fn give_addresses(entrance: Option<&Entrance>, browsers: &Browsers) {
     match entrance {
         Some(entrance) => entrance.answer(browsers).await,
@@ -153,7 +154,7 @@ async fn serve_connection(stream: TcpStream, client: SocketAddr, connection: Con
     connection.serve(stream, answer).await;
 }
 
-/// Answers a request, within the limits, and counts it.
+/// Handles a request within the concurrency and time limits, and records it in the metrics.
 async fn respond(server: &Server, peer: Peer, request: Request<Body>) -> Response {
     let agent = &server.agent.0;
     let mut route = "unknown";
@@ -197,7 +198,7 @@ async fn respond(server: &Server, peer: Peer, request: Request<Body>) -> Respons
     response
 }
 
-/// Refuses the connection of another user: a browser gets a page, and a program the error of the API.
+/// Rejects a request from another OS user, with an HTML page for web UI paths and an API error otherwise.
 fn another_user(path: &str) -> Result<Response, Failure> {
     let message = "This agent accepts requests only from the user who started it.";
     if !is_page(path) {
@@ -218,7 +219,7 @@ fn is_page(path: &str) -> bool {
             .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Passes a request to the pages, if they may be shown to this browser.
+/// Dispatches a request to the web UI, if this browser is allowed to see it.
 async fn page(server: &Server, peer: IpAddr, mut request: Request<Body>) -> Result<Response, Failure> {
     let guard = &server.agent.0.guard;
     let browsers = &server.browsers;
@@ -248,13 +249,14 @@ async fn page(server: &Server, peer: IpAddr, mut request: Request<Body>) -> Resu
         let Ok(response) = pages.oneshot(request).await;
         return Ok(response);
     }
-    // Browsers leave the first answer after a second press. What the form has begun is completed all the same.
+    // A browser abandons the first request when a form is submitted twice. Spawn a task so that the first submission
+    // still runs to completion.
     let answering = tokio::spawn(async move { pages.oneshot(request).await });
     let Ok(response) = answering.await?;
     Ok(response)
 }
 
-/// Returns a request for the page that says how to open the others.
+/// Builds a request for the locked page, which explains how to sign in.
 fn locked() -> Request<Body> {
     let mut request = Request::new(Body::empty());
     *request.uri_mut() = Uri::from_static(LOCKED_PAGE);

@@ -1,4 +1,4 @@
-//! The service that a request is for, with the identity that it uses.
+//! The target service of a request, and the identity used to call it.
 
 use std::{fmt::Debug, pin::Pin, sync::Arc};
 
@@ -13,14 +13,16 @@ use crate::{
     reply::Failure,
 };
 
-/// A service with the identity that a request uses: the configured service, or the one that headers of the request name.
+/// The service and identity for one request. The service is either the configured service or the service specified in
+/// the request's headers.
 #[derive(Debug)]
 pub(crate) struct Upstream {
     link: Option<Arc<ServiceLink>>,
     caller: Option<Arc<Caller>>,
-    /// Token of the request, which replaces the identity of the agent.
+    /// Bearer token forwarded from the request. It is used instead of the agent's identity.
     forwarded: Option<Zeroizing<String>>,
-    /// Whether the request only reads. The service has many reads with the method `POST`.
+    /// Whether the request is read-only. The upstream method cannot show this, because the service uses `POST` for many
+    /// reads.
     is_read: bool,
 }
 
@@ -38,7 +40,7 @@ impl Upstream {
         }
     }
 
-    /// Returns the service for a request with this method. Those with `GET` change nothing.
+    /// Marks the request as read-only if the client's method is `GET`.
     pub(crate) fn for_method(self, method: &Method) -> Self {
         Self {
             is_read: method == Method::GET,
@@ -46,10 +48,10 @@ impl Upstream {
         }
     }
 
-    /// Returns the connection.
+    /// Returns the link to the target service.
     ///
     /// # Errors
-    /// 500 without a service: cgs-client has this status, and its clients know it.
+    /// Returns 500 if there is no service. cgs-client uses this status, and its clients expect it.
     pub(crate) fn link(&self) -> Result<&Arc<ServiceLink>, Failure> {
         self.link.as_ref().ok_or_else(|| {
             let message = "CCF endpoint is mandatory. Invoke /configure first, or specify the service in the \
@@ -61,15 +63,15 @@ impl Upstream {
     /// Returns the configured identity.
     ///
     /// # Errors
-    /// 500 without one, as cgs-client.
+    /// Returns 500 if there is none, as cgs-client does.
     pub(crate) fn caller(&self) -> Result<&Arc<Caller>, Failure> {
         self.caller.as_ref().ok_or_else(Failure::not_configured)
     }
 
-    /// Returns the token of the caller; `None` for a member.
+    /// Returns the caller's token, or `None` if the caller is a member.
     ///
     /// # Errors
-    /// 502 if the provider of the tokens gives none.
+    /// Returns 502 if the token provider does not supply a token.
     pub(crate) async fn token(&self) -> Result<Option<Zeroizing<String>>, Failure> {
         if let Some(token) = &self.forwarded {
             return Ok(Some(token.clone()));
@@ -80,10 +82,10 @@ impl Upstream {
         }
     }
 
-    /// Sends a request to the application. `path` begins after `/app/`, and may have a query.
+    /// Sends a request to the application API. `path` is relative to `/app/` and may include a query.
     ///
     /// # Errors
-    /// The status and body of a refusal, and errors of the connection.
+    /// Returns the service's status and body if it rejects the request. Also fails on connection errors.
     pub(crate) async fn app(&self, method: Method, path: &str, body: Body) -> Result<Answer, Failure> {
         let link = self.link()?;
         let token = self.token().await?;
@@ -96,11 +98,11 @@ impl Upstream {
         accepted(answer)
     }
 
-    /// Sends a request that gives consent or stores a secret under a contract, conditional on the current state (D56). `contract` is a
-    /// path segment, and `path` begins after `/app/`.
+    /// Sends a request that gives consent or stores a secret under a contract, conditional on the current state (D56).
+    /// `contract` is an encoded path segment, and `path` is relative to `/app/`.
     ///
     /// # Errors
-    /// As [`Self::app`].
+    /// See [`Self::app`].
     pub(crate) async fn grant(
         &self,
         contract: &str,
@@ -110,7 +112,8 @@ impl Upstream {
     ) -> Result<Answer, Failure> {
         let token = self.token().await?;
         let token = token.as_ref().map(|token| token.as_str());
-        // The same read as in `Service::precondition`, but for any contract id and with the retries of the link.
+        // This is the same read as in `Service::precondition`, but it accepts any contract ID and uses the link's
+        // retries.
         let status = format!("/app/contracts/{contract}/runtimeoptions/execution/status");
         let read = self.link()?.read(Method::POST, &status, token).await?;
         if read.status >= 500 {
@@ -121,11 +124,11 @@ impl Upstream {
         self.app(method, &precondition.add_to(path), body).await
     }
 
-    /// Reads from the governance API, which is public. `path` begins after `/gov/`, and may have a query; the API version
-    /// is added.
+    /// Reads from the public governance API. `path` is relative to `/gov/` and may include a query. The API version is
+    /// appended.
     ///
     /// # Errors
-    /// As [`Self::app`].
+    /// See [`Self::app`].
     pub(crate) async fn gov(&self, path: &str) -> Result<Answer, Failure> {
         self.get(&with_version(path)).await
     }
@@ -133,38 +136,38 @@ impl Upstream {
     /// Reads a public endpoint. `path` starts with `/`.
     ///
     /// # Errors
-    /// As [`Self::app`].
+    /// See [`Self::app`].
     pub(crate) async fn get(&self, path: &str) -> Result<Answer, Failure> {
         accepted(self.link()?.send(Method::GET, path, Body::Empty, None).await?)
     }
 
-    /// Signs a request of the member, and returns the answer as the service has sent it.
+    /// Signs and submits a member request, and returns the service's response unchanged.
     ///
     /// # Errors
-    /// As [`Self::app`]; 400 `PrivateKeyInRequest` for a request that would publish a private key.
+    /// See [`Self::app`]. Also returns 400 `PrivateKeyInRequest` if the request would publish a private key.
     pub(crate) async fn submit(&self, request: MemberRequest<'_>) -> Result<Answer, Failure> {
         self.require_member()?;
         let link = self.link()?;
         self.signed(|service| async move {
-            // Signed once, so that the service recognises it if it is repeated.
+            // Sign only once, so that the service recognises a retry as the same request.
             let (path, body) = service.sign(request).await?;
             accepted(link.send(Method::POST, &path, body, None).await?)
         })
         .await
     }
 
-    /// Submits a proposal.
+    /// Signs and submits a proposal.
     ///
     /// # Errors
-    /// As [`Self::submit`].
+    /// See [`Self::submit`].
     pub(crate) async fn propose(&self, proposal: &Value) -> Result<Answer, Failure> {
         self.submit(MemberRequest::Proposal(&proposal.to_string())).await
     }
 
-    /// Submits a ballot, `{"ballot": "…"}`.
+    /// Signs and submits a ballot, `{"ballot": "…"}`.
     ///
     /// # Errors
-    /// As [`Self::submit`]; 404 for an id that no proposal has.
+    /// See [`Self::submit`]. Also returns 404 if no proposal has this ID.
     pub(crate) async fn ballot(&self, proposal: &str, ballot: &Value) -> Result<Answer, Failure> {
         let request = MemberRequest::Ballot {
             proposal: segment(proposal)?,
@@ -174,18 +177,18 @@ impl Upstream {
         self.submit(request).await
     }
 
-    /// Withdraws a proposal of the member.
+    /// Withdraws one of the member's proposals.
     ///
     /// # Errors
-    /// As [`Self::ballot`].
+    /// See [`Self::ballot`].
     pub(crate) async fn withdraw(&self, proposal: &str) -> Result<Answer, Failure> {
         self.submit(MemberRequest::Withdrawal(segment(proposal)?)).await
     }
 
-    /// Sends a signed request with a typed call. The service must continue the pin before, and the pin moves after it.
+    /// Runs a typed call that sends a signed request. The pinned receipt is checked beforehand and advanced afterwards.
     ///
     /// # Errors
-    /// Errors of the pin, and those of `request`.
+    /// Fails if the pinned receipt check or `request` fails.
     pub(crate) async fn signed<T, E, F>(&self, request: impl FnOnce(Arc<Service>) -> F) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, E>>,
@@ -193,11 +196,13 @@ impl Upstream {
     {
         let link = self.link()?;
         let service = self.service().await?;
-        // A copy with an older disk may answer with transaction ids that look right, and must get no signature.
+        // A copy of the service running from an older disk can return plausible transaction IDs, so check the pinned
+        // receipt before signing anything.
         link.service().await?.check_stored_pin().await?;
         let answer = request(service).await?;
         if let Err(why) = link.keep_pin().await {
-            // The request has taken effect, and the next one is refused if the service has lost it.
+            // Only warn, because the request has already taken effect. If the service loses it, the next request is
+            // refused.
             tracing::warn!(
                 url = link.url(),
                 why = why.message(),
@@ -207,23 +212,23 @@ impl Upstream {
         Ok(answer)
     }
 
-    /// Returns the id of the member; `None` for a user.
+    /// Returns the member's ID, or `None` if the request is made as a user.
     pub(crate) fn member_id(&self) -> Option<&str> {
         self.caller.as_ref().filter(|_| self.forwarded.is_none())?.member_id()
     }
 
-    /// Returns the id of the member.
+    /// Returns the member's ID.
     ///
     /// # Errors
-    /// 500 with the text of cgs-client for a user, who cannot sign.
+    /// Returns 500 with cgs-client's message if the caller is a user, since users cannot sign.
     pub(crate) fn require_member(&self) -> Result<&str, Failure> {
         self.member_id().ok_or_else(Failure::not_configured)
     }
 
-    /// Returns the service for typed calls.
+    /// Returns a typed client for the service.
     ///
     /// # Errors
-    /// Errors of the connection, of the token, and of the pin of the service.
+    /// Fails if the connection cannot be opened, no token is available, or the pinned receipt check fails.
     pub(crate) async fn service(&self) -> Result<Arc<Service>, Failure> {
         match self.token().await? {
             Some(token) => self.link()?.service_as(&token).await,
@@ -232,7 +237,7 @@ impl Upstream {
     }
 }
 
-/// Returns the answer unless its status is an error.
+/// Converts a response with an error status into a `Failure`.
 fn accepted(answer: Answer) -> Result<Answer, Failure> {
     if answer.status < 400 {
         return Ok(answer);
@@ -248,10 +253,10 @@ fn with_version(path: &str) -> String {
     format!("/gov/{path}{}{API_VERSION}", if path.contains('?') { '&' } else { '?' })
 }
 
-/// Returns a proposal id that is safe in a path.
+/// Validates that a proposal ID is safe to use in a path.
 ///
 /// # Errors
-/// 404, as for any other id that the service does not know.
+/// Returns 404, as the service does for any unknown ID.
 pub(crate) fn segment(id: &str) -> Result<&str, Failure> {
     let is_safe = !id.is_empty() && id.len() <= 256 && id.bytes().all(|byte| byte.is_ascii_alphanumeric());
     if is_safe {
@@ -264,15 +269,16 @@ pub(crate) fn segment(id: &str) -> Result<&str, Failure> {
     ))
 }
 
-// The agent's service and identity, for pages in the same process.
+// Access to the agent's service and identity for a web UI in the same process.
 
-/// Decides on the requests that bind the member, and learns what came of them. Pages that several people use have one for each
-/// request of a browser.
+/// Authorises requests that commit the member to something, and observes their outcome. A multi-user web UI creates one
+/// guard per browser request.
 pub trait SigningGuard: Debug + Send + Sync {
-    /// Called before the identity of the member is used. An error is the answer, and nothing is sent.
+    /// Called before the member's identity is used. If this returns an error, nothing is sent and the error becomes the
+    /// response.
     fn before(&self) -> Pin<Box<dyn Future<Output = Result<(), Failure>> + Send + '_>>;
 
-    /// Called afterwards, with the transactions that were written, and the error of a request that has failed.
+    /// Called after the request, with the transactions that it wrote and its error if it failed.
     fn after<'a>(
         &'a self,
         written: &'a [TxId],
@@ -280,7 +286,7 @@ pub trait SigningGuard: Debug + Send + Sync {
     ) -> Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
 }
 
-/// The configured service, opened with the identity of the agent.
+/// A connection to the configured service, using the agent's identity.
 #[derive(Debug)]
 pub struct Session {
     pub(crate) upstream: Upstream,
@@ -289,19 +295,19 @@ pub struct Session {
 }
 
 impl Session {
-    /// Returns the service, for requests that read, or change what needs no signature.
+    /// Returns the service client, for reads and for changes that need no signature.
     #[must_use]
     pub fn service(&self) -> &Service {
         &self.service
     }
 
-    /// Returns the id of the member; `None` for a user.
+    /// Returns the member's ID, or `None` if the agent acts for a user.
     #[must_use]
     pub fn member_id(&self) -> Option<&str> {
         self.upstream.member_id()
     }
 
-    /// Has a guard decide on each request that binds the caller.
+    /// Sets a guard that must authorise each request sent through [`Self::signed`].
     #[must_use]
     pub fn with_guard(self, guard: Arc<dyn SigningGuard>) -> Self {
         Self {
@@ -310,11 +316,11 @@ impl Session {
         }
     }
 
-    /// Sends a request that binds the caller, such as a vote or a proposal. The service must have all that this agent has
-    /// seen before, and the agent remembers the answer.
+    /// Sends a request that commits the caller to something, such as a vote or a proposal. The service's ledger must
+    /// contain everything that this agent has seen, and the pinned receipt is advanced afterwards.
     ///
     /// # Errors
-    /// Errors of the pin, of the request, and of the guard.
+    /// Fails if the guard refuses, or if the pinned receipt check or the request fails.
     pub async fn signed<T, F>(&self, request: impl FnOnce(Arc<Service>) -> F) -> Result<T, Failure>
     where
         F: Future<Output = client::Result<T>>,
@@ -329,7 +335,7 @@ impl Session {
         answer
     }
 
-    /// Returns the last check of the service's history.
+    /// Returns the last successful check of the service's history against the pinned receipt.
     #[must_use]
     pub fn pinned(&self) -> Option<Pinned> {
         self.upstream.link().ok()?.pinned()

@@ -1,4 +1,5 @@
-//! Watches the service for its member: keeps the pins, counts what awaits a decision, and has people told of it.
+//! Monitors the service for the member: updates the pinned receipts, counts the items that await a decision, and sends
+//! notifications about them.
 
 pub(crate) mod chat;
 mod contract_expiry;
@@ -30,20 +31,21 @@ use crate::{
 use pending::{Awaited, Report, Seen};
 
 impl Agent {
-    /// Watches the service, for programs that serve the pages themselves: [`serve`](crate::serve) does it too. Never returns.
+    /// Monitors the service. This is for programs that serve the web UI themselves, since [`serve`](crate::serve)
+    /// already does it. Never returns.
     pub async fn watch(&self) {
         let (inboxes, latest) = watch::channel(None);
-        // A slow mail server does not keep the agent from confirming a restart.
+        // Send reminders concurrently, so that a slow mail server cannot delay the confirmation of a restart.
         tokio::join!(inspect(&self.0, &inboxes), remind(&self.0, latest));
     }
 
-    /// Remembers the last transaction that the service has shown, at the end of [`Self::watch`].
+    /// Pins the latest transaction that the service has reported. Call this after [`Self::watch`] is stopped.
     pub async fn keep_pins(&self) {
         keep_pins(&self.0.workspace()).await;
     }
 }
 
-/// Checks the services at an interval, whenever the agent is configured again, and after a restart that the member confirms.
+/// Checks the services periodically, after each reconfiguration, and after a restart that the member must confirm.
 async fn inspect(agent: &Inner, inboxes: &Sender<Option<Arc<Seen>>>) {
     loop {
         let workspace = agent.workspace();
@@ -56,13 +58,13 @@ async fn inspect(agent: &Inner, inboxes: &Sender<Option<Arc<Seen>>>) {
         tokio::select! {
             () = tokio::time::sleep(agent.watch_interval) => {}
             () = agent.reconfigured.notified() => {}
-            // People confirm restarts on the page.
+            // With an interactive agent, the user confirms restarts in the web UI.
             () = resume::awaited(&agent.restarts, &workspace), if !agent.guard.is_for_own_user() => {}
         }
     }
 }
 
-/// Tells people what the latest inbox has. It begins anew with each check, so what has failed is tried again.
+/// Sends notifications for the latest inbox. This runs again after every check, so failed deliveries are retried.
 async fn remind(agent: &Inner, mut latest: Receiver<Option<Arc<Seen>>>) {
     if !agent.reminding.has_receivers() {
         return;
@@ -75,7 +77,7 @@ async fn remind(agent: &Inner, mut latest: Receiver<Option<Arc<Seen>>>) {
     }
 }
 
-/// Moves the pins of all services that requests have used to their last response.
+/// Advances the pinned receipt of every service that requests have used to its latest response.
 async fn keep_pins(workspace: &Workspace) {
     for link in workspace.links() {
         if let Err(why) = link.keep_pin().await {
@@ -127,7 +129,8 @@ async fn check(agent: &Inner, workspace: &Workspace, service: &Arc<ServiceLink>,
     agent.watched.set(problem);
 }
 
-/// Returns what people hear of once, if there are some. What cannot be read now follows in a later check.
+/// Collects the one-off notifications, if any recipients are configured. Anything that cannot be read now is picked up
+/// by a later check.
 async fn reports(agent: &Inner, service: &Service) -> Vec<Report> {
     if !agent.reminding.has_receivers() {
         return Vec::new();
@@ -141,7 +144,8 @@ async fn reports(agent: &Inner, service: &Service) -> Vec<Report> {
     ended.chain(news.into_iter().map(Report::News)).collect()
 }
 
-/// Returns a service that continues its pin, its inbox, and the problem with a restart that awaits the member.
+/// Returns the service after checking its pinned receipt, along with its inbox and any problem with a restart that
+/// awaits the member's confirmation.
 async fn inbox(
     agent: &Inner,
     workspace: &Workspace,
@@ -149,7 +153,7 @@ async fn inbox(
     link: &ServiceLink,
 ) -> Result<(Arc<Service>, Vec<InboxItem>, Option<String>), Failure> {
     let service = upstream.service().await?;
-    // People sign on the page.
+    // With an interactive agent, the user signs in the web UI, so nothing is signed automatically.
     let member = workspace.member().filter(|_| !agent.guard.is_for_own_user());
     let problem = match member {
         Some(member) => resume::confirm(&agent.restarts, &agent.metrics, member, &service)

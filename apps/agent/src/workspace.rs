@@ -1,4 +1,4 @@
-//! The identity of the agent, and the services that it speaks to.
+//! The agent's current identity and the services that it connects to.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
@@ -15,10 +15,10 @@ use crate::{
     reply::Failure,
 };
 
-/// Most services that an agent remembers.
+/// Maximum number of services for which an agent stores a profile.
 const MAX_SERVICES: usize = 256;
 
-/// A service, as a request or the settings name it.
+/// A service as specified by request headers or by the settings.
 #[derive(Debug)]
 pub(crate) struct Target {
     pub(crate) url: String,
@@ -26,15 +26,15 @@ pub(crate) struct Target {
     pub(crate) discovery: Option<Discovery>,
 }
 
-/// The configuration since the start or the last `POST /configure`.
+/// The agent's configuration since startup or the last `POST /configure`.
 #[derive(Debug, Default)]
 pub(crate) struct Workspace {
     pub(crate) caller: Option<Arc<Caller>>,
     /// The configured service.
     pub(crate) service: Option<Arc<ServiceLink>>,
-    /// Certificate in a vault, as it was given.
+    /// The vault certificate URL exactly as submitted, if the key is in a vault.
     pub(crate) signing_cert_id: Option<String>,
-    /// Services that headers of requests have named.
+    /// Additional services that requests have specified in their headers.
     others: Mutex<BTreeMap<String, Arc<ServiceLink>>>,
 }
 
@@ -48,7 +48,7 @@ impl Workspace {
         }
     }
 
-    /// Reads the workspace of a user's profile.
+    /// Loads a workspace from a profile created by `cgs login`.
     pub(crate) async fn of_profile(profiles: &Profiles, name: &str) -> crate::Result<Self> {
         let profile = profiles.load(name)?;
         let caller = match (
@@ -68,27 +68,27 @@ impl Workspace {
         Ok(Self::new(Arc::new(caller), Some(Arc::new(service)), None))
     }
 
-    /// Reads an identity that belongs to the user, and not to the agent. There is no service yet.
+    /// Creates a workspace without a service, from a key that the user manages outside the agent's directory.
     pub(crate) async fn of_own_key(certificate: PathBuf, key: PathBuf) -> client::Result<Self> {
         let member = Member::read(certificate, key).await?;
         Ok(Self::new(Arc::new(Caller::Member(member)), None, None))
     }
 
-    /// Returns the member; `None` for a user, and without an identity.
+    /// Returns the member, or `None` if the agent acts for a user or has no identity.
     pub(crate) fn member(&self) -> Option<&Member> {
         self.caller.as_deref()?.member()
     }
 
-    /// Returns all services that requests have used.
+    /// Returns the configured service and every other service that requests have used.
     pub(crate) fn links(&self) -> Vec<Arc<ServiceLink>> {
         let others = self.others.lock();
         self.service.iter().chain(others.values()).cloned().collect()
     }
 
-    /// Returns the service that headers name.
+    /// Returns the link to the service specified in request headers, creating it on first use.
     ///
     /// # Errors
-    /// 400 for an invalid address, or without a certificate.
+    /// Returns 400 if the URL is invalid or the certificate is missing.
     pub(crate) async fn link_to(&self, services: &Profiles, target: Target) -> Result<Arc<ServiceLink>, Failure> {
         let is_configured =
             |link: &&Arc<ServiceLink>| link.url().trim_end_matches('/') == target.url.trim_end_matches('/');
@@ -106,16 +106,16 @@ impl Workspace {
         set_identity(services, &name, self.caller.as_deref())?;
         let link = Arc::new(ServiceLink::new(services, &name, Owner::Agent, target.discovery)?);
         let mut others = self.others.lock();
-        // Another request may have been faster.
+        // A concurrent request may already have inserted a link.
         Ok(others.entry(name).or_insert(link).clone())
     }
 }
 
 impl Target {
-    /// Returns the name of the service's profile.
+    /// Returns the profile name for this service.
     ///
     /// # Errors
-    /// 400 without a certificate and its discovery.
+    /// Returns 400 if neither a certificate nor discovery settings were given.
     pub(crate) fn name(&self) -> Result<String, Failure> {
         if let Some(certificate) = &self.certificate {
             return Ok(service_name(&self.url, certificate.spki_der()));
@@ -127,11 +127,11 @@ impl Target {
         Ok(service_name(&self.url, discovery.shown().to_string().as_bytes()))
     }
 
-    /// Creates the profile of the service, without an identity. If the service is known, its present certificate and its pin
-    /// stay.
+    /// Creates a profile for this service, without an identity. An existing profile keeps its current certificate and
+    /// pinned receipt.
     ///
     /// # Errors
-    /// 400 for an invalid address, errors of the discovery, and 500 for files.
+    /// Returns 400 for an invalid URL and 500 for file errors. Also fails if certificate discovery fails.
     pub(crate) async fn remember(&self, services: &Profiles) -> Result<(), Failure> {
         let name = self.name()?;
         match services.load(&name) {
@@ -154,7 +154,7 @@ impl Target {
             (None, Some(discovery)) => discovery.certificate().await?,
             (None, None) => return Err(self.name().err().unwrap_or_else(Failure::not_configured)),
         };
-        // Checks the address.
+        // The connection is created only to validate the URL.
         Connection::new(&self.url, certificate.clone(), None)?;
         Ok(Profile {
             url: self.url.clone(),
@@ -167,7 +167,7 @@ impl Target {
     }
 }
 
-/// Sets the identity of the agent in the profile of a service.
+/// Writes the agent's identity into a service's profile.
 pub(crate) fn set_identity(services: &Profiles, name: &str, caller: Option<&Caller>) -> client::Result<()> {
     let known = services.load(name)?;
     let member = caller.and_then(Caller::member);

@@ -17,10 +17,11 @@ const AUTH_MODE: &str = "x-ms-auth-mode";
 const FROM_AUTH_HEADER: &str = "FromAuthHeader";
 
 impl Inner {
-    /// Returns the service of a request: the one that its headers name, or else the configured one.
+    /// Returns the service that a request targets: the service specified in its headers, or otherwise the configured
+    /// service.
     ///
     /// # Errors
-    /// 400 for an invalid header.
+    /// Returns 400 if a header is invalid.
     pub(crate) async fn upstream(&self, headers: &HeaderMap) -> Result<Upstream, Failure> {
         let forwarded = forwarded_token(headers)?;
         let workspace = self.workspace();
@@ -46,7 +47,7 @@ fn target(headers: &HeaderMap, url: &str) -> Result<Target, Failure> {
     })
 }
 
-/// Returns the bearer token of a request that is to be sent in the name of its owner.
+/// Returns the request's bearer token, if the caller asked the agent to forward it and act on the caller's behalf.
 fn forwarded_token(headers: &HeaderMap) -> Result<Option<Zeroizing<String>>, Failure> {
     match text(headers, AUTH_MODE)? {
         None => return Ok(None),
@@ -78,7 +79,7 @@ fn decoded(headers: &HeaderMap, name: &str) -> Result<Option<String>, Failure> {
         .map_err(|why| invalid(name, &why.to_string()))
 }
 
-/// Returns a header that is not empty.
+/// Returns a header's value, or `None` if the header is absent or empty.
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Failure> {
     let Some(value) = headers.get(name) else {
         return Ok(None);

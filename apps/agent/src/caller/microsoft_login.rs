@@ -11,26 +11,26 @@ use tokio::{sync::Mutex, task::spawn_blocking, time::Instant};
 use super::msal_cache::{MsalCache, Refresh, SignIn, expiry};
 use crate::reply::Failure;
 
-/// Tenant and scope of the requests of cgs-client and of `az cleanroom`, which signs the user in.
+/// Tenant and scope that cgs-client requests. `az cleanroom` uses the same values when it signs the user in.
 const MS_TENANT: &str = "common";
 
 const MS_SCOPE: &str = "User.Read";
 
-/// Seconds before its expiration at which a token is renewed, as by MSAL.
+/// Number of seconds before expiry at which a token is renewed. The value matches MSAL.
 const RENEWAL_MARGIN: i64 = 300;
 
-/// Pause after a failed renewal, as in MSAL: each request to the agent asks for a token.
+/// Back-off after a failed renewal, matching MSAL. Without it, every request to the agent would retry the renewal.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(60);
 
 const SIGN_IN: &str = "`az cleanroom governance client deploy --use-microsoft-identity`";
 
-/// The sign-in of a Microsoft account, in a directory with a token cache.
+/// A Microsoft account sign-in, backed by a token cache directory.
 #[derive(Debug)]
 pub(crate) struct MsLogin {
     cache: MsalCache,
-    /// URL of the server that renews it; `None` for the one of the environment.
+    /// URL of the server that renews the sign-in, or `None` to take it from the environment.
     server: Option<String>,
-    /// The last renewal. Requests that need one wait for each other here.
+    /// The last renewal attempt. This lock also serialises concurrent renewals.
     last: Mutex<Option<Renewal>>,
 }
 
@@ -38,7 +38,7 @@ struct Renewal {
     /// Digest of the refresh token that was used.
     of: Digest,
     at: Instant,
-    /// The new ID token, in case that the cache could not be written, or the reason why there is none.
+    /// The new ID token, retained in case the cache could not be written, or the reason why the renewal failed.
     outcome: Result<Zeroizing<String>, String>,
 }
 
@@ -57,17 +57,19 @@ impl MsLogin {
         }
     }
 
-    /// Returns an ID token, after renewing the sign-in if it expires soon. `now` is in seconds since 1970.
+    /// Returns an ID token, first renewing the sign-in if the token expires soon. `now` is in seconds since the Unix
+    /// epoch.
     ///
     /// # Errors
-    /// A text for a missing or invalid cache, and for a sign-in that has ended or cannot be renewed now. It has no token.
+    /// Fails if the cache is missing or invalid, or if the sign-in has expired or cannot currently be renewed. The
+    /// message never contains a token.
     pub(super) async fn id_token(&self, now: i64) -> Result<Zeroizing<String>, String> {
         let found = self.read().await?;
         if found.expires > now + RENEWAL_MARGIN {
             return Ok(found.id_token);
         }
         let mut last = self.last.lock().await;
-        // Another request or program can have renewed it meanwhile.
+        // Another request or program may have renewed the token while this request waited for the lock.
         let found = self.read().await?;
         if found.expires > now + RENEWAL_MARGIN {
             return Ok(found.id_token);
@@ -92,8 +94,8 @@ impl MsLogin {
         found.ok_or_else(|| format!("The token cache {file} does not contain an ID token. {}", again()))
     }
 
-    /// Returns the token of the last renewal while it is valid, and its error while a repetition would be too early. Else
-    /// renews the sign-in.
+    /// Renews the sign-in, unless the last renewal can be reused. A successful renewal is reused while its token is
+    /// valid, and a failure is reused until the back-off has elapsed.
     async fn renewed(&self, found: SignIn, last: &mut Option<Renewal>, now: i64) -> Result<Zeroizing<String>, String> {
         let file = self.cache.path().display();
         let Some(refresh) = &found.refresh else {
@@ -123,7 +125,7 @@ impl MsLogin {
         outcome
     }
 
-    /// Returns the request for new tokens. It goes only to the server that issued the refresh token.
+    /// Builds the token refresh request. The refresh token is sent only to the server that issued it.
     fn request(&self, refresh: &Refresh) -> Result<RefreshToken, String> {
         let server = self
             .server
@@ -171,12 +173,13 @@ impl MsLogin {
     }
 }
 
-/// Says how to sign in. With the file, the command would keep a sign-in that still has an access token.
+/// Returns instructions for signing in again. The cache file must be deleted first, because the command would otherwise
+/// reuse a sign-in that still has an access token.
 fn again() -> String {
     format!("Delete this file and sign in again with {SIGN_IN}.")
 }
 
-/// Parses certificate and key in any format that the command line takes too.
+/// Parses a certificate and key in any format that the CLI accepts.
 pub(crate) fn parse_identity(
     certificate: &[u8],
     key: &[u8],
@@ -229,9 +232,10 @@ mod tests {
         )
     }
 
-    /// Answers like the token endpoint of Microsoft Entra (MicrosoftDocs/entra-docs, `docs/identity-platform`): each refresh token
-    /// brings another one (`v2-oauth2-auth-code-flow.md`), errors have the code of the service and further lines with ids, and a busy
-    /// server says so (`reference-error-codes.md`).
+    /// Mocks the Microsoft Entra token endpoint, as documented in MicrosoftDocs/entra-docs under
+    /// `docs/identity-platform`. Each refresh returns a new refresh token (`v2-oauth2-auth-code-flow.md`). Errors carry
+    /// an Entra error code followed by lines of IDs, and a busy server returns `temporarily_unavailable`
+    /// (`reference-error-codes.md`).
     fn answer(form: &str) -> (StatusCode, [(&'static str, &'static str); 1], String) {
         let decoded = |value: &str| percent_decode_str(value).decode_utf8_lossy().into_owned();
         let fields: BTreeMap<_, _> = form.split('&').filter_map(|field| field.split_once('=')).collect();
@@ -258,7 +262,8 @@ mod tests {
         (status, [("retry-after", "0")], body.to_string())
     }
 
-    /// A sign-in that expires at a time, and the number of requests for new tokens.
+    /// Creates a sign-in whose ID token expires at `expires`, and a counter of the refresh requests that the mock
+    /// server receives.
     async fn signed_in(expires: i64, refresh_token: &str) -> (tempfile::TempDir, MsLogin, Arc<AtomicUsize>) {
         let requests = Arc::new(AtomicUsize::new(0));
         let counted = requests.clone();
@@ -348,7 +353,7 @@ mod tests {
     #[tokio::test]
     async fn a_renewed_sign_in_is_used_where_the_cache_cannot_be_written() {
         let (directory, login, requests) = signed_in(NOW, "first").await;
-        // A directory with the name of the copy is in its way.
+        // Make writes to the cache fail by creating a directory at the path of its temporary file.
         std::fs::create_dir_all(directory.path().join("token_cache.json.new/x")).unwrap();
         for _ in 0..2 {
             assert_eq!(*login.id_token(NOW).await.unwrap(), token(NOW + 3900));

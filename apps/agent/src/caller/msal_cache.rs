@@ -1,7 +1,9 @@
-//! The token cache of Microsoft's authentication library (MSAL), a file with the same schema in all languages.
+//! The token cache of the Microsoft Authentication Library (MSAL). The file has the same schema in every MSAL
+//! implementation.
 //!
-//! Other programs use it at the same time. MSAL takes a lock beside it for each access (`CrossPlatLock`); `az cleanroom`
-//! writes it in place and takes none, so a reader can find half of it.
+//! Other programs access the file concurrently. MSAL takes a lock file in the same directory for each access
+//! (`CrossPlatLock`). However, `az cleanroom` writes the cache in place without locking, so a reader can see a
+//! partially written file.
 
 use std::{
     collections::BTreeMap,
@@ -21,41 +23,41 @@ use serde_json::Value;
 use crate::private_files;
 
 const FILE: &str = "token_cache.json";
-/// Longest cache file, in bytes.
+/// Maximum size of the cache file, in bytes.
 const MAX_BYTES: u64 = 1 << 20;
-/// Attempts to read or to replace a file that another program writes, and the pause between them.
+/// Number of attempts to replace the cache while another program is writing it. `PAUSE` is the delay between attempts.
 const ATTEMPTS: u32 = 5;
-/// A writer on a busy machine may need a second.
+/// Number of attempts to read the cache. A writer on a busy machine can take a second to finish.
 const READ_ATTEMPTS: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(50);
-/// Attempts to get the lock, and the pause between them, which is that of MSAL.
+/// Number of attempts to acquire the lock. The delay between attempts, `LOCK_PAUSE`, matches MSAL.
 const LOCK_ATTEMPTS: u32 = 30;
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
-/// The cache in a directory.
+/// An MSAL token cache file.
 #[derive(Debug, Clone)]
 pub(super) struct MsalCache {
     path: PathBuf,
 }
 
-/// The sign-in whose ID token is valid for the longest time.
+/// The cached sign-in whose ID token expires last.
 pub(super) struct SignIn {
     pub(super) id_token: Zeroizing<String>,
-    /// Expiration time of the ID token, in seconds since 1970.
+    /// Expiry time of the ID token, in seconds since the Unix epoch.
     pub(super) expires: i64,
-    /// `None` if the cache has no refresh token of the same account and client.
+    /// The refresh token for the same account and client, if the cache has one.
     pub(super) refresh: Option<Refresh>,
-    /// Name of the entry with the ID token.
+    /// Key of the cache entry that holds the ID token.
     entry: String,
 }
 
-/// A refresh token.
+/// A refresh token from the cache.
 pub(super) struct Refresh {
     pub(super) secret: Zeroizing<String>,
     pub(super) client: String,
-    /// Host of the server that issued it.
+    /// Host name of the server that issued the token.
     pub(super) environment: String,
-    /// Name of its entry.
+    /// Key of the cache entry that holds the token.
     entry: String,
 }
 
@@ -90,10 +92,11 @@ impl MsalCache {
         &self.path
     }
 
-    /// Returns the sign-in whose ID token is valid for the longest time, which can have expired; `None` if there is none.
+    /// Returns the sign-in whose ID token expires last, even if it has already expired. Returns `None` if the cache has
+    /// no sign-in.
     ///
     /// # Errors
-    /// A missing or invalid file. The text has no token.
+    /// Fails if the file is missing or invalid. The error never contains a token.
     pub(super) fn sign_in(&self) -> io::Result<Option<SignIn>> {
         let CacheContent {
             id_token,
@@ -136,14 +139,14 @@ impl MsalCache {
         }))
     }
 
-    /// Replaces the tokens of a sign-in. Everything else in the file stays, and so do tokens that another program has renewed
-    /// meanwhile. The file keeps its owner and permissions, and readers find the earlier content or the new one.
+    /// Replaces the tokens of a sign-in. The rest of the file is preserved, including tokens that another program has
+    /// renewed in the meantime. The file is replaced atomically and keeps its owner and permissions.
     ///
     /// # Errors
-    /// The file cannot be written, or another program keeps it locked.
+    /// Fails if the file cannot be written, or if another program does not release the lock.
     pub(super) fn store(&self, earlier: &SignIn, id_token: &str, refresh_token: Option<&str>) -> io::Result<()> {
         let _lock = Lock::take(&self.path)?;
-        // A link stays one.
+        // Resolve symlinks, so that a symlinked cache file remains a symlink.
         let path = fs::canonicalize(&self.path)?;
         for _ in 0..ATTEMPTS {
             let version = FileVersion::of(&path)?;
@@ -165,7 +168,7 @@ impl MsalCache {
     }
 }
 
-/// Reads a cache file, again while another program writes it.
+/// Reads a cache file, retrying while another program is partway through writing it.
 fn read<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<T> {
     let mut attempt = 1;
     loop {
@@ -186,7 +189,7 @@ fn read<T: for<'de> Deserialize<'de>>(path: &Path) -> io::Result<T> {
     }
 }
 
-/// Returns the expiration time of a token, in seconds since 1970.
+/// Returns a token's expiry time, in seconds since the Unix epoch.
 pub(super) fn expiry(token: &str) -> Option<i64> {
     let payload = BASE64_URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     serde_json::from_slice::<Expiry>(&payload)
@@ -194,7 +197,7 @@ pub(super) fn expiry(token: &str) -> Option<i64> {
         .map(|payload| payload.exp)
 }
 
-/// Replaces the secret of an entry if it is still the earlier one, and returns whether it was.
+/// Replaces an entry's secret if it still equals `earlier`. Returns whether the secret was replaced.
 fn replace_secret(content: &mut Value, kind: &str, entry: &str, earlier: &str, secret: &str) -> bool {
     let value = content
         .get_mut(kind)
@@ -206,10 +209,10 @@ fn replace_secret(content: &mut Value, kind: &str, entry: &str, earlier: &str, s
     true
 }
 
-/// Replaces a file that still has this version, and returns whether it had.
+/// Replaces the file if it is still at `version`. Returns whether the file was replaced.
 fn replace(path: &Path, content: &[u8], version: FileVersion) -> io::Result<bool> {
     let new = path.with_extension("json.new");
-    // A stopped process can have left it.
+    // An interrupted process may have left the temporary file behind.
     private_files::remove_file(&new)?;
     let replaced = private_files::create_file(&new, content).and_then(|()| {
         keep_access(&new, path)?;
@@ -225,7 +228,7 @@ fn replace(path: &Path, content: &[u8], version: FileVersion) -> io::Result<bool
     replaced
 }
 
-/// Gives a new file the owner and permissions of an earlier one.
+/// Copies the owner and permissions of `earlier` to `new`.
 fn keep_access(new: &Path, earlier: &Path) -> io::Result<()> {
     let made = fs::metadata(new)?;
     let wanted = fs::metadata(earlier)?;
@@ -235,7 +238,7 @@ fn keep_access(new: &Path, earlier: &Path) -> io::Result<()> {
     fs::set_permissions(new, wanted.permissions())
 }
 
-/// Distinguishes the contents of a file.
+/// File metadata used to detect that a file has changed.
 #[derive(PartialEq, Eq)]
 struct FileVersion {
     inode: u64,
@@ -254,10 +257,10 @@ impl FileVersion {
     }
 }
 
-/// The lock of MSAL: a file beside the cache, which is locked by `flock` and removed at the end.
+/// MSAL's lock: a file next to the cache that is locked with `flock` and deleted on release.
 struct Lock {
     path: PathBuf,
-    /// Holds the lock until it is closed.
+    /// The lock is held until this file is closed.
     _file: File,
 }
 
@@ -270,7 +273,7 @@ impl Lock {
                 .create(true)
                 .truncate(false)
                 .open(&path)?;
-            // The last holder has removed its file, so the name can belong to another one by now.
+            // The previous holder deletes its lock file, so the path may now refer to a different file.
             let is_there =
                 || fs::metadata(&path).is_ok_and(|there| file.metadata().is_ok_and(|own| own.ino() == there.ino()));
             if file.try_lock().is_ok() && is_there() {
@@ -287,7 +290,7 @@ impl Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // Removed before it is unlocked. Without the name nobody else can have locked it.
+        // Delete the lock file before unlocking it, while no other process can hold the lock.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -311,7 +314,7 @@ mod tests {
         json!({"secret": secret, "home_account_id": account, "environment": "login.example", "client_id": "c", "realm": "common"})
     }
 
-    /// A cache as MSAL writes it, with the sign-ins of two people.
+    /// Creates a cache in MSAL's format with sign-ins for two users.
     fn cache() -> (tempfile::TempDir, MsalCache, Value) {
         let content = json!({
             "AccessToken": {"at": entry("access", "ana")},
@@ -373,7 +376,7 @@ mod tests {
             "lock and copy are removed"
         );
 
-        // The earlier sign-in is outdated now, as if another program had renewed it.
+        // `found` is now stale, as if another program had renewed the sign-in.
         cache.store(&found, &token(250), Some("late")).unwrap();
         assert_eq!(content(&cache), wanted);
     }

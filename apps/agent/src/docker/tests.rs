@@ -7,7 +7,7 @@ use tokio::{
 
 use super::*;
 
-/// Sends a request to the socket and returns status and body.
+/// Sends a request to the Unix socket, and returns the response status and body.
 async fn request(socket: &Path, request: &str) -> (u16, Value) {
     let mut stream = UnixStream::connect(socket).await.unwrap();
     let text = format!("{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
@@ -25,7 +25,7 @@ async fn clients_find_the_port_of_the_agent_and_its_image() {
     let directory = tempfile::tempdir().unwrap();
     let socket = directory.path().join("docker.sock");
     let address: DockerAddress = format!("unix://{}", socket.display()).parse().unwrap();
-    // The socket of a process that was killed is replaced.
+    // A stale socket left by a killed process is replaced.
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
     let api = DockerApi::bind(&address, 8290).await.unwrap();
     assert_eq!(api.docker_host().unwrap(), address.to_string());
@@ -61,7 +61,7 @@ async fn clients_find_the_port_of_the_agent_and_its_image() {
         assert_eq!((status, refusal["message"].is_string()), (404, true), "{unknown}");
     }
 
-    // A socket in use is left alone.
+    // A socket that is in use is not replaced.
     let taken = DockerApi::bind(&address, 1).await.unwrap_err();
     assert_eq!(taken.kind(), io::ErrorKind::AddrInUse);
     stop.send(()).unwrap();

@@ -31,7 +31,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/contracts/{id}/cleanroompolicy/delegates" => get("contracts/{id}/cleanroompolicy/delegates");
     GET "/contracts/{id}/cleanroompolicy/delegates/{type}/{delegate}"
         => post("contracts/{id}/cleanroompolicy/delegates/{type}/{delegate}");
-    // The reference has no such route any more, and its clients still call it (D29).
+    // Azure CGS has removed this route, but its clients still call it (D29).
     GET "/contracts/{id}/oauth/federation/subjects/{subject}/cleanroompolicy"
         => post("contracts/{id}/cleanroompolicy/delegates/oauth-federation-subjects/{subject}");
     POST "/contracts/{id}/ca/generateSigningKey" => post("contracts/{id}/ca/generateSigningKey");
@@ -44,7 +44,7 @@ async fn propose_deployment(call: Call, action: &str, field: &str) -> Replied {
     propose(&call, action, &args).await
 }
 
-/// Proposes the body, `{"type", "policyType"?, "claims"}`, as the action of the contract.
+/// Proposes a clean room policy for the contract. The request body is `{"type", "policyType"?, "claims"}`.
 async fn propose_policy(call: Call) -> Replied {
     if call.field("type").is_none() {
         return Err(Failure::invalid(

@@ -1,4 +1,5 @@
-//! Documents of contracts: those that all members vote on, and those that their approvers accept.
+//! Endpoints for contract documents: member documents, which all members vote on, and user documents, which their
+//! approvers accept.
 
 use client::Ballot;
 use serde_json::{Value, json};

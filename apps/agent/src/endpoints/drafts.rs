@@ -1,5 +1,5 @@
-//! Texts with drafts, which are contracts and documents: written by a version, proposed at one, and voted on by the id of their
-//! proposal.
+//! Logic shared by contracts and documents, which both start as drafts. A draft is written and proposed at a specific
+//! version, and voted on by proposal ID.
 
 use client::{Ballot, Body};
 use crypto::ExposedKey;
@@ -13,19 +13,20 @@ use crate::{
     reply::{Failure, Replied},
 };
 
-/// A kind of texts with drafts.
+/// Describes one kind of item that starts as a draft: a contract, member document or user document.
 pub(super) struct DraftKind {
-    /// Path after `/app/`, without the id.
+    /// Path after `/app/`, excluding the item's ID.
     path: &'static str,
-    /// Method that reads the current text.
+    /// HTTP method that reads the current item.
     read: Method,
-    /// Error code for a text that is at another version.
+    /// Error code for when the item is not at the requested version.
     modified: &'static str,
-    /// Error code for a vote on a text that is not proposed.
+    /// Error code for a vote on an item that has not been proposed.
     not_proposed: &'static str,
-    /// Action that proposes a text.
+    /// Name of the proposal action for this kind of item.
     action: &'static str,
-    /// Name of the text among the arguments of that action. With `Id` after it, it is that of the id.
+    /// Name of the action argument that holds the item. Appending `Id` gives the name of the argument that holds its
+    /// ID.
     argument: &'static str,
 }
 
@@ -58,10 +59,11 @@ pub(super) static USER_DOCUMENT: DraftKind = DraftKind {
     argument: "document",
 };
 
-/// Writes a draft.
+/// Creates or updates a draft.
 ///
 /// # Errors
-/// Those of the service; 400 `PrivateKeyInRequest`, since drafts are public in the ledger.
+/// Returns 400 `PrivateKeyInRequest` if the body contains a private key, because drafts are public in the ledger. Also
+/// fails if the service rejects the request.
 pub(super) async fn write(call: Call, kind: &DraftKind) -> Replied {
     let body = require_object(&call.body)?.clone();
     if let Some(key) = ExposedKey::find(body.to_string().as_bytes()) {
@@ -70,21 +72,21 @@ pub(super) async fn write(call: Call, kind: &DraftKind) -> Replied {
     pass(&call, Method::PUT, &kind.path_of(&call)?, Body::Json(body)).await
 }
 
-/// Proposes the current text to the members, if it is at the version in the body.
+/// Proposes the current draft to the members, provided that it is at the version given in the request body.
 ///
 /// # Errors
-/// As [`DraftKind::proposed`].
+/// See [`DraftKind::proposed`].
 pub(super) async fn propose_text(call: Call, kind: &DraftKind) -> Replied {
     let (_, args) = kind.proposed(&call).await?;
     propose(&call, kind.action, &args).await
 }
 
-/// Submits the ballot of a member on the proposal in the body.
+/// Submits the member's ballot on the proposal specified in the request body.
 pub(super) async fn vote(call: Call, kind: &DraftKind, ballot: Ballot) -> Replied {
     submit(&call, kind, &json!({ "ballot": ballot.script() })).await
 }
 
-/// Submits the ballot in the body, `{"proposalId", "ballot": {"ballot": "…"}}`.
+/// Submits a custom ballot from the request body, `{"proposalId", "ballot": {"ballot": "…"}}`.
 pub(super) async fn vote_with_script(call: Call, kind: &DraftKind) -> Replied {
     submit(&call, kind, required_ballot(&call)?).await
 }
@@ -99,17 +101,17 @@ impl DraftKind {
         Ok(format!("{}/{}", self.path, id(call, "id")?))
     }
 
-    /// Returns the current text.
+    /// Fetches the current state of the contract or document.
     pub(super) async fn current(&self, call: &Call) -> Result<Value, Failure> {
         let path = self.path_of(call)?;
         parse(&call.upstream.app(self.read.clone(), &path, Body::Empty).await?)
     }
 
-    /// Returns the current text if it is at the version in the body, and the arguments of the action that proposes it, which contain it as
-    /// a whole.
+    /// Returns the current draft and the arguments of the action that proposes it, which embed the whole draft. The
+    /// draft must be at the version given in the request body.
     ///
     /// # Errors
-    /// 400 `VersionMissing`, or with the code of the kind.
+    /// Returns 400 with `VersionMissing`, or with this kind's `modified` code if the version differs.
     pub(super) async fn proposed(&self, call: &Call) -> Result<(Value, Value), Failure> {
         let Some(version) = call.field("version").map(plain) else {
             let message = "The version field is missing. Specify the version of the draft that you reviewed.";
@@ -127,10 +129,10 @@ impl DraftKind {
         Ok((current, args))
     }
 
-    /// Returns the proposal in the body if it is the one of the current text.
+    /// Returns the proposal ID from the request body, after checking that it is the item's current proposal.
     ///
     /// # Errors
-    /// 400 `ProposalIdMissing`, `ProposalIdMismatch`, or with the code of the kind.
+    /// Returns 400 with `ProposalIdMissing`, `ProposalIdMismatch` or this kind's `not_proposed` code.
     pub(super) async fn proposal(&self, call: &Call) -> Result<String, Failure> {
         let Some(named) = call.field("proposalId").map(plain) else {
             return Err(Failure::invalid(
@@ -157,10 +159,10 @@ impl DraftKind {
     }
 }
 
-/// Returns the ballot in the body.
+/// Returns the ballot object from the request body.
 ///
 /// # Errors
-/// 400 `BallotKeyMissing`.
+/// Returns 400 `BallotKeyMissing` if there is none.
 pub(super) fn required_ballot(call: &Call) -> Result<&Value, Failure> {
     let ballot = call.field("ballot").filter(|ballot| ballot.is_object());
     ballot.ok_or_else(|| {
@@ -171,7 +173,7 @@ pub(super) fn required_ballot(call: &Call) -> Result<&Value, Failure> {
     })
 }
 
-/// Returns a text without its quotation marks. Some clients send versions as numbers.
+/// Converts a JSON value to an unquoted string. Some clients send versions as numbers.
 fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

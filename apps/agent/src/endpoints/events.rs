@@ -1,4 +1,4 @@
-//! What clean rooms have recorded: events, and charges to budgets.
+//! Endpoints for the records that clean rooms write: events and budget charges.
 
 use std::time::{Duration, Instant};
 
@@ -19,13 +19,13 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/contracts/{id}/charges" => list_charges;
 };
 
-/// Longest wait for entries that the service has still to load.
+/// Maximum time to wait for the service to load historical entries.
 const LOADING_LIMIT: Duration = Duration::from_secs(30);
 const MAX_RETRY_AFTER_SECONDS: u64 = 3;
-/// Beginning of the query in which Azure's command line asks for the events of an id: it writes `all` before the id.
+/// Start of the query that the Azure CLI sends to request the events for an ID. The CLI prepends `all` to the ID.
 const PREFIXED_ID: &str = "&id=all";
 
-/// Returns the last event of an id, or a page of a range, with the query as received.
+/// Returns the latest event for an ID, or one page of a range of events. The query string is forwarded as received.
 async fn list(call: Call) -> Replied {
     let path = format!("contracts/{}/events", id(&call, "id")?);
     let mut answer = load(&call, &path, &call.query).await?;
@@ -38,7 +38,7 @@ async fn list(call: Call) -> Replied {
     page(&answer)
 }
 
-/// Returns a page of charges, with the query as received.
+/// Returns one page of budget charges. The query string is forwarded as received.
 async fn list_charges(call: Call) -> Replied {
     let path = format!("contracts/{}/charges", id(&call, "id")?);
     page(&load(&call, &path, &call.query).await?)
@@ -56,7 +56,8 @@ fn page(answer: &Answer) -> Replied {
     Ok(Reply::value(&page).with_transaction_of(answer))
 }
 
-/// Changes the link to the next page: it is relative to the service, and clients follow it here.
+/// Rewrites a page's `nextLink` from a service path to an agent path, because clients follow the link through the
+/// agent.
 pub(super) fn link_here(page: &mut Value) {
     if let Some(Value::String(link)) = page.get_mut("nextLink")
         && let Some(path) = link.strip_prefix("/app")
@@ -65,7 +66,8 @@ pub(super) fn link_here(page: &mut Value) {
     }
 }
 
-/// Asks until the service has loaded the entries, which takes a while if it has to rebuild its index. The status is 202 if it still does.
+/// Polls until the service has loaded the entries, which can be slow if it must rebuild its index. The response has
+/// status 202 if loading does not finish in time.
 pub(super) async fn load(call: &Call, path: &str, query: &str) -> Result<Answer, Failure> {
     let started = Instant::now();
     let separator = if query.is_empty() { "" } else { "?" };
@@ -88,7 +90,7 @@ fn is_empty(events: &Value) -> bool {
     !has_events && events.get("nextLink").is_none()
 }
 
-/// Returns the query for the id that was meant, if this is one of Azure's command line.
+/// Removes the `all` that the Azure CLI prepends to an event ID. Returns `None` if the query does not have that form.
 fn without_prefix(query: &str) -> Option<String> {
     let id = query
         .strip_prefix(PREFIXED_ID)

@@ -10,7 +10,7 @@ pub(super) async fn gov_text(call: Call, path: &str) -> Replied {
     Ok(Reply::text(answer.body.clone()).with_transaction_of(&answer))
 }
 
-/// Passes on JSON that the governance API has at `path`.
+/// Relays the JSON response of the governance API at `path`.
 pub(super) async fn gov_json(call: Call, path: &str) -> Replied {
     Ok(Reply::json(&call.upstream.gov(path).await?))
 }

@@ -8,7 +8,8 @@ use crate::{
     reply::{Failure, Replied, Reply},
 };
 
-/// Returns all members. Missing data are an empty object: clients read members of it without a check.
+/// Lists all members. Missing `memberData` is returned as an empty object, because clients access its fields without a
+/// null check.
 pub(super) async fn list_members(call: Call) -> Replied {
     let answer = call.upstream.gov("service/members").await?;
     let mut members: Value = answer.json("the member list")?;
@@ -36,7 +37,7 @@ async fn updated_state_digest(call: &Call) -> Result<Answer, Failure> {
     call.upstream.submit(MemberRequest::StateDigest).await
 }
 
-/// Acknowledges the present state of the service, which makes the member active.
+/// Acknowledges the current service state, which activates the member.
 pub(super) async fn acknowledge(call: Call) -> Replied {
     let digest = updated_state_digest(&call).await?.text("the state digest")?;
     let request = MemberRequest::Acknowledgement(&digest);

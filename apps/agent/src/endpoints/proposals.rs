@@ -1,4 +1,4 @@
-//! Proposals and ballots, and the installation of an application by proposals.
+//! Endpoints for proposals and ballots, including proposals that try to install an application.
 
 mod hosted_app;
 
@@ -37,7 +37,7 @@ async fn read(call: Call, part: &str) -> Replied {
     gov_json(call, &path).await
 }
 
-/// Returns the ids of all open proposals.
+/// Returns the IDs of all open proposals.
 pub(super) async fn open_proposals(call: &Call) -> Result<Vec<String>, Failure> {
     let answer: Value = call
         .upstream
@@ -51,7 +51,6 @@ pub(super) async fn open_proposals(call: &Call) -> Result<Vec<String>, Failure> 
         .collect())
 }
 
-/// Returns the actions of a proposal.
 pub(super) async fn actions_of(call: &Call, id: &str) -> Result<Vec<Value>, Failure> {
     let path = format!("members/proposals/{}/actions", segment(id)?);
     let mut actions: Value = call.upstream.gov(&path).await?.json("the proposal's action list")?;
@@ -94,7 +93,7 @@ async fn vote_with_script(call: Call) -> Replied {
     Ok(Reply::json(&call.upstream.ballot(call.param("id"), ballot).await?))
 }
 
-/// Returns the ballots of a proposal: `accepted`, `rejected`, or the script of any other one.
+/// Returns each member's vote on a proposal: `accepted`, `rejected`, or the script of a custom ballot.
 async fn votes(call: Call) -> Replied {
     let answer = call
         .upstream
@@ -113,7 +112,7 @@ async fn votes(call: Call) -> Replied {
     Ok(Reply::value(&votes.collect()).with_transaction_of(&answer))
 }
 
-/// Returns the states of a proposal. The service may have to load them first.
+/// Returns the state history of a proposal. The service may need time to load it.
 async fn history(call: Call) -> Replied {
     let path = format!("proposals/{}/historical", segment(call.param("id"))?);
     let answer = load(&call, &path, &call.query).await?;

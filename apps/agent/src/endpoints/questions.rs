@@ -1,4 +1,5 @@
-//! Questions to clean rooms: approved analyses with values. The answer to a question is a result with its id.
+//! Endpoints for questions, which ask a clean room to run an approved analysis with specific parameters. The answer is
+//! a result with the same ID as the question.
 
 use std::sync::Arc;
 
@@ -16,13 +17,12 @@ pub(crate) static ROUTES: &[Route] = routes! {
     PUT "/contracts/{id}/questions/{question}" => ask;
 };
 
-/// Returns the questions of a contract.
 async fn list(call: Call) -> Replied {
     let service = call.upstream.service().await?;
     let contract = call.param("id");
     let questions = service.questions(contract).await?;
     if questions.is_empty() {
-        // The service explains an unknown contract.
+        // Fetch the contract so that an unknown contract produces the service's error rather than an empty list.
         service.contract(contract).await?;
     }
     let names = Names::new(&service.members().await?);
@@ -30,7 +30,7 @@ async fn list(call: Call) -> Replied {
     Ok(Reply::value(&json!({ "value": value })))
 }
 
-/// Signs a question, `{"analysis", "parameters"?}`, with the id in the path.
+/// Signs and submits a question, `{"analysis", "parameters"?}`, under the ID given in the path.
 async fn ask(call: Call) -> Replied {
     let invalid = |message: &str| Failure::invalid("InvalidInput", message);
     let analysis = call.text("analysis");
@@ -53,7 +53,7 @@ async fn ask(call: Call) -> Replied {
     Ok(Reply::value(&shown(&question, &names)))
 }
 
-/// Returns a question as the service does, with the name of the asker.
+/// Serialises a question in the service's format, adding the asker's name as `byName`.
 fn shown(question: &Question, names: &Names) -> Value {
     let mut shown = json!(question);
     if let Some(shown) = shown.as_object_mut() {

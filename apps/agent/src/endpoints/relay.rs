@@ -1,4 +1,4 @@
-//! Requests that the application of the service answers, and proposals of a single action.
+//! Forwards requests to the service's application API, and builds single-action proposals.
 
 use client::{Answer, Body};
 use http::Method;
@@ -10,8 +10,8 @@ use crate::{
     reply::{Failure, Replied, Reply},
 };
 
-/// Characters that are percent-encoded in the value of a query. The reference splits a selector before it decodes it, so
-/// its colons and commas stay.
+/// Characters that are percent-encoded in a query value. Colons and commas are not encoded, because Azure CGS splits a
+/// selector before decoding it.
 const QUERY_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
@@ -19,7 +19,7 @@ const QUERY_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'~')
     .remove(b':')
     .remove(b',');
-/// Characters that are percent-encoded in a path: all but those of RFC 3986, section 3.3 (`pchar`).
+/// Characters that are percent-encoded in a path: everything except `pchar` (RFC 3986, section 3.3).
 const PATH_ESCAPED: &AsciiSet = &QUERY_ESCAPED
     .remove(b'!')
     .remove(b'$')
@@ -33,16 +33,16 @@ const PATH_ESCAPED: &AsciiSet = &QUERY_ESCAPED
     .remove(b'=')
     .remove(b'@');
 
-/// Returns a path parameter as a segment for a path of the service. The service does not decode its paths, so this is also
-/// the id by which it knows the item.
+/// Encodes a path parameter as a segment of a service path. The service does not decode paths, so the encoded form is
+/// also the item's ID in the service.
 ///
 /// # Errors
-/// 400 `InvalidInput` for an id that would change the path.
+/// Returns 400 `InvalidInput` for an ID that would alter the path.
 pub(super) fn id(call: &Call, name: &str) -> Result<String, Failure> {
     segment(call.param(name))
 }
 
-/// Returns an id as a segment of a path; see [`id`].
+/// Encodes an ID as a path segment. See [`id`].
 pub(super) fn segment(id: &str) -> Result<String, Failure> {
     if matches!(id, "" | "." | "..") {
         return Err(Failure::invalid("InvalidInput", format!("{id:?} is not a valid ID.")));
@@ -50,7 +50,7 @@ pub(super) fn segment(id: &str) -> Result<String, Failure> {
     Ok(utf8_percent_encode(id, PATH_ESCAPED).to_string())
 }
 
-/// Replaces the parameters in braces with those of the request.
+/// Replaces each `{name}` in a path template with the request's path parameter of that name.
 pub(super) fn fill(call: &Call, template: &str) -> Result<String, Failure> {
     let segment = |segment: &str| match segment.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) {
         Some(name) => id(call, name),
@@ -60,29 +60,31 @@ pub(super) fn fill(call: &Call, template: &str) -> Result<String, Failure> {
     Ok(segments.join("/"))
 }
 
-/// Sends a request to the application, and passes on the JSON of its answer, or nothing if that is empty. The status is 200 either way.
+/// Forwards a request to the service's application API, and relays the JSON response or an empty body. The status is
+/// 200 in both cases.
 pub(super) async fn pass(call: &Call, method: Method, path: &str, body: Body) -> Replied {
     Ok(reply(&call.upstream.app(method, path, body).await?))
 }
 
-/// Asks the application with `GET`. `template` is a path after `/app/` that names parameters of the route in braces.
+/// Forwards a `GET` request to the service's application API. `template` is the path after `/app/`, with route
+/// parameters in braces.
 pub(super) async fn get(call: Call, template: &str) -> Replied {
     pass(&call, Method::GET, &fill(&call, template)?, Body::Empty).await
 }
 
-/// As [`get`], with `POST`, by which the service has many reads.
+/// Like [`get`], but uses `POST`, which the service requires for many reads.
 pub(super) async fn post(call: Call, template: &str) -> Replied {
     pass(&call, Method::POST, &fill(&call, template)?, Body::Empty).await
 }
 
-/// As [`post`], with the body of the request.
+/// Like [`post`], but also forwards the request body.
 pub(super) async fn send(call: Call, template: &str) -> Replied {
     let path = fill(&call, template)?;
     let body = require_object(&call.body)?.clone();
     pass(&call, Method::POST, &path, Body::Json(body)).await
 }
 
-/// As [`get`], with a parameter of the request's query if it has one.
+/// Like [`get`], but also forwards the named query parameter if the request has it.
 pub(super) async fn list(call: Call, path: &str, parameter: &str) -> Replied {
     let query = match call.query_param(parameter) {
         Some(value) => query(parameter, &value)?,
@@ -91,11 +93,11 @@ pub(super) async fn list(call: Call, path: &str, parameter: &str) -> Replied {
     pass(&call, Method::GET, &format!("{path}{query}"), Body::Empty).await
 }
 
-/// Returns a query with one parameter.
+/// Builds a query string with a single parameter.
 ///
 /// # Errors
-/// 400 `InvalidParameter` for a value with `&` or `=`: the service decodes a query before it splits it, so they cannot be
-/// escaped.
+/// Returns 400 `InvalidParameter` if the value contains `&` or `=`. These cannot be escaped, because the service
+/// decodes a query before splitting it.
 fn query(name: &str, value: &str) -> Result<String, Failure> {
     if value.contains(['&', '=']) {
         return Err(Failure::invalid(
@@ -106,7 +108,7 @@ fn query(name: &str, value: &str) -> Result<String, Failure> {
     Ok(format!("?{name}={}", utf8_percent_encode(value, QUERY_ESCAPED)))
 }
 
-/// Returns the JSON of an answer, or nothing if it is empty.
+/// Converts a service response into a JSON reply, or an empty reply if the response has no body.
 pub(super) fn reply(answer: &Answer) -> Reply {
     if answer.body.is_empty() {
         Reply::empty(answer)
@@ -115,18 +117,18 @@ pub(super) fn reply(answer: &Answer) -> Reply {
     }
 }
 
-/// Parses an answer that the agent has to understand.
+/// Parses a service response as JSON.
 ///
 /// # Errors
-/// 502 `ServiceAnswerInvalid`.
+/// Returns 502 `ServiceAnswerInvalid` if the response is not valid JSON.
 pub(super) fn parse(answer: &Answer) -> Result<Value, Failure> {
     Ok(answer.json("the service's response")?)
 }
 
-/// Returns the body of a request.
+/// Checks that a request body is a JSON object, and returns it.
 ///
 /// # Errors
-/// 400 `InvalidInput` if it is no JSON object.
+/// Returns 400 `InvalidInput` for any other JSON value.
 pub(super) fn require_object(body: &Value) -> Result<&Value, Failure> {
     if body.is_object() {
         return Ok(body);
@@ -137,7 +139,7 @@ pub(super) fn require_object(body: &Value) -> Result<&Value, Failure> {
     ))
 }
 
-/// Proposes a single action.
+/// Submits a proposal that contains a single action.
 pub(super) async fn propose(call: &Call, name: &str, args: &Value) -> Replied {
     let proposal = json!({ "actions": [{ "name": name, "args": args }] });
     Ok(reply(&call.upstream.propose(&proposal).await?))

@@ -1,4 +1,5 @@
-//! Results of clean rooms: what was announced, the decisions of the member, and the files that its programs open.
+//! Endpoints for clean room results: listing submitted results, signing the member's review decisions, and decrypting
+//! result files for the member's programs.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use crate::{
     routes::{Route, routes},
 };
 
-/// Longest request with a piece, in base64 and with the members beside it.
+/// Maximum body size of a request to decrypt one chunk: the base64-encoded chunk plus the other JSON fields.
 const MAX_PIECE_BODY_BYTES: usize = PIECE.div_ceil(3) * 4 + 256;
 
 pub(crate) static ROUTES: &[Route] = routes! {
@@ -29,13 +30,13 @@ pub(crate) static ROUTES: &[Route] = routes! {
     POST "/openings/{opening}/close" => close;
 };
 
-/// Returns the results of a contract, without their descriptions.
+/// Lists a contract's results, without their descriptions.
 async fn list(call: Call) -> Replied {
     let contract = call.param("id");
     let service = call.upstream.service().await?;
     let results = service.results(contract).await?;
     if results.is_empty() {
-        // The service explains an unknown contract.
+        // Fetch the contract so that an unknown contract produces the service's error rather than an empty list.
         service.contract(contract).await?;
     }
     let names = Names::new(&service.members().await?);
@@ -43,7 +44,7 @@ async fn list(call: Call) -> Replied {
     Ok(Reply::value(&json!({ "value": value })))
 }
 
-/// Returns a result, with its description if the member may read that.
+/// Returns a result, including its description if the member is allowed to read it.
 async fn show(call: Call) -> Replied {
     let service = call.upstream.service().await?;
     reply(&service, call.param("id"), call.param("result")).await
@@ -55,7 +56,7 @@ async fn reply(service: &Service, contract: &str, id: &str) -> Replied {
     Ok(Reply::value(&shown(&result, &names)))
 }
 
-/// Returns a result as `cgs result show` has it in JSON, and the names of the members in it.
+/// Serialises a result in the JSON format of `cgs result show`, adding the names of the members that it mentions.
 fn shown(result: &CleanRoomResult, names: &Names) -> Value {
     let members = result
         .approvals
@@ -70,16 +71,17 @@ fn shown(result: &CleanRoomResult, names: &Names) -> Value {
     shown
 }
 
-/// Returns the encrypted file of a result that answers a question, which the service keeps.
+/// Returns the encrypted file of a result that answers a question. The service stores these files itself.
 async fn content(call: Call) -> Replied {
     let service = call.upstream.service().await?;
     let file = service.result_content(call.param("id"), call.param("result")).await?;
     Ok(Reply::value(&json!({ "content": BASE64_STANDARD.encode(file) })))
 }
 
-// Decisions of reviewers.
+// Review decisions.
 
-/// Signs a decision, `{"commitment", "reason"?, "unread"?}`, on the announcement that the member has read.
+/// Signs a review decision, `{"commitment", "reason"?, "unread"?}`, on the version of the result that the member has
+/// read.
 async fn decide(call: Call, verdict: ResultVerdict) -> Replied {
     let contract = call.param("id").to_owned();
     let id = call.param("result").to_owned();
@@ -109,7 +111,8 @@ async fn decide(call: Call, verdict: ResultVerdict) -> Replied {
     reply(&service, call.param("id"), &id).await
 }
 
-/// Fails unless the result is announced as it was when the member read it.
+/// Fails unless the request's commitment matches the result, which shows that the result is unchanged since the member
+/// read it.
 fn check_read(call: &Call, result: &CleanRoomResult) -> Result<(), Failure> {
     let Some(read) = call.text("commitment") else {
         let message = "The commitment field is missing. Specify the commitment of the result that you reviewed.";
@@ -126,9 +129,9 @@ fn check_read(call: &Call, result: &CleanRoomResult) -> Result<(), Failure> {
     Err(Failure::new(409, "ResultModified", message))
 }
 
-// Files, which the agent decrypts for the programs of the member.
+// Decryption of result files on behalf of the member's programs.
 
-/// Gets the key of a result, which the service records, and keeps it for the pieces of the encrypted file.
+/// Obtains a result's key and holds it for decrypting the file's chunks. The service records the key release.
 async fn open(call: Call) -> Replied {
     let openings = &call.agent()?.openings;
     openings.check_room()?;
@@ -142,7 +145,7 @@ async fn open(call: Call) -> Replied {
         .upstream
         .signed(|service: Arc<Service>| async move { service.result_key(of, opened).await });
     let key = asking.await?;
-    // A reviewer who is also a recipient may read the description only now.
+    // A reviewer who is also a recipient can read the description only after obtaining the key.
     let result = match result.description {
         Some(_) => result,
         None => service.result(&contract, id).await?,
@@ -159,7 +162,7 @@ async fn open(call: Call) -> Replied {
     ))
 }
 
-/// Decrypts a piece, `{"piece", "isLast"}`, with the number in the path.
+/// Decrypts one chunk of a result file, `{"piece", "isLast"}`. The chunk number is in the path.
 async fn decrypt(call: Call) -> Replied {
     let invalid = |message: &str| Failure::invalid("InvalidInput", message);
     let number = call
@@ -180,7 +183,7 @@ async fn decrypt(call: Call) -> Replied {
     Ok(Reply::value(&json!({ "content": BASE64_STANDARD.encode(&*content) })))
 }
 
-/// Forgets the key of an open file.
+/// Discards the key of an open result file.
 async fn close(call: Call) -> Replied {
     call.agent()?.openings.close(call.param("opening"));
     Ok(Reply::value(&json!({})))

@@ -25,7 +25,7 @@ pub(crate) static OPTION_ROUTES: &[Route] = routes! {
     POST "/contracts/{id}/checkstatus/{option}" => post("contracts/{id}/runtimeoptions/{option}/status");
     POST "/runtimeoptions/{option}/{action}" => propose_service_option;
     POST "/runtimeoptions/checkstatus/{option}" => post("runtimeoptions/{option}/status");
-    // The path in the samples of the reference, which its client does not have.
+    // The Azure CGS samples use this path, although cgs-client does not implement it.
     POST "/runtimeoptions/{option}/status" => post("runtimeoptions/{option}/status");
     POST "/userdocuments/{id}/runtimeoptions/{option}/enable" => document_option("enable");
     POST "/userdocuments/{id}/runtimeoptions/{option}/disable" => document_option("disable");
@@ -58,7 +58,8 @@ async fn propose_service_option(call: Call) -> Replied {
     propose(&call, "set_cgs_runtime_options", &args).await
 }
 
-/// Reads or sets an option of a user document, whose path contains the contract.
+/// Reads or sets an option of a user document. The document is fetched first, because the service's path includes its
+/// contract ID.
 async fn document_option(call: Call, what: &str) -> Replied {
     let document = USER_DOCUMENT.current(&call).await?;
     let contract = segment(document.text("contractId").unwrap_or_default())?;

@@ -18,7 +18,8 @@ pub(crate) static SECRET_ROUTES: &[Route] = routes! {
     GET "/contracts/{id}/secrets/{secret}/cleanroompolicy" => show_secret_policy;
 };
 
-/// Stores a secret, unless it is the private key of a member. The answer has a `note` if pods do not get it by its name.
+/// Stores a secret, refusing a member's private key. The response includes a `note` if pods cannot retrieve the secret
+/// by its name.
 async fn put_secret(call: Call) -> Replied {
     let values = ["value", "valueIfAbsent"]
         .into_iter()
@@ -50,8 +51,8 @@ async fn put_secret(call: Call) -> Replied {
     }
 }
 
-/// Returns the policy of the delegates for a secret. The reference has no such route any more, and its clients still call it
-/// (D29), with the name of a secret of the caller in place of its id.
+/// Returns the delegate policy for a secret. Azure CGS has removed this route, but its clients still call it (D29),
+/// passing the name of one of the caller's secrets instead of the secret's ID.
 async fn show_secret_policy(call: Call) -> Replied {
     let contract = id(&call, "id")?;
     let secret = id(&call, "secret")?;

@@ -1,4 +1,5 @@
-//! The service: its constitution, application and software, its members, and its keys for clean rooms.
+//! Endpoints about the service itself: its constitution, application, software and members, and the keys that it uses
+//! on behalf of clean rooms.
 
 use client::Answer;
 use protocol::JsonFields as _;
@@ -30,7 +31,7 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/node/ready/gov" => is_ready("/node/ready/gov");
 };
 
-/// Actions that replace the software of a service.
+/// Actions that replace the service's software.
 const UPDATES: [&str; 4] = [
     "set_constitution",
     "set_js_app",
@@ -44,7 +45,7 @@ pub(crate) static MEMBER_ROUTES: &[Route] = routes! {
     POST "/members/statedigests/ack" => acknowledge;
 };
 
-/// Passes on the status: 204 from a node that is ready.
+/// Relays the status code of a readiness probe. A ready node returns 204.
 async fn is_ready(call: Call, path: &str) -> Replied {
     let answer = call.upstream.get(path).await?;
     let status = http::StatusCode::from_u16(answer.status).unwrap_or_default();
@@ -62,7 +63,7 @@ async fn read_module(call: &Call, encoded_name: &str) -> Result<Answer, Failure>
         .await
 }
 
-/// Returns names and texts of all modules, in the order of their names.
+/// Returns the name and source of every JavaScript module, sorted by name.
 async fn module_texts(call: &Call) -> Result<Vec<(String, String)>, Failure> {
     let answer: Value = call
         .upstream
@@ -89,7 +90,7 @@ async fn modules(call: Call) -> Replied {
     Ok(Reply::value(&modules.into()))
 }
 
-/// Returns the application in the form in which it was proposed.
+/// Returns the application bundle in the format in which it was proposed.
 async fn bundle(call: Call) -> Replied {
     let app: Value = call
         .upstream
@@ -111,7 +112,7 @@ async fn bundle(call: Call) -> Replied {
     Ok(Reply::value(&bundle))
 }
 
-/// Returns the verbs of an endpoint as they are written in a proposal.
+/// Converts an endpoint's HTTP methods to the format used in a proposal.
 fn proposed(verbs: Value) -> Value {
     let Value::Object(verbs) = verbs else { return verbs };
     let endpoint = |(verb, mut endpoint): (String, Value)| {
@@ -129,7 +130,7 @@ fn proposed(verbs: Value) -> Value {
     Value::Object(verbs.into_iter().map(endpoint).collect())
 }
 
-/// Returns the open proposals that would replace the software of the service.
+/// Returns the open proposals that would replace the service's software.
 async fn updates(call: Call) -> Replied {
     let mut updates = Vec::new();
     for id in open_proposals(&call).await? {
@@ -141,7 +142,7 @@ async fn updates(call: Call) -> Replied {
     Ok(Reply::value(&json!({ "proposals": updates })))
 }
 
-// The issuer of ID tokens, and the key that signs payloads.
+// The ID token issuer and the payload signing key.
 
 pub(crate) static ISSUER_ROUTES: &[Route] = routes! {
     POST "/oidc/generateSigningKey" => post("oidc/generateSigningKey");

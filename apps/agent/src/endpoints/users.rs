@@ -1,4 +1,4 @@
-//! Users who sign in with tokens, their invitations, and the proposals on which approvers decide.
+//! Endpoints for users who sign in with tokens, their invitations, and the user proposals that approvers decide on.
 
 use std::sync::Arc;
 
@@ -32,15 +32,15 @@ pub(crate) static ROUTES: &[Route] = routes! {
     POST "/users/proposals/{id}/ballots/vote_reject" => vote("rejected");
 };
 
-/// Fields that an accepted invitation determines, and the error code for each.
+/// Request fields that must be omitted because an accepted invitation supplies them, each with its error code.
 const OF_INVITATION: [(&str, &str); 3] = [
     ("accountType", "CannotSpecifyAccountType"),
     ("tenantId", "CannotSpecifyTenantId"),
     ("identifier", "CannotSpecifyIdentifier"),
 ];
 
-/// Proposes an action whose personal values stay out of the ledger, and returns the proposal. A service of an earlier version
-/// takes such values in the signed request only.
+/// Proposes an action while keeping its personal data out of the ledger, and returns the proposal. An older service
+/// accepts such data only inside the signed request, so this falls back to an ordinary proposal.
 async fn propose_privately(call: &Call, action: &str, args: Value) -> Result<Value, Failure> {
     let actions = [Action::new(action, args)];
     let private = PrivateActions::new(&actions)?;
@@ -64,7 +64,7 @@ async fn create_proposal(call: Call) -> Replied {
     propose(&call, proposal).await
 }
 
-/// Submits a proposal to its approvers; without any, to those who are [usual](Service::usual_approvers).
+/// Submits a user proposal. If it lists no approvers, the [default approvers](Service::usual_approvers) are used.
 pub(super) async fn propose(call: &Call, mut proposal: Value) -> Replied {
     let has_approvers = |list: &Value| !list.is_null() && list.as_array().is_none_or(|list| !list.is_empty());
     if !proposal.get("approvers").is_some_and(has_approvers) {
@@ -82,7 +82,7 @@ async fn vote(call: Call, ballot: &str) -> Replied {
     submit_ballot(&call, &id(&call, "id")?, &json!({ "ballot": ballot })).await
 }
 
-/// Submits the ballot of an approver.
+/// Submits an approver's ballot on a user proposal.
 pub(super) async fn submit_ballot(call: &Call, proposal: &str, ballot: &Value) -> Replied {
     let path = format!("users/proposals/{}/ballots/submit", segment(proposal)?);
     pass(call, Method::POST, &path, Body::Json(ballot.clone())).await
@@ -101,9 +101,8 @@ async fn usual_approvers(call: &Call, proposal: &Value) -> Result<Value, Failure
     Ok(json!(approvers))
 }
 
-// Users.
 
-/// Account of a new user.
+/// The account of a user who is being proposed.
 #[derive(Debug, PartialEq)]
 struct Account {
     id: String,
@@ -112,7 +111,7 @@ struct Account {
     identifier: Option<String>,
 }
 
-/// Proposes a user: the account in the body, or the one that has accepted an invitation.
+/// Proposes a new user: either the account given in the request body, or the account that accepted an invitation.
 async fn propose_user(call: Call) -> Replied {
     let (account, invitation) = match (call.text("objectId"), call.text("acceptedInvitationId")) {
         (None, None) => {
@@ -142,7 +141,7 @@ async fn propose_user(call: Call) -> Replied {
     ))
 }
 
-/// Returns the account that the body describes.
+/// Reads the new user's account from the request body.
 fn described_account(call: &Call, id: &str) -> Result<Account, Failure> {
     let required = |name, code| {
         let missing = || Failure::invalid(code, format!("{name} is required when objectId is specified."));
@@ -156,7 +155,7 @@ fn described_account(call: &Call, id: &str) -> Result<Account, Failure> {
     })
 }
 
-/// Returns the account that has accepted an invitation.
+/// Looks up the account that accepted an invitation.
 async fn invited_account(call: &Call, id: &str) -> Result<Account, Failure> {
     for (name, code) in OF_INVITATION {
         if call.text(name).is_some() {
@@ -171,7 +170,7 @@ async fn invited_account(call: &Call, id: &str) -> Result<Account, Failure> {
     account_of(&parse(&answer)?)
 }
 
-/// Returns the account in an invitation: the user who accepted it, under the name that was invited.
+/// Extracts the account of the user who accepted an invitation. The account's identifier is the name that was invited.
 fn account_of(invitation: &Value) -> Result<Account, Failure> {
     let text = |path: &str| invitation.pointer(path).and_then(Value::as_str).unwrap_or_default();
     let status = text("/status");
@@ -219,8 +218,8 @@ fn account_of(invitation: &Value) -> Result<Account, Failure> {
 
 // Invitations.
 
-/// Proposes an invitation of the user or program in the body, `{invitationId?, userName, tenantId?, identityType?, accountType?}`,
-/// and adds its id to the answer.
+/// Proposes an invitation for the user or service principal in the request body, `{invitationId?, userName, tenantId?,
+/// identityType?, accountType?}`. The response includes the invitation ID.
 async fn propose_invitation(call: Call) -> Replied {
     let claims = invited_claims(&call)?;
     let id = match call.text("invitationId") {
@@ -236,7 +235,7 @@ async fn propose_invitation(call: Call) -> Replied {
     Ok(Reply::value(&proposal))
 }
 
-/// Returns the claims by which the invited account is recognized.
+/// Returns the token claims that identify the invited account.
 fn invited_claims(call: &Call) -> Result<Map<String, Value>, Failure> {
     let Some(name) = call.text("userName") else {
         return Err(Failure::invalid("UserNameMissing", "userName is missing."));
@@ -276,7 +275,7 @@ fn invited_claims(call: &Call) -> Result<Map<String, Value>, Failure> {
     ))
 }
 
-/// Returns whether a name is a plain email address, without a display name.
+/// Returns `true` if `name` is a bare email address, without a display name.
 fn is_address(name: &str) -> bool {
     let forbidden = |c: char| c.is_whitespace() || c.is_control() || "<>()[],;:\\\"".contains(c);
     name.rsplit_once('@').is_some_and(|(user, host)| {
@@ -284,7 +283,7 @@ fn is_address(name: &str) -> bool {
     })
 }
 
-/// Returns whether a name is a GUID: 32 hexadecimal digits, grouped or not.
+/// Returns `true` if `name` is a GUID: 32 hexadecimal digits, with or without hyphens.
 fn is_guid(name: &str) -> bool {
     let groups: Vec<&str> = name.split('-').collect();
     let lengths: Vec<usize> = groups.iter().map(|group| group.len()).collect();

@@ -1,4 +1,4 @@
-//! The agent itself: settings, identity and metrics.
+//! Endpoints about the agent itself: its settings, identity and metrics.
 
 use bytes::Bytes;
 use client::{Body, Profile};
@@ -22,7 +22,8 @@ pub(crate) static ROUTES: &[Route] = routes! {
     GET "/identity/accessToken" => access_token;
 };
 
-/// Always 200 while the agent runs: clients wait for it before they configure the agent.
+/// Always responds with 200 while the agent is running, because clients wait for this endpoint before configuring the
+/// agent.
 async fn ready(call: Call) -> Replied {
     let problem = call.agent()?.watched.problem();
     let mut body = json!({ "status": "up" });
@@ -50,8 +51,8 @@ async fn access_token(call: Call) -> Replied {
     }
 }
 
-/// Returns the settings. There is no secret in them, and no environment variable, though the members are all that the
-/// reference has.
+/// Returns the agent's settings. The response has all the fields of Azure CGS, but contains no secrets or environment
+/// variables.
 async fn show(call: Call) -> Replied {
     let caller = call.upstream.caller()?.clone();
     let link = call.upstream.link().ok();
@@ -89,7 +90,7 @@ async fn show(call: Call) -> Replied {
     Ok(Reply::value(&shown))
 }
 
-/// What the service knows about the caller. A service that does not answer leaves it empty.
+/// Information that the service holds about the caller. It is empty if the service does not respond.
 #[derive(Default)]
 struct About {
     claims: Value,

@@ -15,13 +15,13 @@ use crate::{
     private_files::{create_file, is_private, read_file},
 };
 
-/// Directory in memory, for users without a runtime directory.
+/// In-memory directory to use if the user has no runtime directory.
 const MEMORY: &str = "/dev/shm";
 
-/// Returns the passphrase for a new key file in a directory of the agent.
+/// Returns the passphrase with which to encrypt a new key file in the agent's directory.
 ///
 /// # Errors
-/// A text with the remedy.
+/// Returns a message that explains how to fix the problem.
 pub(crate) fn passphrase_for_new_key(key: &Path, directory: &Path) -> Result<Zeroizing<String>, String> {
     if is_given() {
         return passphrase_for(key);
@@ -36,10 +36,10 @@ pub(crate) fn passphrase_for_new_key(key: &Path, directory: &Path) -> Result<Zer
     Ok(passphrase)
 }
 
-/// Returns the passphrase of a stored key file; `None` if the machine has been restarted since.
+/// Returns the passphrase of a stored key file, or `None` if a reboot has erased it.
 ///
 /// # Errors
-/// As [`passphrase_for_new_key`].
+/// See [`passphrase_for_new_key`].
 pub(crate) fn passphrase_for_stored_key(key: &Path, directory: &Path) -> Result<Option<Zeroizing<String>>, String> {
     if is_given() {
         passphrase_for(key).map(Some)
@@ -48,10 +48,10 @@ pub(crate) fn passphrase_for_stored_key(key: &Path, directory: &Path) -> Result<
     }
 }
 
-/// Returns the passphrase of an uploaded key that is encrypted. Nobody is asked: the agent may have no terminal.
+/// Returns the passphrase for an encrypted uploaded key. This never prompts, because the agent may have no terminal.
 ///
 /// # Errors
-/// As [`passphrase_for_new_key`].
+/// See [`passphrase_for_new_key`].
 pub(crate) fn passphrase_of_upload() -> Result<Zeroizing<String>, String> {
     if is_given() {
         return passphrase_for(Path::new("the uploaded key"));
@@ -69,7 +69,7 @@ fn is_given() -> bool {
 }
 
 fn read_passphrase(file: &Path, directory: &Path) -> Result<Option<Zeroizing<String>>, String> {
-    // Others can create files in a shared directory too.
+    // Check ownership first, because other users can create files in a shared directory.
     match is_private(file, directory) {
         Ok(true) => {}
         Ok(false) => {
@@ -89,7 +89,7 @@ fn read_passphrase(file: &Path, directory: &Path) -> Result<Option<Zeroizing<Str
     }))
 }
 
-/// Returns the file in memory for a directory of an agent.
+/// Returns the path of the in-memory passphrase file for an agent's directory.
 fn passphrase_file(directory: &Path) -> Result<PathBuf, String> {
     let runtime = env::var_os("XDG_RUNTIME_DIR")
         .map(PathBuf::from)

@@ -1,30 +1,30 @@
-//! The forms in which webhooks take a message.
+//! Webhook payload formats for different chat services.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::text::{Line, Message};
 
-/// Most items on a card, and most news. Teams takes cards of 28 KB.
+/// Maximum number of inbox items, and of news items, on a card. Teams limits cards to 28 KB.
 const MAX_ON_CARD: usize = 10;
 
-/// Hosts of Power Automate, whose flows Teams calls Workflows. Earlier addresses are below the first one.
+/// Domains of Power Automate, whose flows Teams calls Workflows. Older webhook URLs use the first domain.
 const WORKFLOWS: [&str; 2] = [".logic.azure.com", ".api.powerplatform.com"];
 
-/// The form in which a webhook takes a message.
+/// The payload format that a webhook accepts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WebhookFormat {
-    /// All that the agent knows, with a `text` that Slack, Mattermost and Rocket.Chat show.
+    /// A JSON object with all details, including a `text` field that Slack, Mattermost and Rocket.Chat display.
     Json,
-    /// The same with an adaptive card, for a Workflow of Microsoft Teams.
+    /// The JSON payload plus an Adaptive Card, for a Microsoft Teams Workflow.
     Teams,
-    /// The text alone, for Google Chat, which refuses everything else.
+    /// Only the `text` field, for Google Chat, which rejects any other field.
     GoogleChat,
 }
 
 impl WebhookFormat {
-    /// Chooses the form by the host of the webhook.
+    /// Infers the payload format from the host of the webhook URL.
     pub(super) fn of(url: &str) -> Self {
         let url = url.parse::<http::Uri>().ok();
         let host = url
@@ -41,13 +41,13 @@ impl WebhookFormat {
         }
     }
 
-    /// Returns the document to send.
+    /// Builds the JSON payload for a message.
     pub(super) fn document(self, message: &Message<'_>, id: &str, member: Option<&str>) -> Value {
         match self {
             Self::Json => message.for_webhook(id, member),
             Self::GoogleChat => json!({ "text": message.for_chat() }),
             Self::Teams => {
-                // Flows that somebody has made for the other form go on working.
+                // Include the plain JSON fields too, so that flows built for that format keep working.
                 let mut document = message.for_webhook(id, member);
                 if let Some(members) = document.as_object_mut() {
                     members.insert("type".into(), "message".into());
@@ -58,7 +58,7 @@ impl WebhookFormat {
         }
     }
 
-    /// Returns the receiver in words.
+    /// Describes the kind of recipient that this format is for.
     pub(super) fn in_words(self) -> &'static str {
         match self {
             Self::Json => "an application or chat service that accepts JSON with a text field",
@@ -68,7 +68,8 @@ impl WebhookFormat {
     }
 }
 
-/// Returns the card that a Workflow posts. It has the features of version 1.2, the latest that Teams shows on phones.
+/// Builds the Adaptive Card that a Teams Workflow posts. It uses only version 1.2 features, the latest that Teams
+/// supports on phones.
 fn attachment(message: &Message<'_>) -> Value {
     let text = |text: &str| json!({ "type": "TextBlock", "text": text, "wrap": true });
     let row = |line: Line| {
@@ -152,7 +153,7 @@ mod tests {
             now: 0,
         };
         let document = |format: WebhookFormat| format.document(&message, "1", None);
-        // Google Chat refuses a message with unknown members.
+        // Google Chat rejects a message with unknown fields.
         let members: Vec<String> = document(WebhookFormat::GoogleChat)
             .as_object()
             .unwrap()
@@ -161,7 +162,7 @@ mod tests {
             .collect();
         assert_eq!(members, ["text"]);
 
-        // A Workflow posts each of the `attachments`, and nothing without them.
+        // A Teams Workflow posts each entry of `attachments`, and posts nothing if there are none.
         let card = &document(WebhookFormat::Teams)["attachments"][0]["content"];
         let line = card["body"][1]["items"][0]["text"].as_str().unwrap();
         assert_eq!(line, "proposal: ＊＊x＊＊ ［y］(https：／／z․example), by ada");

@@ -1,4 +1,5 @@
-//! Ends of the contracts that open proposals are about. An answer after that has no effect, so nobody is given more time for it.
+//! Tracks the end dates of the contracts that open proposals concern. A vote after a contract ends has no effect, so
+//! response deadlines are capped at that date.
 
 use std::collections::BTreeMap;
 
@@ -8,21 +9,23 @@ use supervisor::Mutex;
 
 use super::pending::Awaited;
 
-/// Most proposals that are read in a check. The others follow in the next one.
+/// Maximum number of proposals fetched per check. The rest are fetched in later checks.
 const MAX_READ: usize = 100;
 
-/// Ends of contracts in seconds since 1970, by proposal; `None` for a proposal about no contract with an end.
+/// Contract end times in seconds since the Unix epoch, keyed by proposal ID. The value is `None` if the proposal
+/// concerns no contract with an end date.
 #[derive(Debug, Default)]
 pub(super) struct ContractEnds(Mutex<BTreeMap<String, Option<i64>>>);
 
 impl ContractEnds {
-    /// Returns the end of the contract that a proposal is about.
+    /// Returns the end time of the contract that a proposal concerns.
     pub(super) fn of(&self, proposal: &str) -> Option<i64> {
         let known = self.0.lock();
         known.get(proposal).copied().flatten()
     }
 
-    /// Reads the proposals that are new, and forgets those that do not wait any more. One that cannot be read is tried again.
+    /// Fetches new proposals, and drops those that are no longer pending. A proposal that cannot be fetched is retried
+    /// in the next check.
     pub(super) async fn read(&self, service: &Service, items: &[Awaited]) {
         let mut known = std::mem::take(&mut *self.0.lock());
         let mut next = BTreeMap::new();
@@ -42,7 +45,8 @@ impl ContractEnds {
     }
 }
 
-/// Returns the first end of the contracts that the actions are about: that of a new contract, or the one in force.
+/// Returns the earliest end time of the contracts that the actions concern, using the proposed terms for a new contract
+/// and the terms in force otherwise.
 async fn first_end(service: &Service, actions: &[Action]) -> Option<i64> {
     let mut first: Option<i64> = None;
     for action in actions {

@@ -1,4 +1,4 @@
-//! Mail by SMTP, for people who are told what awaits the member.
+//! Sends email notifications over SMTP about what is waiting for the member.
 
 mod connection;
 mod sign_in;
@@ -25,45 +25,47 @@ use connection::Connection;
 use sign_in::SignIn;
 pub use sign_in::{GoogleAccount, MicrosoftApplication};
 
-/// Time for a message, from the connection to the last reply.
+/// Timeout for sending one message, from connecting until the final reply.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Most addresses.
+/// Maximum number of recipients.
 const MAX_RECIPIENTS: usize = 20;
 
-/// Longest pause between two messages: a week.
+/// Maximum configurable interval between two emails: one week.
 const MAX_PAUSE_MINUTES: u32 = 7 * 24 * 60;
 
-/// `mail`: the server that takes mails, and who gets them.
+/// The `mail` settings: the SMTP server and the recipients.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MailSettings {
-    /// Name of the server, as in its certificate.
+    /// Host name of the SMTP server, as it appears in the server's certificate.
     pub server: String,
     /// How the connection is encrypted.
     #[serde(default)]
     pub security: MailSecurity,
-    /// Port, if it is not the usual one.
+    /// Server port, if it differs from the default for the `security` setting.
     pub port: Option<u16>,
-    /// Certificates of a company's own authority, PEM, which count beside those of the system.
+    /// PEM file with private CA certificates to trust in addition to the system roots.
     pub ca_file: Option<PathBuf>,
-    /// Name by which the agent greets the server, if that is not the domain of the sender.
+    /// Name that the agent sends in the SMTP greeting. Defaults to the sender's domain.
     pub greeting: Option<String>,
-    /// Name with which the agent signs in; for Microsoft and Google the mailbox, if that is not the address of the sender.
+    /// User name for SMTP authentication. For Microsoft and Google, this is the mailbox, which defaults to the sender's
+    /// address.
     pub user: Option<String>,
-    /// File with the password.
+    /// File that contains the SMTP password.
     pub password_file: Option<PathBuf>,
-    /// Environment variable with the password.
+    /// Environment variable that contains the SMTP password.
     pub password_variable: Option<String>,
-    /// The application that sends from a mailbox of Microsoft 365, in place of a password.
+    /// Application that sends from a Microsoft 365 mailbox, used instead of a password.
     pub microsoft: Option<MicrosoftApplication>,
-    /// The service account that sends from a mailbox of Google Workspace, in place of a password.
+    /// Service account that sends from a Google Workspace mailbox, used instead of a password.
     pub google: Option<GoogleAccount>,
-    /// Address of the sender, `cgs@ada.example` or `Clean rooms <cgs@ada.example>`.
+    /// Sender address, such as `cgs@ada.example` or `Clean rooms <cgs@ada.example>`.
     pub from: String,
-    /// Addresses that get a mail of their own each.
+    /// Recipient addresses. Each receives a separate email.
     pub to: Vec<String>,
-    /// Minutes between two mails to an address. What arrives meanwhile is in the next one.
+    /// Minimum number of minutes between two emails to the same address. Anything that arrives in between goes into the
+    /// next email.
     #[serde(default = "default_pause")]
     pub pause_minutes: u32,
 }
@@ -76,17 +78,17 @@ fn default_pause() -> u32 {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MailSecurity {
-    /// TLS begins with the command STARTTLS, usually on port 587. Without it, nothing is sent.
+    /// Upgrades to TLS with STARTTLS, usually on port 587. Nothing is sent if the server does not support it.
     #[default]
     StartTls,
-    /// TLS from the first byte, usually on port 465.
+    /// Implicit TLS from the first byte, usually on port 465.
     Tls,
-    /// None, for a server on this machine.
+    /// No encryption. Allowed only for a server on this machine.
     None,
 }
 
 impl MailSettings {
-    /// Lets relative paths start at a directory.
+    /// Resolves relative paths in the settings against `directory`.
     pub(super) fn start_at(&mut self, directory: &Path) {
         let own = [&mut self.ca_file, &mut self.password_file].into_iter().flatten();
         let of_microsoft = self.microsoft.iter_mut().flat_map(MicrosoftApplication::files);
@@ -96,7 +98,7 @@ impl MailSettings {
         }
     }
 
-    /// Returns the setting at fault, and the reason.
+    /// Validates the settings. On failure, returns the name of the invalid setting and the reason.
     pub(super) fn check(&self) -> Result<(), (&'static str, &'static str)> {
         let is_name = |name: &str| {
             let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b".-:".contains(&byte);
@@ -156,7 +158,7 @@ impl MailSettings {
     }
 }
 
-/// Reads a file with one line.
+/// Reads a single-line secret from a file, without the trailing line break.
 pub(super) fn secret_in(file: &Path) -> Result<Zeroizing<String>, String> {
     let text = text_in(file)?;
     Ok(Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned()))
@@ -169,16 +171,16 @@ fn text_in(file: &Path) -> Result<Zeroizing<String>, String> {
     Ok(Zeroizing::new(text.to_owned()))
 }
 
-/// Why a mail was not accepted.
+/// The reason why an email was not accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum MailError {
-    /// The server refuses this recipient or message.
+    /// The server rejected this particular recipient or message.
     Refused(String),
-    /// The server does not answer, or refuses everything.
+    /// The server is unreachable, or rejects all mail.
     Unusable(String),
 }
 
-/// Sends mails.
+/// An SMTP sender with its recipients.
 #[derive(Debug)]
 pub(crate) struct Mail {
     settings: MailSettings,
@@ -188,10 +190,10 @@ pub(crate) struct Mail {
 }
 
 impl Mail {
-    /// Checks the settings, and reads the files that they name. Nothing is sent.
+    /// Validates the settings and reads the files that they refer to. Nothing is sent.
     ///
     /// # Errors
-    /// [`AgentError::Setting`]
+    /// Returns [`AgentError::Setting`] if a setting is invalid.
     pub(super) fn new(settings: MailSettings) -> Result<Self> {
         let address = |text: &String| {
             text.parse::<Mailbox>()
@@ -210,29 +212,29 @@ impl Mail {
         Ok(mail)
     }
 
-    /// Returns the recipients.
     pub(super) fn to(&self) -> &[Mailbox] {
         &self.to
     }
 
-    /// Returns the time between two mails to an address.
+    /// Returns the minimum interval between two emails to the same address.
     pub(super) fn pause(&self) -> Duration {
         Duration::from_secs(u64::from(self.settings.pause_minutes) * 60)
     }
 
-    /// Connects and signs in. Secrets and certificates are read again, so that others need no restart.
+    /// Connects to the server and authenticates. Secrets and certificates are read each time, so that they can be
+    /// rotated without a restart.
     async fn connect(&self) -> Result<Connection, MailError> {
         let from = &self.from.email;
         let credential = self.sign_in.credential(&self.settings, from.as_ref()).await?;
         let connected = Connection::open(&self.settings, from.domain(), credential.as_ref()).await;
         if connected.is_err() {
-            // Rights that were granted since are in the next token only.
+            // Discard the cached token, because newly granted permissions appear only in a new token.
             self.sign_in.forget();
         }
         connected
     }
 
-    /// Connects and signs in.
+    /// Tests the settings by connecting and authenticating, without sending an email.
     pub(super) async fn test(&self) -> Result<(), MailError> {
         in_time(async {
             self.connect().await?.close().await;
@@ -241,14 +243,14 @@ impl Mail {
         .await
     }
 
-    /// Sends a mail. One with the same id is the same mail: servers and mail programs drop the second one.
+    /// Sends an email. `id` determines the `Message-ID`, so that servers and mail clients can discard a duplicate.
     pub(super) async fn send(&self, to: &Mailbox, id: &str, subject: String, text: String) -> Result<(), MailError> {
         let message = Message::builder()
             .from(self.from.clone())
             .to(to.clone())
             .subject(subject)
             .message_id(Some(format!("<{id}@{}>", self.from.email.domain())))
-            // Nobody's absence is answered to the sender (RFC 3834 section 5).
+            // Suppress automatic replies such as out-of-office messages (RFC 3834 section 5).
             .raw_header(HeaderValue::new(
                 HeaderName::new_from_ascii_str("Auto-Submitted"),
                 "auto-generated".into(),
@@ -292,7 +294,7 @@ mod tests {
     use super::*;
     use crate::watcher::mail_server::MailServer;
 
-    /// Serves mail for `localhost` with STARTTLS. Returns the port, and writes the certificate to the directory.
+    /// Starts a mock STARTTLS mail server for `localhost`, writes its certificate to `directory`, and returns its port.
     async fn serve(server: MailServer, directory: &Path) -> u16 {
         let key = crypto::SigningKey::generate(crypto::Curve::P256).unwrap();
         let validity = Validity {
@@ -313,7 +315,7 @@ mod tests {
         let port = listener.local_addr().unwrap().port();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                // Clients that do not trust the certificate leave.
+                // Clients that do not trust the certificate disconnect during the handshake.
                 if let Ok(Some(stream)) = server.speak(stream, true, true).await
                     && let Ok(stream) = acceptor.accept(stream).await
                 {
@@ -324,7 +326,8 @@ mod tests {
         port
     }
 
-    /// Creates the settings of a sender in a directory with the certificate of the server.
+    /// Creates a sender for the mock server, whose certificate is in `directory`. `change` overrides the default
+    /// settings.
     fn mail(directory: &Path, port: u16, change: serde_json::Value) -> Mail {
         let mut settings = json!({
             "server": "localhost", "port": port, "ca_file": "ca.pem",
@@ -357,7 +360,7 @@ mod tests {
         let with_password = json!({"user": "cgs", "password_file": "password"});
         let known = mail(directory, port, with_password.clone());
         assert_eq!(known.test().await, Ok(()));
-        // Longer than a line of a mail can be.
+        // This text exceeds the maximum line length of an email.
         let text = format!("•\r\nBcc: all@ada.example\n.\nend{}", "x".repeat(2000));
         let send = async |to: usize| known.send(&known.to()[to], "ab", "1 item".into(), text.clone()).await;
         assert_eq!(send(0).await, Ok(()));
@@ -416,7 +419,7 @@ mod tests {
             "{why}"
         );
 
-        // The token endpoint issues a token for an hour, and is asked once.
+        // The mock token endpoint issues a token that is valid for an hour, so it is called only once.
         let issued = Arc::new(AtomicUsize::new(0));
         let count = issued.clone();
         let issue = move || {

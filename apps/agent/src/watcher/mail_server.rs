@@ -1,5 +1,5 @@
-//! A mail server for tests. It keeps what it gets, and refuses what the documents let real ones refuse: RFC 5321 and 4954, and those of
-//! Microsoft 365 and Google.
+//! A mock SMTP server for tests. It stores the mail that it receives, and rejects whatever real servers may reject
+//! according to RFC 5321, RFC 4954 and the Microsoft 365 and Google documentation.
 
 use std::{
     collections::BTreeSet,
@@ -9,40 +9,42 @@ use std::{
 
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
 
-/// Longest command with its line end (RFC 5321 section 4.5.3.1.4).
+/// Maximum length of a command, including its line ending (RFC 5321 section 4.5.3.1.4).
 const MAX_COMMAND_BYTES: usize = 512;
 
-/// Longest command of a sign-in (RFC 4954 section 4).
+/// Maximum length of an `AUTH` command (RFC 4954 section 4).
 const MAX_AUTH_BYTES: usize = 12_288;
 
-/// Longest line of a mail with its line end (RFC 5321 section 4.5.3.1.6).
+/// Maximum length of a message line, including its line ending (RFC 5321 section 4.5.3.1.6).
 const MAX_TEXT_LINE_BYTES: usize = 1000;
 
-/// What Microsoft 365 answers to a password (Exchange team, "Exchange Online to retire Basic auth for Client Submission").
+/// Microsoft 365's reply to password authentication (Exchange team, "Exchange Online to retire Basic auth for Client
+/// Submission").
 const NO_PASSWORDS: &str = "550 5.7.30 Basic authentication is not supported for Client Submission.";
 
-/// An accepted mail.
+/// An email that the mock server accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Mail {
-    /// Address of the envelope.
+    /// The envelope recipient.
     pub(crate) to: String,
-    /// Headers and body.
+    /// The raw message, including headers.
     pub(crate) text: String,
 }
 
-/// What the server knows and has received. Clones share it.
+/// Handle to a mock SMTP server. Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MailServer(Arc<Mutex<MailServerState>>);
 
-/// The state of a [`MailServer`].
+/// The configuration of a [`MailServer`], and the mail that it has received.
 #[derive(Debug, Default)]
 pub(crate) struct MailServerState {
     pub(crate) mails: Vec<Mail>,
-    /// Addresses of people who have left.
+    /// Recipient addresses that the server rejects as unknown.
     pub(crate) gone: BTreeSet<String>,
-    /// User and password, as `AUTH PLAIN` encodes them (RFC 4616); without them, everybody may send.
+    /// The accepted user and password, in `AUTH PLAIN` encoding (RFC 4616). If neither this nor `token` is set, no
+    /// authentication is required.
     pub(crate) login: Option<String>,
-    /// User and access token, as `AUTH XOAUTH2` encodes them. Passwords are refused then.
+    /// The accepted user and access token, in `AUTH XOAUTH2` encoding. If set, passwords are rejected.
     pub(crate) token: Option<String>,
 }
 
@@ -51,7 +53,8 @@ impl MailServer {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Speaks with a client until it leaves. Returns the stream if the client begins TLS, which `has_tls` offers.
+    /// Runs an SMTP session until the client disconnects. If `has_tls` is set, STARTTLS is offered, and the stream is
+    /// returned when the client requests it.
     pub(crate) async fn speak<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
@@ -83,7 +86,8 @@ impl MailServer {
             };
             let answer = match verb {
                 _ if length > longest => "500 5.5.2 line too long",
-                // Google's relay ends the connection ("SMTP relay service error messages": 421 4.7.0 (EHLO)).
+                // Google's relay closes the connection on a generic greeting name ("SMTP relay service error messages":
+                // 421 4.7.0 (EHLO)).
                 "EHLO" if is_general(rest) => {
                     let answer = "421 4.7.0 Try again later, closing connection. (EHLO)\r\n";
                     stream.write_all(answer.as_bytes()).await?;
@@ -99,7 +103,8 @@ impl MailServer {
                     Some(sent) => {
                         may_send = self.state().token.as_deref() == Some(sent);
                         if !may_send {
-                            // Google describes the error, and refuses after an empty answer ("SASL XOAUTH2 Mechanism").
+                            // Google first sends an error description, and rejects the attempt after an empty response
+                            // ("SASL XOAUTH2 Mechanism").
                             stream.write_all(b"334 eyJzdGF0dXMiOiI0MDAifQ==\r\n").await?;
                             stream.read_line(&mut String::new()).await?;
                         }
@@ -112,7 +117,7 @@ impl MailServer {
                     None if self.state().token.is_some() => NO_PASSWORDS,
                     None => {
                         may_send = self.state().login.as_deref() == rest.strip_prefix("PLAIN ");
-                        // Some servers repeat the command.
+                        // Echo the command, including its credentials, as some real servers do.
                         let repeated = format!("535 5.7.8 wrong: {rest}\r\n");
                         if !may_send {
                             stream.write_all(repeated.as_bytes()).await?;
@@ -160,7 +165,7 @@ impl MailServer {
     }
 }
 
-/// Returns whether many clients greet with the same name.
+/// Returns `true` for a generic greeting name that many clients share, such as `localhost`.
 fn is_general(name: &str) -> bool {
     ["localhost", "127.0.0.1", "::1"]
         .iter()
@@ -168,7 +173,7 @@ fn is_general(name: &str) -> bool {
         || !name.contains('.')
 }
 
-/// Reads up to the line with a point only.
+/// Reads message data up to the terminating line, which contains only a dot.
 async fn read_text<S: AsyncRead + Unpin>(stream: &mut BufReader<S>) -> io::Result<String> {
     let mut text = String::new();
     loop {

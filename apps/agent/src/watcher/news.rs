@@ -1,4 +1,5 @@
-//! Who has heard which news. Each receiver hears of an event once, also after a restart, and of nothing that was there before it.
+//! Tracks which news each recipient has been sent. A recipient is notified of each event once, even across restarts,
+//! and never of events from before the recipient was added.
 
 use std::collections::BTreeMap;
 
@@ -9,23 +10,24 @@ use supervisor::Mutex;
 use super::pending::{Report, Seen};
 use crate::home::Home;
 
-/// File with what each receiver has heard.
+/// File that stores the news history of each recipient.
 const RECORDS: &str = "news.json";
 
-/// Seconds for which a receiver hears nothing more of a draft after a message about it: people save often while they write.
+/// Quiet period after a notification about a draft, in seconds. Authors save often, so further news about the same
+/// draft is held back during this time.
 const QUIET: i64 = 3600;
 
-/// Seconds for which it is remembered what was said, which is longer than news last.
+/// How long sent notifications are remembered, in seconds. This exceeds the lifetime of a news item.
 const KEPT: i64 = 60 * 86_400;
 
-/// What the receivers have heard. Its keys have the service, the member and the receiver.
+/// The news history of all recipients, keyed by service, member and recipient.
 type Records = BTreeMap<String, Heard>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Heard {
-    /// Number of the last transaction before the first news for this receiver.
+    /// Sequence number of the last transaction before this recipient was added. Only later news is sent.
     from: u64,
-    /// The last event that it has heard of, by subject.
+    /// The last event sent to this recipient, keyed by subject.
     #[serde(default)]
     events: BTreeMap<String, Event>,
 }
@@ -33,16 +35,16 @@ struct Heard {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Event {
     event: String,
-    /// Time of the message, in seconds since 1970.
+    /// Time at which the notification was sent, in seconds since the Unix epoch.
     at: i64,
 }
 
-/// What the receivers have heard, in memory and on the disk.
+/// The news history of all recipients, cached in memory and persisted to disk.
 #[derive(Debug, Default)]
 pub(super) struct Hearings(Mutex<Option<Records>>);
 
 impl Hearings {
-    /// Begins for receivers that are new, and forgets those that are gone.
+    /// Starts a history for each new recipient, and drops the history of removed recipients.
     pub(super) fn note<'a>(&self, home: &Home, seen: &Seen, receivers: impl Iterator<Item = &'a str>) {
         let mut records = self.0.lock();
         let mut known = records.clone().unwrap_or_else(|| stored(home));
@@ -62,7 +64,7 @@ impl Hearings {
         *records = Some(next);
     }
 
-    /// Returns what a receiver has not heard of.
+    /// Returns the reports that are due to be sent to a recipient.
     pub(super) fn due<'a>(&self, seen: &'a Seen, receiver: &str, now: i64) -> Vec<&'a Report> {
         let records = self.0.lock();
         let Some(heard) = records.as_ref().and_then(|records| records.get(&key(seen, receiver))) else {
@@ -80,7 +82,7 @@ impl Hearings {
         seen.reports.iter().filter(is_due).collect()
     }
 
-    /// Remembers that a receiver has accepted a message with these reports.
+    /// Records that a recipient accepted a message containing these reports.
     pub(super) fn remember<'a>(
         &self,
         home: &Home,

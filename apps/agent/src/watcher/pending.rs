@@ -1,4 +1,4 @@
-//! What the people of a member are told of: the items of its inbox, signatures that wait for a second person of its company, and news.
+//! The subjects of notifications to a member's staff: inbox items, signatures awaiting dual approval, and news.
 
 use std::{fmt::Debug, sync::Arc};
 
@@ -6,66 +6,66 @@ use client::{InboxItem, InboxKind, News, NewsKind, Service, TxId};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-/// Kind of a [`HeldSignature`], beside the kinds of items.
+/// The `kind` value of a [`HeldSignature`] in notifications, alongside the inbox item kinds.
 const SECOND_SIGNATURE: &str = "secondSignature";
 
-/// A signature that waits for a second person.
+/// A signature that is waiting for a second user's approval (dual approval).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HeldSignature {
-    /// Identifies it among those of the company.
+    /// ID of the approval request, unique within the organisation.
     pub id: String,
-    /// What is to be signed, in a few words. It can contain text of other members.
+    /// Short description of what is to be signed. It may contain text written by other members.
     pub summary: String,
-    /// Name of the person who has asked.
+    /// Name of the user who requested the signature.
     pub by_name: String,
-    /// Time at which that was, in seconds since 1970.
+    /// Time of the request, in seconds since the Unix epoch.
     pub since: i64,
-    /// Time at which it ends without an answer, in seconds since 1970.
+    /// Time at which the request expires if unanswered, in seconds since the Unix epoch.
     pub until: i64,
-    /// Address of the page on which it is confirmed.
+    /// URL of the page on which the signature can be approved.
     pub page: String,
 }
 
-/// A signature that no second person has confirmed.
+/// A dual approval request that was declined or expired.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct EndedSignature {
-    /// Identifies it among those of the company.
+    /// ID of the approval request, unique within the organisation.
     pub id: String,
-    /// What was to be signed, in a few words. It can contain text of other members.
+    /// Short description of what was to be signed. It may contain text written by other members.
     pub summary: String,
-    /// Name of the person who has asked.
+    /// Name of the user who requested the signature.
     pub asked_by_name: String,
-    /// Name of the colleague who has declined; `None` if it has ended without an answer.
+    /// Name of the user who declined, or `None` if the request expired.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub declined_by_name: Option<String>,
-    /// Time at which it has ended, in seconds since 1970.
+    /// Time at which the request was declined or expired, in seconds since the Unix epoch.
     pub at: i64,
-    /// Address of the page that says what has become of it.
+    /// URL of the page that shows the outcome.
     pub page: String,
 }
 
-/// The signatures of a member that wait for a second person. A program that serves the pages to a company knows them.
+/// Source of a member's dual approval requests. A program that serves the web UI to a team implements this trait.
 pub trait HeldSignatures: Debug + Send + Sync {
-    /// Returns those that can still be confirmed.
+    /// Returns the requests that can still be approved.
     fn all(&self) -> Vec<HeldSignature>;
 
-    /// Returns those that were declined or have ended without an answer, until the person who has asked has read that.
+    /// Returns the requests that were declined or expired, until the requester has seen the outcome.
     fn ended(&self) -> Vec<EndedSignature>;
 }
 
-/// Something that people are told of.
+/// Something that awaits a response, and that recipients are notified about.
 #[derive(Debug, Clone)]
 pub(super) enum Awaited {
-    /// An item of the inbox.
+    /// An item in the member's inbox.
     Item(InboxItem),
-    /// A signature that a second person has to confirm.
+    /// A signature that a second user must approve.
     Signature(HeldSignature),
 }
 
 impl Awaited {
-    /// Returns the name under which it is remembered.
+    /// Returns the key under which this item is stored in the notification history.
     pub(super) fn key(&self, url: &str, me: Option<&str>) -> String {
         match self {
             Self::Item(item) => key(url, me, item),
@@ -73,7 +73,7 @@ impl Awaited {
         }
     }
 
-    /// Returns the time since which it waits, if that is known.
+    /// Returns the time at which this item started waiting, if known.
     pub(super) fn since(&self) -> Option<i64> {
         match self {
             Self::Item(item) => item.since,
@@ -81,7 +81,7 @@ impl Awaited {
         }
     }
 
-    /// Returns the time after which nobody can answer, if that is known.
+    /// Returns the time after which a response is no longer possible, if known.
     pub(super) fn until(&self) -> Option<i64> {
         match self {
             Self::Item(_) => None,
@@ -89,7 +89,7 @@ impl Awaited {
         }
     }
 
-    /// Returns the id of an open proposal.
+    /// Returns the proposal ID, if this item is an open proposal.
     pub(super) fn proposal(&self) -> Option<&str> {
         match self {
             Self::Item(item) if item.kind == InboxKind::Proposal => Some(&item.id),
@@ -97,7 +97,7 @@ impl Awaited {
         }
     }
 
-    /// Returns its description for a webhook.
+    /// Serialises this item for a webhook payload.
     pub(super) fn describe(&self) -> Value {
         let (mut described, name, value) = match self {
             Self::Item(item) => (json!(item), "command", format!("cgs {}", item.command())),
@@ -110,9 +110,9 @@ impl Awaited {
     }
 }
 
-/// Returns the name under which an item is remembered.
+/// Returns the key under which an inbox item is stored in the notification history.
 pub(super) fn key(url: &str, me: Option<&str>, item: &InboxItem) -> String {
-    // Each release of a product line is another item.
+    // Use the summary for software, so that each version in a product line counts as a separate item.
     let id = if item.kind == InboxKind::Software {
         &item.summary
     } else {
@@ -121,17 +121,17 @@ pub(super) fn key(url: &str, me: Option<&str>, item: &InboxItem) -> String {
     json!([url, me, item.kind, item.contract, id]).to_string()
 }
 
-/// Something that people hear of once, and that awaits no answer.
+/// A one-off notification that needs no response.
 #[derive(Debug, Clone)]
 pub(super) enum Report {
-    /// News of the service.
+    /// News from the service.
     News(News),
-    /// A signature of the company that no second person has confirmed.
+    /// One of the organisation's dual approval requests was declined or expired.
     Ended(EndedSignature),
 }
 
 impl Report {
-    /// Returns the subject, which later reports can have too.
+    /// Returns the report's subject. Later reports can have the same subject.
     pub(super) fn subject(&self) -> String {
         match self {
             Self::News(news) => news.subject(),
@@ -139,7 +139,7 @@ impl Report {
         }
     }
 
-    /// Returns the event, of which nobody hears twice.
+    /// Returns the event identifier, which ensures that no recipient is notified of an event twice.
     pub(super) fn event(&self) -> &str {
         match self {
             Self::News(news) => &news.event,
@@ -147,12 +147,12 @@ impl Report {
         }
     }
 
-    /// Returns what identifies it among all reports.
+    /// Returns a value that uniquely identifies this report.
     pub(super) fn id(&self) -> Value {
         json!([self.subject(), self.event()])
     }
 
-    /// Returns the id of a decided proposal.
+    /// Returns the proposal ID, if this report is about a decided proposal.
     pub(super) fn proposal(&self) -> Option<&str> {
         match self {
             Self::News(news) => news.proposal.as_deref(),
@@ -167,13 +167,13 @@ impl Report {
         }
     }
 
-    /// Returns whether more of the same follows soon.
+    /// Returns `true` for news about a draft, document or comment, where similar news tends to follow soon.
     pub(super) fn is_of_draft(&self) -> bool {
         let of_drafts = [NewsKind::Draft, NewsKind::Document, NewsKind::Comment];
         matches!(self, Self::News(news) if of_drafts.contains(&news.kind))
     }
 
-    /// Returns its description for a webhook.
+    /// Serialises this report for a webhook payload.
     pub(super) fn describe(&self) -> Value {
         match self {
             Self::News(news) => json!(news),
@@ -188,20 +188,20 @@ impl Report {
     }
 }
 
-/// The inbox of a member at one time, and what else people hear of.
+/// A snapshot of a member's inbox and one-off reports, taken during one check.
 #[derive(Debug)]
 pub(super) struct Seen {
     pub(super) url: String,
     pub(super) me: Option<String>,
     pub(super) service: Arc<Service>,
     pub(super) items: Vec<Awaited>,
-    /// Number of the last transaction that was known before the reports were made.
+    /// Sequence number of the last transaction known before the reports were collected.
     pub(super) from: u64,
     pub(super) reports: Vec<Report>,
 }
 
 impl Seen {
-    /// Returns the name under which an item is remembered.
+    /// Returns the key under which an item is stored in the notification history.
     pub(super) fn key(&self, item: &Awaited) -> String {
         item.key(&self.url, self.me.as_deref())
     }

@@ -1,4 +1,5 @@
-//! Tells people what awaits the member, and by when to answer: each item once, and once more before that day.
+//! Notifies recipients of what is waiting for the member and when a response is due. Each item is announced once, with
+//! one reminder before the deadline.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -24,24 +25,25 @@ use super::{
 };
 use crate::{AgentError, error::Result, home::Home, metrics::Metrics};
 
-/// Most items in a message.
+/// Maximum number of items in one message.
 const MAX_ITEMS: usize = 100;
 
-/// Pause after the first failure, which doubles with each further one.
+/// Back-off after the first delivery failure. It doubles with each further failure.
 const MIN_PAUSE: Duration = Duration::from_secs(60);
 
 const MAX_PAUSE: Duration = Duration::from_secs(3600);
 
 const DAY: i64 = 86_400;
 
-/// Name for failures that concern all addresses.
+/// Pseudo-recipient that tracks failures affecting all email addresses.
 const MAIL_SERVER: &str = "mail server";
 
 impl Reminders {
-    /// Reads the files that the settings name, and signs in at the mail server. Returns what was found, a sentence each.
+    /// Checks the reminder settings by reading the files that they refer to and, unless `is_offline` is set,
+    /// authenticating to the mail server. Returns one sentence per finding.
     ///
     /// # Errors
-    /// [`AgentError::Setting`]
+    /// Returns [`AgentError::Setting`] if a setting is invalid or the mail server is unusable.
     pub async fn test(&self, is_offline: bool) -> Result<Vec<String>> {
         let reminding = Reminding::new(self.clone(), None, None)?;
         let mut found = Vec::new();
@@ -64,10 +66,10 @@ impl Reminders {
     }
 }
 
-/// The requests of proposals in words, by their ids.
+/// Readable descriptions of what each proposal requests, keyed by proposal ID.
 type Requests = BTreeMap<String, Phrase>;
 
-/// What a receiver is told in one message.
+/// The contents of one message to one recipient.
 #[derive(Debug)]
 struct Outgoing<'a> {
     id: String,
@@ -76,20 +78,20 @@ struct Outgoing<'a> {
     now: i64,
 }
 
-/// Time before which a receiver gets nothing, after a message or a failure.
+/// Rate-limit state of a recipient: the earliest time for the next message, after a delivery or a failure.
 #[derive(Debug, Clone, Copy)]
 struct Pace {
     until: Instant,
     failures: u32,
 }
 
-/// The receivers, and what they have been told.
+/// Sends notifications, and tracks what each recipient has already been sent.
 #[derive(Debug)]
 pub(crate) struct Reminding {
     answer_within: Option<i64>,
     webhook: Option<Webhook>,
     mail: Option<Mail>,
-    /// Address of the page, if other machines reach it.
+    /// URL of the web UI, if it is reachable from other machines.
     page: Option<String>,
     records: ItemRecords,
     hearings: Hearings,
@@ -99,10 +101,10 @@ pub(crate) struct Reminding {
 }
 
 impl Reminding {
-    /// Checks the settings, and sends nothing. `webhook` is a URL from the command line.
+    /// Validates the settings without sending anything. `webhook` is a URL given on the command line.
     ///
     /// # Errors
-    /// [`AgentError::Setting`]
+    /// Returns [`AgentError::Setting`] if a setting is invalid.
     pub(crate) fn new(settings: Reminders, webhook: Option<&str>, page: Option<String>) -> Result<Self> {
         settings
             .check()
@@ -141,13 +143,13 @@ impl Reminding {
         self.webhook.is_some() || self.mail.is_some()
     }
 
-    /// Returns the end of the day by which to answer, in seconds since 1970.
+    /// Returns the deadline for responding to an item, as the end of a day in seconds since the Unix epoch.
     pub(crate) fn answer_by(&self, url: &str, me: Option<&str>, item: &InboxItem) -> Option<i64> {
         self.end_of(&key(url, me, item), item.since, Some(&item.id))
     }
 
-    /// As [`Self::answer_by`], for what is remembered under `key` and waits since a time, if that is known. Nobody gets more time than the
-    /// contract has that a proposal is about.
+    /// Like [`Self::answer_by`], for the item recorded under `key` that has been waiting since `since`, if known. For a
+    /// proposal, the deadline is capped at the end of the contract that it concerns.
     fn end_of(&self, key: &str, since: Option<i64>, proposal: Option<&str>) -> Option<i64> {
         let days = self.answer_within?;
         let since = since.or_else(|| self.records.seen(key))?;
@@ -156,20 +158,20 @@ impl Reminding {
         Some(of_contract.map_or(end, |last| last.min(end)))
     }
 
-    /// Reads by when the present items can be answered at all.
+    /// Fetches the contract end dates that cap the deadlines of the current items.
     pub(super) async fn read_ends(&self, service: &Service, items: &[Awaited]) {
         if self.answer_within.is_some() {
             self.ends.read(service, items).await;
         }
     }
 
-    /// Returns the names of the receivers.
+    /// Returns the names of all recipients: the webhook and each email address.
     fn receivers(&self) -> impl Iterator<Item = &str> {
         let addresses = self.mail.iter().flat_map(Mail::to).map(address);
         self.webhook.iter().map(|_| WEBHOOK).chain(addresses)
     }
 
-    /// Remembers new items, and forgets those that do not wait any more.
+    /// Records new items, and drops those that are no longer pending.
     pub(super) fn note(&self, home: &Home, seen: &Seen, now: i64) {
         if !self.has_receivers() && self.answer_within.is_none() {
             return;
@@ -178,7 +180,8 @@ impl Reminding {
         self.records.note(home, seen, now);
     }
 
-    /// Tells each receiver what it does not know yet. A slow webhook keeps nothing from the mails.
+    /// Sends each recipient any notifications that are due. Webhook and email deliveries run concurrently, so a slow
+    /// webhook does not delay email.
     pub(super) async fn tell(&self, home: &Home, metrics: &Metrics, seen: &Seen) {
         let requests = self.requests(seen).await;
         tokio::join!(
@@ -187,7 +190,8 @@ impl Reminding {
         );
     }
 
-    /// Reads the proposals of which somebody is to hear now, each once for all receivers. One that cannot be read has its summary.
+    /// Fetches and describes the proposals that are about to be announced, once for all recipients. If a proposal
+    /// cannot be fetched, the message uses its summary instead.
     async fn requests(&self, seen: &Seen) -> Requests {
         let now = client::now();
         let is_ready = |receiver: &&str| {
@@ -233,7 +237,7 @@ impl Reminding {
         }
     }
 
-    /// Sends each address a mail of its own, so that one that is gone keeps nothing from the others.
+    /// Sends a separate email to each address, so that an invalid address does not block the others.
     async fn tell_by_mail(&self, home: &Home, metrics: &Metrics, seen: &Seen, requests: &Requests) {
         let Some(mail) = &self.mail else { return };
         for (at, to) in mail.to().iter().enumerate() {
@@ -266,7 +270,7 @@ impl Reminding {
         }
     }
 
-    /// Returns what a receiver is to be told, unless it has to wait.
+    /// Returns the next message for a recipient, or `None` if nothing is due or the recipient is rate-limited.
     fn outgoing<'a>(&self, seen: &'a Seen, requests: &'a Requests, receiver: &str) -> Option<Outgoing<'a>> {
         if !self.is_ready(receiver) {
             return None;
@@ -299,19 +303,19 @@ impl Reminding {
         }
     }
 
-    /// Remembers that a receiver has accepted a message.
+    /// Records that a recipient accepted a message.
     fn remember(&self, home: &Home, seen: &Seen, receiver: &str, outgoing: &Outgoing<'_>) {
         let reports = outgoing.told.iter().map(|told| told.report);
         self.hearings.remember(home, seen, receiver, reports, outgoing.now);
         let told = outgoing.notices.iter().map(|notice| {
-            // What is told late is not repeated at once.
+            // A first notification that is already close to the deadline also counts as the reminder.
             let is_last = notice.is_again || notice.answer_by.is_some_and(|end| self.is_close(end, outgoing.now));
             (seen.key(notice.item), if is_last { 2 } else { 1 })
         });
         self.records.remember(home, receiver, told);
     }
 
-    /// Returns the items that a receiver has to hear of, for the first time or again.
+    /// Returns the items for which a recipient is due a first notification or a reminder.
     fn due<'a>(&self, seen: &'a Seen, receiver: &str, now: i64) -> Vec<Notice<'a>> {
         let notice = |item: &'a Awaited| {
             let key = seen.key(item);
@@ -335,13 +339,14 @@ impl Reminding {
         seen.items.iter().filter_map(notice).take(MAX_ITEMS).collect()
     }
 
-    /// Returns whether the day before the last one has begun; for requests of a day, the last one.
+    /// Returns `true` from the start of the day before the deadline day. If the response period is a single day,
+    /// returns `true` from the start of the deadline day.
     fn is_close(&self, end: i64, now: i64) -> bool {
         let days = if self.answer_within == Some(1) { 1 } else { 2 };
         now >= end - days * DAY
     }
 
-    // The pace of messages. It begins anew with the agent: what was said is on the disk.
+    // Rate limiting. This state resets when the agent restarts, whereas the history of sent messages is stored on disk.
 
     fn is_ready(&self, receiver: &str) -> bool {
         let paces = self.paces.lock();
@@ -366,8 +371,8 @@ impl Reminding {
     }
 }
 
-/// Returns the id of a message: the same one if it has to be sent again because nobody knows whether it was accepted. An item that
-/// comes back, such as a budget that is nearly spent again, gives it another id.
+/// Derives a message ID that stays the same when a message is resent because its delivery was uncertain. An item that
+/// reappears, such as a budget that is nearly exhausted again, produces a different ID.
 fn message_id(records: &ItemRecords, seen: &Seen, receiver: &str, due: &[Notice<'_>], told: &[Told<'_>]) -> String {
     let items = due.iter().map(|notice| {
         let key = seen.key(notice.item);
@@ -380,7 +385,7 @@ fn message_id(records: &ItemRecords, seen: &Seen, receiver: &str, due: &[Notice<
     hex::encode(digest.get(..16).unwrap_or_default())
 }
 
-/// Returns the name of an address among the receivers.
+/// Returns the recipient name for a mailbox, which is its bare email address.
 fn address(to: &Mailbox) -> &str {
     to.email.as_ref()
 }
@@ -406,7 +411,7 @@ mod tests {
         Awaited::Item(serde_json::from_value(item).unwrap())
     }
 
-    /// Returns an inbox with one item. Nobody answers for its service.
+    /// Creates an inbox snapshot with one item, for a service that is unreachable.
     fn seen(item: Awaited) -> Seen {
         let key = SigningKey::generate(Curve::P256).unwrap();
         let validity = Validity {

@@ -1,5 +1,5 @@
-//! What was said about each item that awaits the member, in memory and on the disk: people hear of it once, and once more before its last
-//! day, also after a restart.
+//! The notification history of each pending item, cached in memory and persisted to disk. It ensures that recipients
+//! get one notification and one reminder before the deadline, even across restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,47 +9,47 @@ use supervisor::Mutex;
 use super::pending::Seen;
 use crate::home::Home;
 
-/// File with the records.
+/// File that stores the notification history.
 const FILE: &str = "reminders.json";
 
-/// File of earlier releases: the items that the webhook has accepted.
+/// File written by previous cgs versions, which lists the items that the webhook accepted.
 const EARLIER_FILE: &str = "told.json";
 
-/// Most items of a service that are remembered. The others follow when these are answered.
+/// Maximum number of items tracked per service. Further items are picked up as these are resolved.
 const MAX_RECORDS: usize = 1000;
 
-/// Name of the webhook among the receivers. The others are addresses.
+/// Recipient name of the webhook. All other recipients are identified by email address.
 pub(super) const WEBHOOK: &str = "webhook";
 
-/// What the agent knows of an item that awaits the member.
+/// The notification history of one pending item.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ItemRecord {
-    /// Time at which it was first seen, for items without a date.
+    /// Time at which the agent first saw the item. Used for items that have no date of their own.
     seen: i64,
-    /// Number of messages about it, by receiver.
+    /// Number of messages sent about the item, keyed by recipient.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     told: BTreeMap<String, u8>,
 }
 
-/// The records of the present items, by their keys.
+/// The notification history of all pending items, keyed by item key.
 #[derive(Debug, Default)]
 pub(super) struct ItemRecords(Mutex<Option<BTreeMap<String, ItemRecord>>>);
 
 impl ItemRecords {
-    /// Returns the time at which an item was first seen.
+    /// Returns the time at which the agent first saw an item.
     pub(super) fn seen(&self, key: &str) -> Option<i64> {
         let records = self.0.lock();
         Some(records.as_ref()?.get(key)?.seen)
     }
 
-    /// Returns the number of messages to a receiver about an item; `None` for one that does not wait any more.
+    /// Returns how many messages about an item a recipient has been sent, or `None` if the item is no longer pending.
     pub(super) fn times(&self, key: &str, receiver: &str) -> Option<u8> {
         let records = self.0.lock();
         let record = records.as_ref()?.get(key)?;
         Some(record.told.get(receiver).copied().unwrap_or_default())
     }
 
-    /// Remembers new items, and forgets those that do not wait any more.
+    /// Records new items, and drops those that are no longer pending.
     pub(super) fn note(&self, home: &Home, seen: &Seen, now: i64) {
         let mut records = self.0.lock();
         let is_first = records.is_none();
@@ -64,19 +64,19 @@ impl ItemRecords {
             (key, record)
         };
         let next: BTreeMap<String, ItemRecord> = seen.items.iter().take(MAX_RECORDS).map(record).collect();
-        // What is left does not wait any more.
+        // Any records left in `known` belong to items that are no longer pending.
         if is_first || !known.is_empty() || next.values().any(|record| record.seen == now) {
             keep(home, &next);
         }
         *records = Some(next);
     }
 
-    /// Remembers how many messages about items a receiver has accepted.
+    /// Records how many messages about each item a recipient has accepted.
     pub(super) fn remember(&self, home: &Home, receiver: &str, told: impl Iterator<Item = (String, u8)>) {
         let mut records = self.0.lock();
         let Some(records) = records.as_mut() else { return };
         for (key, times) in told {
-            // It can have been answered in the meantime.
+            // The item may have been resolved while the message was being sent.
             if let Some(record) = records.get_mut(&key) {
                 record.told.insert(receiver.to_owned(), times);
             }
@@ -85,7 +85,7 @@ impl ItemRecords {
     }
 }
 
-/// Reads what was said before this agent began.
+/// Loads the notification history from disk, falling back to the legacy file.
 fn stored(home: &Home, now: i64) -> BTreeMap<String, ItemRecord> {
     match home.read(FILE) {
         Ok(Some(records)) => return records,

@@ -1,4 +1,4 @@
-//! The settings of reminders: who is told what awaits the member, and by when to answer.
+//! Reminder settings: who is notified of pending items, and how soon a response is due.
 
 use std::path::{Path, PathBuf};
 
@@ -7,28 +7,29 @@ use serde::Deserialize;
 use super::{chat::WebhookFormat, mail::MailSettings};
 use crate::{AgentError, error::Result, private_files::read_file};
 
-/// Most days within which to answer.
+/// Maximum response period, in days.
 const MAX_DAYS: u32 = 365;
 
-/// Who is told what awaits the member, and by when to answer.
+/// Settings that determine who is notified of the member's pending items, and how soon a response is due.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Reminders {
-    /// Days within which to answer. Messages and the page say the last one, and a second message comes before it.
+    /// Number of days allowed for a response. Messages and the web UI show the deadline, and a reminder is sent before
+    /// it.
     pub answer_within_days: Option<u32>,
-    /// File with the URL of a webhook.
+    /// File that contains the webhook URL.
     pub webhook_file: Option<PathBuf>,
-    /// Form in which the webhook takes messages, if its address does not say so.
+    /// Payload format of the webhook, if it cannot be inferred from the URL.
     pub webhook_format: Option<WebhookFormat>,
-    /// Mails to people.
+    /// Email notification settings.
     pub mail: Option<MailSettings>,
 }
 
 impl Reminders {
-    /// Reads settings from a file. Its relative paths start at its directory.
+    /// Reads the settings from a JSON file. Relative paths are resolved against the file's directory.
     ///
     /// # Errors
-    /// [`AgentError::Setting`] with the setting at fault, and errors of the file.
+    /// Returns [`AgentError::Setting`] if the file cannot be read or a setting is invalid.
     pub fn read(file: &Path) -> Result<Self> {
         let wrong = |why: String| AgentError::Setting(format!("{}: {why}", file.display()));
         let bytes = read_file(file).map_err(|why| wrong(why.to_string()))?;
@@ -45,7 +46,7 @@ impl Reminders {
         Ok(settings)
     }
 
-    /// Lets relative paths start at a directory.
+    /// Resolves relative paths in the settings against `directory`.
     pub fn start_at(&mut self, directory: &Path) {
         if let Some(file) = &mut self.webhook_file {
             *file = directory.join(&file);
@@ -55,10 +56,10 @@ impl Reminders {
         }
     }
 
-    /// Checks the values, and reads no file.
+    /// Validates the values without reading any files.
     ///
     /// # Errors
-    /// The setting at fault, and the reason.
+    /// Returns the name of the invalid setting and the reason.
     pub fn check(&self) -> Result<(), (String, String)> {
         if self
             .answer_within_days

@@ -1,5 +1,5 @@
-//! The words of messages about what awaits the member. Chats and mail programs interpret what they show, and names in it are
-//! chosen by other members, so those must not become links, mentions or markup.
+//! Composes the text of notifications. Other members choose the names that appear in a message, so names are sanitised
+//! to stop chat and mail clients from turning them into links, mentions or markup.
 
 use client::{InboxKind, News, NewsKind};
 use serde_json::{Value, json};
@@ -9,48 +9,48 @@ use workflows::{Part, Phrase};
 use super::pending::{Awaited, Report};
 use crate::pages::{item_page, news_page};
 
-/// Most items that a chat lists, and most news.
+/// Maximum number of items, and of news entries, listed in a chat message.
 const MAX_IN_CHAT: usize = 10;
 
-/// Most characters of a text that another member has chosen.
+/// Maximum length of text chosen by another member, in characters.
 const MAX_NAME_CHARS: usize = 80;
 
-/// Punctuation that means nothing to a chat.
+/// Punctuation that chat services do not interpret.
 const HARMLESS: &str = " -,;()+=%?'";
 
-/// An item that a message is about.
+/// A pending item as it appears in a message.
 #[derive(Debug)]
 pub(super) struct Notice<'a> {
     pub(super) item: &'a Awaited,
-    /// Request of a proposal.
+    /// Description of what the proposal requests, if the item is a proposal.
     pub(super) request: Option<&'a Phrase>,
-    /// End of the day by which to answer, in seconds since 1970.
+    /// Response deadline, as the end of a day in seconds since the Unix epoch.
     pub(super) answer_by: Option<i64>,
-    /// Whether an earlier message was about it.
+    /// Whether this is a reminder about an item that was already announced.
     pub(super) is_again: bool,
 }
 
-/// A report that a message has beside the items.
+/// A one-off report as it appears in a message.
 #[derive(Debug)]
 pub(super) struct Told<'a> {
     pub(super) report: &'a Report,
-    /// Request of a decided proposal.
+    /// Description of what the proposal requested, if the report is about a decided proposal.
     pub(super) request: Option<&'a Phrase>,
 }
 
-/// A message about items and news of one service.
+/// A notification about the pending items and news of one service.
 #[derive(Debug)]
 pub(super) struct Message<'a> {
     pub(super) service: &'a str,
-    /// Address of the page that shows the items.
+    /// URL of the inbox in the web UI.
     pub(super) page: Option<&'a str>,
     pub(super) notices: &'a [Notice<'a>],
     pub(super) told: &'a [Told<'a>],
-    /// The time, in seconds since 1970.
+    /// The current time, in seconds since the Unix epoch.
     pub(super) now: i64,
 }
 
-/// What a message says of one thing, with the address of the page that has more.
+/// One line of a message, with the URL of the page that has the details.
 #[derive(Debug)]
 pub(super) struct Line {
     pub(super) text: String,
@@ -58,7 +58,7 @@ pub(super) struct Line {
 }
 
 impl Message<'_> {
-    /// Returns the subject of a mail. It has no text of a member.
+    /// Returns the email subject. It never contains text chosen by a member.
     pub(super) fn subject(&self) -> String {
         if let ([], [one]) = (self.notices, self.told) {
             return in_general(one.report).to_owned();
@@ -72,17 +72,18 @@ impl Message<'_> {
         self.headline() + &until
     }
 
-    /// Returns the text for a chat, which lists the first items and news.
+    /// Returns the chat text, which lists only the first few items and news entries.
     pub(super) fn for_chat(&self) -> String {
         self.text(MAX_IN_CHAT, false)
     }
 
-    /// Returns the text of a mail, with the address of each item.
+    /// Returns the email body, which lists every item with its URL.
     pub(super) fn for_mail(&self) -> String {
         self.text(usize::MAX, true) + "\n"
     }
 
-    /// Returns the document for a webhook. The texts in it are those of members, except in `text`, which chats show.
+    /// Returns the JSON payload for a webhook. Only the `text` field, which chats display, is sanitised. The other
+    /// fields contain members' text verbatim.
     pub(super) fn for_webhook(&self, id: &str, member: Option<&str>) -> Value {
         let described = self.notices.iter().map(|notice| {
             let mut described = notice.item.describe();
@@ -113,7 +114,7 @@ impl Message<'_> {
         document
     }
 
-    /// Returns the first lines about items.
+    /// Returns the lines for up to `most` pending items.
     pub(super) fn items(&self, most: usize) -> Vec<Line> {
         let line = |notice: &Notice<'_>| Line {
             text: self.line(notice),
@@ -123,7 +124,7 @@ impl Message<'_> {
         with_rest(lines, self.notices.len(), most)
     }
 
-    /// Returns the first lines about reports.
+    /// Returns the lines for up to `most` reports.
     pub(super) fn reports(&self, most: usize) -> Vec<Line> {
         let line = |told: &Told<'_>| Line {
             text: report_line(told),
@@ -132,13 +133,13 @@ impl Message<'_> {
         with_rest(self.told.iter().map(line), self.told.len(), most)
     }
 
-    /// Returns the first line, with the name of the service.
+    /// Returns the message's first line, which includes the service's address.
     pub(super) fn title(&self) -> String {
         let service = self.service.strip_prefix("https://").unwrap_or(self.service);
         format!("{} at {service}", self.headline())
     }
 
-    /// Returns the address to open: the page of the only thing that the message is about, or the inbox.
+    /// Returns the URL to open: the page of the message's only item or report, or otherwise the inbox.
     pub(super) fn next_page(&self) -> Option<String> {
         let only = match (self.notices, self.told) {
             ([one], []) => self.page_of(one.item),
@@ -154,7 +155,7 @@ impl Message<'_> {
             let mut text = String::new();
             for Line { text: line, page } in lines {
                 text += &format!("\n• {line}");
-                // The address of the only one ends the message.
+                // A message about a single item already ends with that item's URL.
                 if let Some(page) = page.filter(|_| has_addresses && !is_about_one) {
                     text += &format!("\n  {page}");
                 }
@@ -175,7 +176,7 @@ impl Message<'_> {
         }
     }
 
-    /// Returns the address of a page, if other machines reach the pages.
+    /// Returns the absolute URL of a web UI path, if the web UI is reachable from other machines.
     fn address(&self, path: &str) -> Option<String> {
         let inbox = self.page?;
         Some(inbox.strip_suffix("/ui").unwrap_or(inbox).to_owned() + path)
@@ -211,7 +212,7 @@ impl Message<'_> {
 
     fn line(&self, notice: &Notice<'_>) -> String {
         let mut line = match (notice.item, notice.request) {
-            // It names the contract.
+            // The request description already mentions the contract.
             (Awaited::Item(item), Some(request)) => format!("{}: {}", kind_in_words(item.kind), harmless(request)),
             (Awaited::Signature(one), _) => format!("second signature: {}", without_markup(&one.summary)),
             (Awaited::Item(item), None) => {
@@ -241,7 +242,7 @@ impl Message<'_> {
     }
 }
 
-/// Returns the first lines, and the number of the others.
+/// Returns the first `most` lines, followed by "and N more" if any were omitted.
 fn with_rest(lines: impl Iterator<Item = Line>, count: usize, most: usize) -> Vec<Line> {
     let mut first: Vec<Line> = lines.take(most).collect();
     if let Some(more) = count.checked_sub(most).filter(|more| *more > 0) {
@@ -253,7 +254,8 @@ fn with_rest(lines: impl Iterator<Item = Line>, count: usize, most: usize) -> Ve
     first
 }
 
-/// Describes a report. A line begins with words of this program: chats could take the beginning of a name for a list.
+/// Describes a report in one line. The line starts with fixed text, because a chat could interpret the start of a name
+/// as a list marker.
 fn report_line(told: &Told<'_>) -> String {
     match told.report {
         Report::News(news) => news_line(news, told.request),
@@ -299,7 +301,7 @@ fn news_line(news: &News, request: Option<&Phrase>) -> String {
     }
 }
 
-/// Describes the decision on a proposal of the member.
+/// Describes the outcome of one of the member's proposals.
 fn decision_line(news: &News, request: Option<&Phrase>) -> String {
     let state = news.state.as_deref().unwrap_or("Decided").to_lowercase();
     let state = without_markup(&state);
@@ -312,7 +314,7 @@ fn decision_line(news: &News, request: Option<&Phrase>) -> String {
     }
 }
 
-/// Says what has happened, without a name.
+/// Summarises a report without mentioning any names.
 fn in_general(report: &Report) -> &'static str {
     let Report::News(news) = report else {
         return "A request did not receive a second signature";
@@ -328,7 +330,7 @@ fn in_general(report: &Report) -> &'static str {
     }
 }
 
-/// Formats the day before a midnight in UTC: `29 December 2026`.
+/// Formats the UTC day that ends at the given midnight, such as `29 December 2026`.
 fn last_day(end: i64) -> String {
     let day = OffsetDateTime::from_unix_timestamp(end - 1).map(OffsetDateTime::date);
     day.map_or_else(
@@ -366,7 +368,7 @@ fn kind_in_words(kind: InboxKind) -> &'static str {
     }
 }
 
-/// Returns a phrase whose names mean nothing to a chat.
+/// Renders a phrase as plain text with its names sanitised.
 fn harmless(phrase: &Phrase) -> String {
     let part = |part: &Part| match part {
         Part::Text(text) => text.clone(),
@@ -375,8 +377,8 @@ fn harmless(phrase: &Phrase) -> String {
     phrase.parts().iter().map(part).collect()
 }
 
-/// Makes a foreign text mean the same to every chat and mail program: nothing. Characters that they interpret are replaced by their
-/// wide forms, which look alike; invisible ones, such as line breaks, by a dot.
+/// Sanitises untrusted text so that no chat or mail client interprets it. Special characters are replaced by their
+/// full-width look-alikes, and invisible characters such as line breaks by a middle dot.
 fn without_markup(text: &str) -> String {
     let mut characters = text.chars().peekable();
     let mut plain = String::new();
@@ -386,7 +388,7 @@ fn without_markup(text: &str) -> String {
         };
         let is_followed = characters.peek().is_some_and(|next| next.is_alphanumeric());
         plain.push(match character {
-            // Chats make a link of `host.example`, and none of a sentence's end.
+            // Chats turn `host.example` into a link, but a full stop at the end of a sentence is safe.
             '.' if is_followed => '\u{2024}',
             '.' => '.',
             character if character.is_ascii_alphanumeric() || HARMLESS.contains(character) => character,

@@ -1,4 +1,4 @@
-//! A webhook: the URL of a chat or another program that gets each message as a JSON document.
+//! Delivers notifications as JSON to the webhook of a chat service or another program.
 
 use std::time::Duration;
 
@@ -12,27 +12,27 @@ const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(10);
 
 const MAX_ATTEMPTS: u32 = 4;
 
-/// Delay before the second attempt; four times as long before each further one.
+/// Delay before the second attempt. Each further delay is four times as long.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Longest delay that a chat can ask for.
+/// Maximum `Retry-After` delay that is honoured.
 const MAX_DELAY: Duration = Duration::from_secs(300);
 
-/// A URL that takes JSON documents by POST. Redirects are not followed.
+/// A webhook URL that accepts JSON by `POST`. Redirects are not followed.
 #[derive(Debug)]
 pub(crate) struct Webhook {
     url: String,
-    /// What it takes.
+    /// The payload format that the webhook accepts.
     pub(super) format: WebhookFormat,
     http: Http,
     min_backoff: Duration,
 }
 
 impl Webhook {
-    /// Checks the URL without sending anything. Its host says what it takes, unless that is given.
+    /// Validates the URL without sending anything. If `format` is `None`, it is inferred from the URL's host.
     ///
     /// # Errors
-    /// [`AgentError::Setting`]
+    /// Returns [`AgentError::Setting`] if the URL is invalid.
     pub(crate) fn new(url: &str, format: Option<WebhookFormat>) -> Result<Self> {
         let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
         if rest.is_none_or(str::is_empty) || url.parse::<http::Uri>().is_err() {
@@ -49,20 +49,21 @@ impl Webhook {
         })
     }
 
-    /// Sends a message. Returns whether it was accepted. A Workflow of Teams accepts everything, and tells its owner alone what has failed
-    /// afterwards.
+    /// Sends a message, and returns whether it was accepted. A Teams Workflow accepts every request, and reports later
+    /// failures only to its owner.
     pub(super) async fn send(&self, message: &Message<'_>, id: &str, member: Option<&str>) -> bool {
         self.deliver(&self.format.document(message, id, member)).await
     }
 
-    /// Sends a document, a few times if it is not accepted now, and no earlier than the chat allows. Returns whether it was accepted.
+    /// Posts a payload, retrying transient failures a few times and honouring `Retry-After`. Returns whether the
+    /// payload was accepted.
     async fn deliver(&self, document: &Value) -> bool {
         let mut backoff = self.min_backoff;
         for attempt in 1..=MAX_ATTEMPTS {
             let mut delay = backoff;
             match self.http.deliver(&self.url, document).await {
                 Ok(()) => return true,
-                // The error has the URL, which may contain a secret.
+                // Do not log the error itself. It includes the URL, which may contain a secret.
                 Err(EvidenceError::Refused {
                     status, retry_after, ..
                 }) => {
@@ -83,7 +84,7 @@ impl Webhook {
     }
 }
 
-/// Returns whether a repetition gets the same answer: the message or the webhook is wrong, or the channel is gone.
+/// Returns `true` if retrying cannot help, because the message or webhook is invalid or the channel no longer exists.
 fn is_final(status: u16) -> bool {
     matches!(status, 400..=499) && ![408, 425, 429].contains(&status)
 }
@@ -103,9 +104,11 @@ mod tests {
 
     use super::*;
 
-    /// Serves a webhook that answers with the statuses one after the other, as Slack does: 400, 403, 404 and 410 for what a repetition
-    /// does not change, 500 for its own faults (changelog "Improving error conditions for Incoming Webhooks"), and 429 with
-    /// `Retry-After` for more than a message a second (docs.slack.dev, "Rate limits").
+    /// Starts a mock webhook that responds with `statuses` in order, following Slack's conventions:
+    ///
+    /// - 400, 403, 404 and 410 for permanent failures, and 500 for server faults (changelog, "Improving error
+    ///   conditions for Incoming Webhooks").
+    /// - 429 with `Retry-After` for more than one message per second (docs.slack.dev, "Rate limits").
     async fn serve(statuses: &'static [u16]) -> (Webhook, Arc<AtomicUsize>) {
         let count = Arc::new(AtomicUsize::new(0));
         let counted = count.clone();

@@ -11,10 +11,11 @@ use supervisor::Mutex;
 
 use crate::{call::Call, endpoints::relay::parse, reply::Failure};
 
-/// Actions that change an application of members.
+/// Actions that change a JavaScript application installed by the members.
 const HOSTED: [&str; 3] = ["set_js_app", "remove_js_app", "refresh_js_app_bytecode_cache"];
 
-/// Longest time between the first proposal of a deployment and the one that is refused.
+/// Maximum time between the first proposal of `service deploy` and its refused application proposal, for both to count
+/// as one deployment.
 const DEPLOYMENT_LIMIT: Duration = Duration::from_secs(600);
 
 const ADVICE: &str = "This service has no JavaScript application to install or upgrade. The application is built into \
@@ -23,23 +24,24 @@ const ADVICE: &str = "This service has no JavaScript application to install or u
      proposal, then run `oidc-issuer generate-signing-key`. To change the application version, admit a node that runs \
      the new version (`cgs node trust`).";
 
-/// The proposals with which `service deploy` begins, in their order: the constitution, and the limits of scripts.
+/// Tracks the two proposals that `service deploy` submits first: the constitution, then the JavaScript runtime limits.
 static DEPLOYMENT: Mutex<Option<Deployment>> = Mutex::new(None);
 
 #[derive(Debug, Clone)]
 struct Deployment {
-    /// Id of the service certificate.
+    /// ID of the service certificate.
     service: String,
     constitution: String,
     limits: Option<String>,
     started: Instant,
 }
 
-/// Submits the proposal in the body of a request. Where a service refuses applications of members, the proposals that
-/// `service deploy` has sent just before are withdrawn, so that none stays open.
+/// Submits the proposal in the request body. If it installs an application that the service does not support, the
+/// proposals that `service deploy` submitted just before are withdrawn so that none stays open.
 ///
 /// # Errors
-/// Those of the service; 400 `ProposalFailedToValidate` for an application.
+/// Returns 400 `ProposalFailedToValidate` for an unsupported application. Also fails if the service rejects the
+/// request.
 pub(crate) async fn propose(call: &Call) -> Result<Answer, Failure> {
     let service = call.upstream.service().await?.connection().service().id();
     let actions = call.body.get("actions").and_then(Value::as_array);
@@ -48,7 +50,7 @@ pub(crate) async fn propose(call: &Call) -> Result<Answer, Failure> {
         .flatten()
         .filter_map(|action| action.text("name"))
         .collect();
-    // Only a service with its own application tells which one it is.
+    // Only a service with a built-in application responds to the `version` endpoint.
     if names.iter().any(|name| HOSTED.contains(name))
         && call.upstream.app(Method::GET, "version", Body::Empty).await.is_ok()
     {
@@ -77,7 +79,7 @@ fn proposal_id(answer: &Answer) -> Option<String> {
     Some(parse(answer).ok()?.text("proposalId")?.to_owned())
 }
 
-/// Records a proposal if it continues the sequence of `service deploy`. Any other one ends the sequence.
+/// Records a proposal if it continues the `service deploy` sequence. Any other proposal resets the sequence.
 fn remember(service: String, action: &Value, id: String) {
     let mut deployment = DEPLOYMENT.lock();
     *deployment = following(deployment.take(), service, action, id);
@@ -102,7 +104,7 @@ fn following(begun: Option<Deployment>, service: String, action: &Value, id: Str
     }
 }
 
-/// Arguments that `service deploy` has always sent.
+/// The `set_js_runtime_options` arguments that every version of `service deploy` sends.
 fn limits() -> Value {
     json!({
         "max_heap_bytes": 104_857_600,
@@ -113,14 +115,14 @@ fn limits() -> Value {
     })
 }
 
-/// Returns the deployment that an application follows, and forgets it.
+/// Takes the recorded deployment. Returns it only if it is complete, recent and for this service.
 fn take(service: &str) -> Option<Deployment> {
     let begun = DEPLOYMENT.lock().take()?;
     let is_complete = begun.limits.is_some() && begun.service == service && begun.started.elapsed() < DEPLOYMENT_LIMIT;
     is_complete.then_some(begun)
 }
 
-/// Withdraws the open proposals of a deployment, and describes the result.
+/// Withdraws a deployment's open proposals, and returns a message that describes the outcome.
 async fn clean_up(call: &Call, begun: &Deployment) -> String {
     let mut withdrawn = Vec::new();
     for id in [Some(&begun.constitution), begun.limits.as_ref()].into_iter().flatten() {

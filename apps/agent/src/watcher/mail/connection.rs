@@ -1,5 +1,5 @@
-//! A connection to a mail server: greeting, TLS, sign-in, mails. An error says which of these steps the server has refused, in the
-//! server's own words.
+//! An SMTP connection: greeting, TLS, authentication and sending. Each error identifies the step that failed and quotes
+//! the server's reply.
 
 use std::{error::Error as _, io};
 
@@ -18,29 +18,30 @@ use lettre::{
 
 use super::{MailError, MailSecurity, MailSettings, TIMEOUT, sign_in::Credential};
 
-/// Replies about the client instead of a recipient: RFC 4954 section 6, and 421 of RFC 5321 section 3.8.
+/// SMTP reply codes that concern the client rather than one recipient (RFC 4954 section 6, and 421 from RFC 5321
+/// section 3.8).
 const ABOUT_CLIENT: [&str; 8] = ["421", "432", "454", "500", "530", "534", "535", "538"];
 
-/// Longest text of a server that is repeated, in characters.
+/// Maximum length of a quoted server reply, in characters.
 const MAX_SAID_CHARS: usize = 300;
 
-/// Length from which on a part of a word is taken for the secret that was sent, or a word for a part of it.
+/// Minimum length of a substring match between a word in a server reply and a secret for the word to be redacted.
 const MIN_SECRET_CHARS: usize = 4;
 
-/// Ways out for somebody whose mail server takes no password.
+/// Suggested alternatives for when the mail server does not accept passwords.
 const INSTEAD_OF_PASSWORD: &str = "Microsoft 365 and Google do not accept passwords from applications: configure \
      mail.microsoft or mail.google to authenticate with a token (XOAUTH2). You can also use your organisation's mail \
      relay or a webhook";
 
-/// What a mailbox has to allow for a token.
+/// Hint about the mailbox permission that token authentication needs.
 const NEEDS: &str = "The application needs permission to send from this mailbox. See \"Member agent\" in the manual";
 
-/// A connection over which the agent has signed in.
+/// An SMTP connection that is ready to send.
 pub(super) struct Connection(AsyncSmtpConnection);
 
 impl Connection {
-    /// Connects, and signs in if there is a credential. `domain` is that of the sender, which greets the server: some refuse general
-    /// names such as `localhost`.
+    /// Connects, and authenticates if a credential is given. `domain` is the sender's domain and the default greeting
+    /// name, because some servers reject generic names such as `localhost`.
     pub(super) async fn open(
         settings: &MailSettings,
         domain: &str,
@@ -75,7 +76,6 @@ impl Connection {
         Ok(Self(connection))
     }
 
-    /// Sends a mail.
     pub(super) async fn send(&mut self, message: &Message) -> Result<(), MailError> {
         let sent = self.0.send(message.envelope(), &message.formatted()).await;
         sent.map(drop).map_err(|why| match why.status() {
@@ -85,7 +85,6 @@ impl Connection {
         })
     }
 
-    /// Ends the connection.
     pub(super) async fn close(mut self) {
         let _ = self.0.quit().await;
     }
@@ -125,13 +124,14 @@ async fn with_token(connection: &mut AsyncSmtpConnection, user: &str, token: &st
     let command = Auth::new(Mechanism::Xoauth2, credentials, None).map_err(refused)?;
     let answer = connection.command(command).await.map_err(refused)?;
     if answer.has_code(334) {
-        // Google describes an error first, and refuses after an empty answer ("Error response" of its XOAUTH2 mechanism).
+        // Google first sends an error description, and rejects the attempt only after an empty response ("Error
+        // response" in its XOAUTH2 documentation).
         connection.command("\r\n").await.map_err(refused)?;
     }
     Ok(())
 }
 
-/// Explains a failure before the sign-in.
+/// Converts a failure before authentication into a `MailError`.
 fn not_greeted(why: &Error, name: &str) -> MailError {
     MailError::Unusable(match why.status() {
         Some(_) => format!(
@@ -142,7 +142,7 @@ fn not_greeted(why: &Error, name: &str) -> MailError {
     })
 }
 
-/// Explains a refused sign-in, whatever its code is. `hint` says what else to try.
+/// Converts an authentication failure with any reply code into a `MailError`. `hint` suggests what else to try.
 fn not_signed_in(why: &Error, secrets: &[Zeroizing<String>], hint: &str) -> MailError {
     MailError::Unusable(match why.status() {
         Some(_) => format!("authentication failed: {}. {hint}", said(why, secrets)),
@@ -150,7 +150,7 @@ fn not_signed_in(why: &Error, secrets: &[Zeroizing<String>], hint: &str) -> Mail
     })
 }
 
-/// Explains a failure without an answer.
+/// Describes a failure for which there is no SMTP reply.
 fn unanswered(why: &Error) -> String {
     if is_about_tls(why) {
         "the server's certificate is not trusted or does not match its host name: to trust a private CA, set ca_file"
@@ -162,7 +162,7 @@ fn unanswered(why: &Error) -> String {
     }
 }
 
-/// Returns whether the handshake has failed, which is an error of the stream.
+/// Returns `true` if the TLS handshake failed, which surfaces as an I/O error on the stream.
 fn is_about_tls(why: &Error) -> bool {
     let mut cause = why.source();
     while let Some(error) = cause {
@@ -175,8 +175,8 @@ fn is_about_tls(why: &Error) -> bool {
     why.is_tls()
 }
 
-/// Returns code and text of a refusal in one line that is safe for a terminal. Some servers repeat what was sent, so its words that are
-/// in `secrets` are left out.
+/// Formats the code and text of an SMTP error reply as one terminal-safe line. Some servers echo what the client sent,
+/// so words that match `secrets` are redacted.
 fn said(why: &Error, secrets: &[Zeroizing<String>]) -> String {
     let code = why.status().map(|code| code.to_string()).unwrap_or_default();
     let text = why.source().map(ToString::to_string).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! How the agent signs in at a mail server: with a password, or with an access token that Microsoft or Google issues (XOAUTH2).
+//! SMTP authentication, with either a password or an access token from Microsoft or Google (XOAUTH2).
 
 use std::{env, path::PathBuf};
 
@@ -10,49 +10,50 @@ use supervisor::Mutex;
 use super::{MailError, MailSettings, secret_in, text_in};
 use crate::{AgentError, error::Result};
 
-/// The rights of an application that sends mails without a user ("Authenticate an IMAP, POP or SMTP connection using OAuth").
+/// OAuth scope for an application that sends mail without a signed-in user (Microsoft, "Authenticate an IMAP, POP or
+/// SMTP connection using OAuth").
 const MICROSOFT_SCOPE: &str = "https://outlook.office365.com/.default";
 
-/// The scope for SMTP ("OAuth 2.0 Mechanism" of Gmail).
+/// OAuth scope for SMTP (Gmail, "OAuth 2.0 Mechanism").
 const GOOGLE_SCOPE: &str = "https://mail.google.com/";
 
-/// Seconds before its end at which a token is replaced.
+/// Number of seconds before expiry at which an access token is replaced.
 const MARGIN: i64 = 300;
 
-/// `mail.microsoft`: an application of Microsoft Entra that may send from the mailbox, with a secret or a certificate.
+/// The `mail.microsoft` settings: a Microsoft Entra application that may send from the mailbox. It authenticates with a
+/// client secret or a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MicrosoftApplication {
-    /// Id or domain of the tenant.
+    /// Tenant ID or domain.
     pub tenant: String,
-    /// Id of the application.
     pub client_id: String,
-    /// File with the client secret.
+    /// File that contains the client secret.
     pub client_secret_file: Option<PathBuf>,
-    /// Environment variable with the client secret.
+    /// Environment variable that contains the client secret.
     pub client_secret_variable: Option<String>,
-    /// File with a certificate of the application, PEM.
+    /// PEM file with the application's certificate.
     pub certificate_file: Option<PathBuf>,
-    /// File with the RSA key of the certificate, PEM.
+    /// PEM file with the certificate's RSA key.
     pub key_file: Option<PathBuf>,
 }
 
-/// `mail.google`: a service account of Google to which the rights of the mailbox were delegated.
+/// The `mail.google` settings: a Google service account with delegated access to the mailbox.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GoogleAccount {
-    /// File with the key of the account, as Google makes it, JSON.
+    /// The service account's JSON key file, as issued by Google.
     pub key_file: PathBuf,
 }
 
-/// Proof of the agent for a mail server.
+/// A credential for authenticating to a mail server.
 pub(super) enum Credential {
     Password { user: String, password: Zeroizing<String> },
     Token { user: String, token: Zeroizing<String> },
 }
 
 impl MicrosoftApplication {
-    /// Returns the files that it names.
+    /// Returns mutable references to the file paths in these settings.
     pub(super) fn files(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         [
             &mut self.client_secret_file,
@@ -121,7 +122,7 @@ impl GoogleAccount {
 }
 
 impl MailSettings {
-    /// Returns the setting of the sign-in that is at fault, and the reason.
+    /// Validates the authentication settings. On failure, returns the name of the invalid setting and the reason.
     pub(super) fn check_sign_in(&self) -> Result<(), (&'static str, &'static str)> {
         let has_password = self.password_file.is_some() || self.password_variable.is_some();
         let has_tokens = self.microsoft.is_some() || self.google.is_some();
@@ -146,7 +147,7 @@ impl MailSettings {
         self.microsoft.as_ref().map_or(Ok(()), MicrosoftApplication::check)
     }
 
-    /// Reads all secrets, and sends nothing.
+    /// Checks that all secrets can be read, without sending anything.
     pub(super) fn check_secrets(&self) -> Result<()> {
         if let Some(application) = &self.microsoft {
             application.open()?;
@@ -166,7 +167,8 @@ impl MailSettings {
     }
 }
 
-/// Reads a secret from an environment variable or a file; `None` without both. `what` names it in errors.
+/// Reads a secret from an environment variable or a file, or returns `None` if neither is given. `what` describes the
+/// secret in error messages.
 fn secret(what: &str, variable: Option<&str>, file: Option<&PathBuf>) -> Result<Option<Zeroizing<String>>> {
     let missing = |why: String| AgentError::Setting(format!("{what}: {why}"));
     let secret = match (variable, file) {
@@ -183,7 +185,7 @@ fn secret(what: &str, variable: Option<&str>, file: Option<&PathBuf>) -> Result<
     Ok(Some(secret))
 }
 
-/// The sign-in, which keeps an access token until shortly before its end.
+/// Provides SMTP credentials, caching an access token until shortly before it expires.
 #[derive(Default)]
 pub(super) struct SignIn(Mutex<Option<AccessToken>>);
 
@@ -194,7 +196,8 @@ impl std::fmt::Debug for SignIn {
 }
 
 impl SignIn {
-    /// Returns what proves the agent to the server; `None` for one that asks nobody. `sender` is the address of the sender.
+    /// Returns the credential for the mail server, or `None` if no authentication is configured. `sender` is the
+    /// sender's email address.
     pub(super) async fn credential(
         &self,
         settings: &MailSettings,
@@ -233,7 +236,7 @@ impl SignIn {
         kept.as_ref().filter(is_fresh).map(|token| token.text.clone())
     }
 
-    /// Forgets the access token.
+    /// Discards the cached access token.
     pub(super) fn forget(&self) {
         *self.0.lock() = None;
     }
