@@ -1,5 +1,7 @@
-//! Checks acknowledgements, which are signatures of members over a Merkle root that the service has signed before, and the
-//! certificates and keys that members replace with their own signature.
+//! Audits acknowledgements and member key changes.
+//!
+//! An acknowledgement is a member's signature over a Merkle root that the service has already signed. In a key change,
+//! a member replaces its certificate or keys with its own signed request.
 
 use std::collections::VecDeque;
 
@@ -22,10 +24,10 @@ use crate::{
     timeline::Description,
 };
 
-/// Maximum number of remembered roots. Members acknowledge the last signed root, or a recent one.
+/// Maximum number of signed roots to remember. Members acknowledge the latest root or a recent root.
 const MAX_ROOTS: usize = 1 << 16;
 
-/// Signed Merkle roots (hex), each with the last transaction that it covers.
+/// Recently signed Merkle roots (hex), each with the seqno of the last transaction that it covers.
 #[derive(Debug, Default)]
 pub(crate) struct Roots(VecDeque<(String, u64)>);
 
@@ -46,13 +48,13 @@ impl Roots {
     }
 }
 
-/// A recorded acknowledgement.
+/// A member's acknowledgement of the service state, as recorded in the ledger.
 pub(crate) struct Acknowledgement {
-    /// The signed request.
     pub(crate) request: Request,
-    /// The acknowledged root, hex.
+    /// The acknowledged Merkle root, hex-encoded.
     pub(crate) root: String,
-    /// The last transaction covered by that root; `None` if the service never signed it.
+    /// Seqno of the last transaction that the acknowledged root covers, or `None` if the service never signed that
+    /// root.
     pub(crate) up_to: Option<u64>,
 }
 
@@ -75,7 +77,8 @@ impl Acknowledgement {
     }
 }
 
-/// Checks a transaction that writes records of acknowledgements.
+/// Audits a transaction that writes to the acknowledgements table. Returns the acknowledgement, if any, and the
+/// discrepancies found.
 pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>, roots: &Roots) -> (Option<Acknowledgement>, Vec<Difference>) {
     let Some((member, value)) = only_written(entry, tables::MEMBERS_ACKS) else {
         let found = Difference::new(tables::MEMBERS_ACKS, "a single member's record", "other writes");
@@ -108,15 +111,16 @@ pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>, roots: &Roots) -> (Option
     }
 }
 
-/// Whether a transaction without a decision changes the keys of a member.
+/// Returns whether a transaction that is not a governance decision changes a member's keys.
 pub(crate) fn is_change(entry: &Entry<'_>) -> bool {
     entry.public.map(MEMBER_KEYS).is_some()
 }
 
-/// Describes a change, which must have the signature of the member and follow from it.
+/// Describes a member's key change, and checks that the member signed it and that the writes follow from the signed
+/// request.
 ///
 /// # Errors
-/// The transaction has no readable request.
+/// Fails if the transaction contains no readable request.
 pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> Result<Description, Difference> {
     let one = only_written(entry, MEMBER_KEYS);
     let one = one.and_then(|(member, record)| Some((member, serde_json::from_slice::<KeyChange>(record).ok()?)));
@@ -149,14 +153,14 @@ pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> 
     Ok(description)
 }
 
-/// Returns the only write allowed for a member's request for a digest.
+/// Returns the only write that a member's request for a state digest may produce.
 fn only(member: &Bytes, value: &Bytes) -> WriteSet {
     let mut writes = WriteSet::default();
     writes.set(tables::MEMBERS_ACKS, member.clone(), Some(value.clone()));
     writes
 }
 
-/// Repeats an acknowledgement as the service processed it.
+/// Replays an acknowledgement and returns any differences from the recorded transaction.
 fn repeat(base: Base<'_>, entry: &Entry<'_>, request: &Request) -> Vec<Difference> {
     if request.kind != MessageType::Ack {
         return vec![Difference::new(

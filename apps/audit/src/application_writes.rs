@@ -1,4 +1,4 @@
-//! Describes and checks writes of the application: drafts and their removal, secrets, consent, releases to clean rooms, and their
+//! Describes and checks application writes: drafts and their removal, secrets, consent, key releases and clean room
 //! events.
 
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ use crate::{
     timeline::Description,
 };
 
-/// Describes the writes of a transaction without a decision, as far as they concern contracts in scope.
+/// Describes the writes of a transaction that is not a governance decision. Only contracts in `scope` are included.
 pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>, members: &Members) -> Vec<Description> {
     let mut descriptions = Vec::new();
     for (table, writes) in entry.public.maps() {
@@ -74,18 +74,18 @@ pub(crate) fn is_active(state: &State, member: &str) -> bool {
     record.is_some_and(|record| text(&json(&record.value), "status") == "Active")
 }
 
-/// Returns id and type of a draft's author, recorded in the same transaction.
+/// Returns the ID and ID type of a draft's author, which the same transaction records.
 pub(crate) fn author(entry: &Entry<'_>, authors: &str, id: &str) -> Option<(String, String)> {
     let record = json(entry.public.get(authors, &UNIT_KEY)??);
     (text(&record, "draftId") == id).then(|| (text(&record, "id").to_owned(), text(&record, "idType").to_owned()))
 }
 
-/// Names the author of a draft.
+/// Returns the display name of a draft's author.
 fn name_of(author: Option<&(String, String)>, members: &Members) -> String {
     author.map_or_else(|| "An unknown author".into(), |(id, _)| members.display_name(id))
 }
 
-/// Describes the removal of the draft of a contract or document; `None` for other tables.
+/// Describes the removal of a contract or document draft. Returns `None` for writes to other tables.
 pub(crate) fn removed_draft(
     base: Base<'_>,
     entry: &Entry<'_>,
@@ -132,7 +132,7 @@ pub(crate) fn removed_draft(
     Some(description)
 }
 
-/// Describes the deletion of a secret, which only its owner can do. The owner's id begins the id of the secret.
+/// Describes the deletion of a secret, and checks that its owner deleted it. A secret's ID starts with its owner's ID.
 pub(crate) fn secret(base: Base<'_>, members: &Members, contract: &str, value: &[u8]) -> Description {
     let record = json(value);
     let secret = text(&record, "secretId");
@@ -203,7 +203,8 @@ fn draft(base: Base<'_>, entry: &Entry<'_>, members: &Members, id: &str, value: 
     description
 }
 
-/// Returns the text of a first draft, or the changes of a later one. `names` are the labels of the two.
+/// Returns the full text of a first draft, or the diff for a revision. `names` holds the labels for those two cases, in
+/// that order.
 fn text_of(names: [&str; 2], before: Option<&Versioned>, after: &Value) -> Detail {
     let before = before.and_then(|stored| json(&stored.value).get_mut("data").map(Value::take));
     match before {
@@ -238,12 +239,12 @@ fn document_draft(
     Some(description)
 }
 
-/// Returns the consents in a record: pairs of a member and `enabled` or `disabled`.
+/// Parses a consent record into pairs of a member ID and its status, `enabled` or `disabled`.
 pub(crate) fn switches(record: &[u8]) -> Vec<Value> {
     serde_json::from_str(text(&json(record), "serializedMemberToStatusMap")).unwrap_or_default()
 }
 
-/// Compares the record of consent before and after, which names the member whose consent has changed.
+/// Describes a consent change. The member who made it is identified by comparing the old and new consent records.
 fn consent(base: Base<'_>, members: &Members, id: &str, value: &[u8]) -> Description {
     let before = base.record(EXECUTION, id.as_bytes());
     let before = before.map_or_else(Vec::new, |record| switches(record));
@@ -334,7 +335,7 @@ fn release(base: Base<'_>, entry: &Entry<'_>, contract: &str, value: &[u8]) -> D
     description
 }
 
-/// Describes a policy that a clean room sets for delegates.
+/// Describes a clean room granting or revoking access for a delegate.
 fn delegation(contract: &str, before: Option<&Bytes>, after: Option<&Bytes>) -> Description {
     let record = after.or(before).map(|value| json(value)).unwrap_or_default();
     let what = quoted(&format!(
@@ -397,7 +398,8 @@ mod tests {
         testing::{Rules, World},
     };
 
-    /// Returns the titles of the last entries and the contradictions, after `change` of a ledger with a draft.
+    /// Audits a ledger that contains a draft, followed by a transaction filled in by `change`. Returns the title of the
+    /// last timeline entry and the number of contradictions.
     fn report(change: impl Fn(&mut WriteSet, &str)) -> (String, usize) {
         let mut world = World::active();
         let member = world.member_id();

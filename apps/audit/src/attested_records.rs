@@ -5,7 +5,8 @@ use serde_json::Value;
 
 use crate::{report::Fact, timeline::Description};
 
-/// Returns the date of the evidence in the record of a release or charge, which has one if the policy limits the age.
+/// Returns the evidence date from a key release or charge record. The date is present if the policy limits the age of
+/// the evidence.
 pub(crate) fn date_of_evidence(record: &Value) -> Option<Fact> {
     let date = record.get("evidenceDate")?.as_u64()?;
     Some(Fact::new(
@@ -14,7 +15,8 @@ pub(crate) fn date_of_evidence(record: &Value) -> Option<Fact> {
     ))
 }
 
-/// Compares a record with the claims digest of its transaction, which receipts prove. `what` names it.
+/// Checks that a record matches its transaction's claims digest, which is what a receipt proves. `what` identifies the
+/// record in any contradiction.
 pub(crate) fn check_digest(description: &mut Description, entry: &Entry<'_>, value: &[u8], what: &str) {
     let claimed = entry.claims_digest.unwrap_or_default();
     let digest = crypto::sha256(value);

@@ -1,4 +1,4 @@
-//! Describes and checks what clean rooms have charged to the budgets of a contract: the amounts are added up again.
+//! Describes and checks the charges that clean rooms make to a contract's budgets, by recomputing the totals.
 
 use application::{charges, terms::BUDGETS};
 use kv::Tx;
@@ -13,10 +13,11 @@ use crate::{
     timeline::Description,
 };
 
-/// Subject of the contradiction of a forged sum.
+/// The subject of the contradiction that is reported for a forged budget total.
 const SUMS: &str = "budget totals";
 
-/// Describes a charge, and compares it with the terms, the approved analysis and the sums before it.
+/// Describes a budget charge, and checks it against the contract's terms, the approved analysis and the previous
+/// totals.
 pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, contract: &str, value: &[u8]) -> Description {
     let record = json(value);
     let amounts = quoted(&charges::amounts_in_words(&record));

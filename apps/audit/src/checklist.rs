@@ -1,6 +1,8 @@
-//! Checklists: the requirements of a text, each with the facts of the ledger that speak for it, and what a person attests.
+//! Compliance checklists. A checklist maps each requirement of a standard or regulation to the ledger facts that
+//! support it and the statements that a person must attest.
 //!
-//! A checklist is a JSON file, so a new edition of a text needs no new program, and companies bring their own.
+//! Checklists are JSON files, so a new edition of a standard needs no software update, and organisations can supply
+//! their own.
 
 use std::collections::BTreeMap;
 
@@ -15,99 +17,98 @@ use crate::{
     report::{Report, Verdict},
 };
 
-/// The checklists of this program, by name.
+/// The built-in checklists, as pairs of name and JSON source.
 const SHIPPED: [(&str, &str); 3] = [
     ("ehds", include_str!("../checklists/ehds.json")),
     ("c5", include_str!("../checklists/c5.json")),
     ("part11", include_str!("../checklists/part11.json")),
 ];
 
-/// Longest file of a checklist, in bytes.
+/// Maximum size of a checklist file, in bytes.
 pub const MAX_BYTES: u64 = 4 << 20;
-/// Most rows of a checklist.
+/// Maximum number of rows in a checklist.
 const MAX_ROWS: usize = 2000;
 const SECONDS_A_DAY: i64 = 86_400;
 
-/// A checklist: what a text asks for, and where the answers are.
+/// The requirements of a standard or regulation, with the evidence needed for each.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Checklist {
-    /// Name of the text.
+    /// Title of the standard or regulation.
     title: String,
-    /// Address or place of the text.
+    /// URL or citation of the standard.
     source: String,
-    /// Date or edition of the text that was read.
+    /// Date or edition of the standard on which the checklist is based.
     date: String,
-    /// What a reader has to know before.
+    /// An introductory note for the reader.
     note: Option<String>,
-    /// The requirements.
     rows: Vec<Row>,
 }
 
-/// A requirement.
+/// One requirement in a checklist.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Row {
-    /// Its number in the text.
+    /// The requirement's number in the standard.
     number: String,
-    /// What it asks for, in a few words.
+    /// A short summary of the requirement.
     asks: String,
-    /// Facts that have to be shown.
+    /// The facts that the ledger must show to satisfy the requirement.
     #[serde(default)]
     facts: Vec<Fact>,
-    /// What the product lacks for it. Then the answer is "not shown".
+    /// A feature that cgs lacks for this requirement. If set, the answer is "not shown".
     gap: Option<String>,
-    /// What a person attests, by role.
+    /// Statements that a person must attest manually, keyed by that person's role.
     #[serde(default)]
     by_hand: BTreeMap<String, String>,
 }
 
-/// A fact, as checklists name it.
+/// A property of the ledger that a checklist can require.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Fact {
-    /// The ledger is complete, unchanged, and signed to its end.
+    /// The ledger is complete, unmodified and signed up to its last transaction.
     Whole,
-    /// It covers this number of days.
+    /// The ledger covers at least this many days.
     Kept(u32),
-    /// Each node has proven SEV-SNP.
+    /// Every node has attested to running on SEV-SNP.
     Protected,
-    /// Policies name the program and what runs below it.
+    /// The attestation policies identify the workload and the software stack beneath it.
     Program,
-    /// Policies demand a nonce.
+    /// The attestation policies require a nonce.
     Fresh,
-    /// The evidence of clean rooms was given, and verifies.
+    /// The clean rooms' attestation evidence was supplied and verifies.
     Proven,
-    /// Clean rooms got what was agreed.
+    /// Key releases to clean rooms matched what the parties agreed.
     Released,
-    /// A withdrawn consent has stopped releases.
+    /// Withdrawing consent stopped further key releases.
     Stopped,
-    /// Results left after their approval only.
+    /// Results were released only after approval.
     Reviewed,
-    /// Questions were signed, approved and charged before their answers.
+    /// Every question was signed, approved and charged before it was answered.
     Questions,
-    /// Members have signed each decision.
+    /// Every governance decision was signed by members.
     Decided,
-    /// The record of a desk has the person for each signature.
+    /// A team portal's audit log identifies the user behind each signature.
     People,
     /// Clean rooms have reported events.
     Reported,
-    /// Members have rehearsed a recovery within this number of days.
+    /// Members have completed a recovery drill within this many days.
     Rehearsed(u32),
 }
 
-/// A checklist that cannot be used. The text names the place.
+/// An invalid checklist. The message gives the location of the problem.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct ChecklistError(String);
 
 impl Checklist {
-    /// Returns the names of the checklists of this program.
+    /// Returns the names of the built-in checklists.
     pub fn names() -> impl Iterator<Item = &'static str> {
         SHIPPED.iter().map(|(name, _)| *name)
     }
 
-    /// Returns a checklist of this program; `None` if there is none of this name.
+    /// Returns the built-in checklist called `name`, if there is one.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let (_, text) = SHIPPED.iter().find(|(known, _)| *known == name)?;
@@ -117,7 +118,7 @@ impl Checklist {
     /// Parses a checklist.
     ///
     /// # Errors
-    /// It is no JSON, or has a field or fact that no checklist has, or a row that nothing could answer.
+    /// Fails if the input is not valid JSON, contains an unknown field or fact, or has a row that cannot be answered.
     pub fn parse(json: &[u8]) -> Result<Self, ChecklistError> {
         let size = json.len() as u64;
         if size > MAX_BYTES {
@@ -152,7 +153,7 @@ impl Checklist {
         Ok(())
     }
 
-    /// Answers each requirement. After a contradiction nothing is shown.
+    /// Answers every requirement. If the audit found a contradiction, no fact counts as shown.
     pub(crate) fn answer(&self, evidence: &Evidence, report: &Report, names: CommandNames<'_>) -> Answers {
         let rows = self.rows.iter().map(|row| row.answer(evidence, report, names));
         Answers {
@@ -193,8 +194,10 @@ impl Row {
 }
 
 impl Fact {
-    /// Returns the answer to a requirement that needs all these facts. It is not shown as long as one of them could not happen yet: a
-    /// service on protected nodes in which nothing ran has protected nothing.
+    /// Combines the answers for all the facts that one requirement needs.
+    ///
+    /// The requirement is not reported as shown while one of its facts has had no occasion to occur. For example, nodes
+    /// in a TEE prove little if no workload has ever run.
     fn together(facts: &[(Self, Answer)]) -> Answer {
         let has = |answer: Answer| facts.iter().any(|(_, one)| *one == answer);
         let is_waiting = |(fact, answer): &(Self, Answer)| *answer == Answer::NoCase && !fact.may_never_happen();
@@ -207,12 +210,13 @@ impl Fact {
         }
     }
 
-    /// Returns whether a service lacks nothing in which it never happens: nobody has to withdraw a consent, or to ask a question.
+    /// Returns whether this fact may legitimately never occur. A service is not deficient just because no party
+    /// withdrew consent or asked a question.
     fn may_never_happen(self) -> bool {
         matches!(self, Self::Stopped | Self::Questions)
     }
 
-    /// Returns the name in checklists.
+    /// Returns the name that checklist files use for this fact.
     fn name(self) -> &'static str {
         match self {
             Self::Whole => "whole",
@@ -232,7 +236,7 @@ impl Fact {
         }
     }
 
-    /// Says what has not happened that could show it.
+    /// Explains which event would have shown this fact but has not occurred.
     fn no_case(self) -> &'static str {
         match self {
             Self::Program | Self::Fresh | Self::Proven | Self::Released | Self::Reported => {
@@ -248,7 +252,7 @@ impl Fact {
         }
     }
 
-    /// Returns what the ledger shows of it.
+    /// Returns the ledger's evidence for or against this fact.
     fn findings(self, evidence: &Evidence, report: &Report, names: CommandNames<'_>) -> Vec<Finding> {
         let finding = |answer, text: String, command| Finding {
             fact: self.name(),

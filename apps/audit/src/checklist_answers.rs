@@ -6,45 +6,45 @@ use serde::Serialize;
 
 use crate::findings::{Answer, Finding};
 
-/// The answers to a checklist.
+/// A checklist with the ledger's answer to each requirement.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Answers {
-    /// Name of the text.
+    /// Title of the standard or regulation.
     pub title: String,
-    /// Address or place of the text.
+    /// URL or citation of the standard.
     pub source: String,
-    /// Date or edition of the text.
+    /// Date or edition of the standard.
     pub date: String,
-    /// What a reader has to know before.
+    /// An introductory note for the reader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
-    /// The requirements in their order.
+    /// The answered requirements, in checklist order.
     pub rows: Vec<AnsweredRow>,
 }
 
-/// A requirement with its answer.
+/// A checklist requirement with its answer and supporting findings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AnsweredRow {
-    /// Its number in the text.
+    /// The requirement's number in the standard.
     pub number: String,
-    /// What it asks for.
+    /// A short summary of the requirement.
     pub asks: String,
-    /// The answer of the ledger.
+    /// Whether the ledger shows that the requirement is met.
     pub answer: Answer,
-    /// What the ledger shows, the gaps first.
+    /// The evidence from the ledger, with unfavourable findings first.
     pub findings: Vec<Finding>,
-    /// What the product lacks.
+    /// A feature that cgs lacks for this requirement.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap: Option<String>,
-    /// What a person attests, by role.
+    /// Statements that a person must attest manually, keyed by that person's role.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub by_hand: BTreeMap<String, String>,
 }
 
 impl Answers {
-    /// Returns the number of rows with an answer.
+    /// Returns the number of rows that have the given answer.
     #[must_use]
     pub fn count(&self, answer: &Answer) -> usize {
         self.rows.iter().filter(|row| row.answer == *answer).count()

@@ -1,4 +1,4 @@
-//! Compares the writes of a recomputed decision with the recorded ones.
+//! Compares the writes of a replayed decision with the writes recorded in the ledger.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,8 @@ impl Difference {
         }
     }
 
-    /// Creates the difference of two texts. Long texts are excerpted from shortly before the first difference.
+    /// Builds a difference between two strings. After a long common prefix, both are shown from just before the first
+    /// mismatch.
     fn between(what: String, expected: &str, found: &str) -> Self {
         let common = expected
             .char_indices()
@@ -52,13 +53,13 @@ impl Difference {
     }
 }
 
-/// Maximum length of a common beginning that is shown in full.
+/// Maximum length, in bytes, of a common prefix that is shown in full.
 const MAX_PREFIX: usize = 200;
 
-/// The write of a transaction to a key: none, a removal, or a value.
+/// A transaction's effect on one key: `None` if untouched, `Some(None)` if removed, or the new value.
 type Write<'a> = Option<Option<&'a Bytes>>;
 
-/// Tables with encrypted values or their digests, which differ in every computation.
+/// Tables that hold ciphertexts or digests of random values, which differ on every replay.
 const ENCRYPTED: [&str; 5] = [
     tables::ENCRYPTED_LEDGER_SECRETS,
     tables::HISTORICAL_ENCRYPTED_LEDGER_SECRET,
@@ -89,7 +90,8 @@ pub(crate) fn differences(expected: &WriteSet, recorded: &WriteSet) -> Vec<Diffe
 }
 
 fn is_same(table: &str, wanted: Write<'_>, found: Write<'_>) -> bool {
-    // Earlier versions did not record digests and proofs of recovery shares, nor how long the service runs while something waits.
+    // Older versions did not record recovery share digests and proofs, or the service's running time during a waiting
+    // period.
     if wanted == found || ([SHARE_DIGESTS, SHARE_PROOFS, RUNNING_TIME].contains(&table) && found.is_none()) {
         return true;
     }
@@ -113,7 +115,7 @@ fn is_same(table: &str, wanted: Write<'_>, found: Write<'_>) -> bool {
     parsed(wanted).is_some_and(|wanted| Some(wanted) == parsed(found))
 }
 
-/// Returns whether a recorded request is the expected one without its payload.
+/// Returns whether the recorded request is the expected COSE message with its payload detached.
 fn is_detached_from(wanted: &Bytes, found: &Bytes) -> bool {
     let message = |json: &Bytes| {
         let text: String = serde_json::from_slice(json).ok()?;
@@ -123,7 +125,8 @@ fn is_detached_from(wanted: &Bytes, found: &Bytes) -> bool {
     detached.is_some_and(|detached| Some(detached) == message(found))
 }
 
-/// Phrases of failure reasons that are followed by the error of a library, which may differ between versions.
+/// Phrases in a failure reason that are followed by a library's error message, which can differ between software
+/// versions.
 const LIBRARY_ERRORS: [&str; 8] = [
     " does not hold what it must: ",
     " returned an unusable value: ",
@@ -135,7 +138,7 @@ const LIBRARY_ERRORS: [&str; 8] = [
     "Failed to verify signature: ",
 ];
 
-/// Removes texts that depend on the program version: stack traces, and library errors in failure reasons.
+/// Strips the text that depends on the software version: stack traces, and library error messages in failure reasons.
 fn without_variable_texts(value: &mut Value) {
     match value {
         Value::Object(members) => {
@@ -155,8 +158,8 @@ fn without_variable_texts(value: &mut Value) {
     }
 }
 
-/// Removes encrypted values, leaving the recipients and references. Versions of secrets are verified with the chain of
-/// secrets.
+/// Strips encrypted values, leaving only recipients and references. Secret versions are also removed, because verifying
+/// the secret chain covers them.
 fn without_secrets(value: &mut Value) {
     match value {
         Value::Object(members) => {
@@ -169,7 +172,7 @@ fn without_secrets(value: &mut Value) {
     }
 }
 
-/// Removes the signature and its key from an endorsement, which are verified with the signatures of the service.
+/// Strips an endorsement's signature and endorsing key, which are verified along with the service's ledger signatures.
 fn without_signature(value: &mut Value) {
     if let Value::Object(members) = value {
         members.retain(|name, _| !["endorsement", "endorsing_key"].contains(&name.as_str()));
@@ -207,7 +210,7 @@ fn shown(write: Write<'_>) -> String {
     }
 }
 
-/// Formats a key.
+/// Formats a table key for display, falling back to hex if it is not printable text.
 pub(crate) fn key_text(key: &[u8]) -> String {
     if *key == kv::UNIT_KEY {
         return "(single record)".into();

@@ -1,4 +1,5 @@
-//! Recomputes the decision of a transaction on the state before it, and compares the writes.
+//! Replays a transaction's governance decision against the preceding state, and compares the resulting writes with the
+//! ledger.
 
 use std::{thread, time::Duration};
 
@@ -21,69 +22,69 @@ use crate::{
     request::{Request, refusal},
 };
 
-/// CPU time for the scripts of one request. Scripts over the service's limit are not run again, so this only bounds
-/// forged ones.
+/// CPU time limit for the scripts of one request. Scripts that exceeded the service's own limit are not replayed, so
+/// this only constrains scripts in a forged ledger.
 const BUDGET: Duration = Duration::from_secs(20);
 
-/// Delays before retries of a decision that this machine could not recompute.
+/// Delays between retries of a decision that the auditor's machine failed to replay.
 const RETRY_DELAYS: [Duration; 3] = [
     Duration::from_millis(20),
     Duration::from_millis(100),
     Duration::from_millis(500),
 ];
 
-/// The state before a transaction.
+/// The context in which a transaction is replayed: the state immediately before it, and a script engine.
 #[derive(Clone, Copy)]
 pub(crate) struct Base<'a> {
-    /// The tables before it.
+    /// The key-value state before the transaction.
     pub(crate) state: &'a State,
-    /// The Merkle root before it.
+    /// The Merkle root before the transaction.
     pub(crate) root: &'a Digest,
-    /// Runs scripts.
+    /// The JavaScript engine that runs the constitution and ballots.
     pub(crate) engine: &'a dyn Engine,
 }
 
 impl<'a> Base<'a> {
-    /// Returns a record before the transaction.
+    /// Returns a key's value before the transaction.
     pub(crate) fn record(self, table: &str, key: &[u8]) -> Option<&'a Bytes> {
         self.state.get(table, key).map(|stored| &stored.value)
     }
 }
 
-/// The relation of a decision to its recorded request.
+/// How a signed request led to a decision on a proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reason {
-    /// The request itself asks for the decision.
+    /// The request asked for the decision directly.
     Requested,
-    /// The request activated a member whose vote was missing (D20).
+    /// The request activated a member whose vote was outstanding (D20).
     Activated,
-    /// An earlier decision on the request changed the voters or the rules.
+    /// A previous decision triggered by the same request changed the voters or the rules.
     Changed,
 }
 
-/// A recomputed decision.
+/// The outcome of replaying a governance decision.
 pub(crate) struct Decision {
-    /// The recorded request.
+    /// The signed request recorded with the decision.
     pub(crate) request: Request,
-    /// Relation to the request.
+    /// How the request led to this decision.
     pub(crate) reason: Reason,
-    /// Whether the request has a valid signature of a member with the right to make it.
+    /// Whether the request is validly signed by a member who was entitled to make it.
     pub(crate) is_signed: bool,
-    /// The proposal.
+    /// ID of the proposal that was decided.
     pub(crate) proposal: String,
-    /// Observations while the scripts were run.
+    /// Observations collected while the scripts ran.
     pub(crate) notes: Notes,
     /// Differences from the recorded decision.
     pub(crate) differences: Vec<Difference>,
 }
 
 impl Decision {
-    /// Whether the recomputation has the recorded result.
+    /// Returns whether the replay completed and reproduced the recorded result.
     pub(crate) fn is_confirmed(&self) -> bool {
         self.differences.is_empty() && self.notes.unable.is_none()
     }
 
-    /// Returns descriptions of the unverified parts.
+    /// Returns a message for each part of the decision that could not be verified.
     pub(crate) fn unchecked(&self) -> Vec<String> {
         let limits = self.notes.limits.iter().map(|limit| {
             format!("Not verified, because the ledger records that a script exceeded its time or memory limit: {limit}")
@@ -93,8 +94,8 @@ impl Decision {
         limits.chain(unable).collect()
     }
 
-    /// Ranks how well this decision explains the recorded writes, 0 being the best. A failed recomputation is still a
-    /// possible explanation.
+    /// Scores how poorly this replay explains the recorded writes, where 0 is an exact match. A replay that could not
+    /// run still counts as a possible explanation.
     fn mismatch(&self) -> usize {
         match (&self.notes.unable, self.differences.len()) {
             (Some(_), _) => 1,
@@ -104,10 +105,10 @@ impl Decision {
     }
 }
 
-/// Recomputes the decision of a transaction.
+/// Replays the governance decision in a transaction.
 ///
 /// # Errors
-/// The transaction records no valid request.
+/// Fails if the transaction does not record a valid request.
 pub(crate) fn recompute(base: Base<'_>, entry: &Entry<'_>) -> Result<Decision, Difference> {
     let request = Request::of_decision(entry, base.state)?;
     let first = if request.kind == MessageType::Ack {
@@ -133,8 +134,8 @@ pub(crate) fn recompute(base: Base<'_>, entry: &Entry<'_>) -> Result<Decision, D
     best.ok_or_else(|| Difference::new("proposal decided by the request", "an open proposal", "none"))
 }
 
-/// Returns the possible decisions for a reason: one for the proposal named by the request, or one for each open
-/// proposal that is written.
+/// Replays each decision that could explain the transaction for the given `reason`: either the proposal that the
+/// request refers to, or each open proposal that the transaction updates.
 fn explanations(
     base: Base<'_>,
     entry: &Entry<'_>,
@@ -152,7 +153,8 @@ fn explanations(
             if is_named {
                 return decide(base, request, tx, scripts, context);
             }
-            // An earlier request may have removed its own signer, so it cannot be verified here.
+            // Verify only an activating request. An already recorded request may have removed its own signer, so it can
+            // no longer be verified.
             if reason == Reason::Activated {
                 request.verify(tx)?;
             }
@@ -163,7 +165,7 @@ fn explanations(
     })
 }
 
-/// Returns the open proposals whose records a transaction writes.
+/// Returns the IDs of the proposals that were open before the transaction and that it updates.
 fn open_and_written(base: Base<'_>, entry: &Entry<'_>) -> Vec<String> {
     let state = |id: &str| {
         ProposalInfo::read(&mut Tx::new(base.state.clone()), id)
@@ -177,13 +179,13 @@ fn open_and_written(base: Base<'_>, entry: &Entry<'_>) -> Vec<String> {
         .collect()
 }
 
-/// Returns the proposals whose records a transaction writes.
+/// Returns the IDs of the proposals whose records the transaction writes.
 pub(crate) fn written_proposals(entry: &Entry<'_>) -> Vec<String> {
     let records = written(entry, tables::PROPOSALS_INFO);
     records.map(|(id, _)| utf8(id)).collect()
 }
 
-/// Decides a request and returns the id of its proposal.
+/// Processes a signed governance request and returns the ID of its proposal.
 fn decide(
     base: Base<'_>,
     request: &Request,
@@ -216,7 +218,7 @@ fn id_in(output: &Output) -> String {
     text(&json(answer.as_bytes()), "proposalId").to_owned()
 }
 
-/// Recomputes a decision, with retries if this machine is too busy.
+/// Replays a decision, retrying if the auditor's machine is too busy to run the scripts.
 fn attempt(base: Base<'_>, entry: &Entry<'_>, request: (&Request, Reason), decide: Decider<'_>) -> Decision {
     let mut decision = attempt_once(base, entry, request, decide);
     for delay in RETRY_DELAYS {
@@ -229,10 +231,10 @@ fn attempt(base: Base<'_>, entry: &Entry<'_>, request: (&Request, Reason), decid
     decision
 }
 
-/// Makes a decision and returns the id of its proposal.
+/// A callback that replays a decision and returns its proposal ID.
 type Decider<'a> = &'a dyn Fn(&mut Tx, &mut Scripts<'_>, &ServiceContext<'_>) -> Result<String, ApiError>;
 
-/// Runs a decider as a node does, with irreproducible results taken from the ledger.
+/// Runs `decide` as a node would, taking any results that cannot be reproduced from the ledger.
 fn attempt_once(
     base: Base<'_>,
     entry: &Entry<'_>,
@@ -251,7 +253,7 @@ fn attempt_once(
             context,
         )
     });
-    // A decision verifies its request first. An earlier request was verified at its first decision.
+    // A successful decision has verified its request. An already recorded request was verified at its first decision.
     let is_verified = reason == Reason::Changed || decided.is_ok();
     let is_signed = is_verified || request.verify(&mut Tx::new(base.state.clone())).is_ok();
     let recorded = written_proposals(entry).into_iter().next().unwrap_or_default();
@@ -261,7 +263,7 @@ fn attempt_once(
             (recorded.clone(), vec![different_history(&id, &recorded)])
         }
         Ok(id) => (id, differences(tx.writes(), &entry.public)),
-        // Lack of time or memory on this machine is no contradiction.
+        // The auditor's machine running out of time or memory is not a contradiction.
         Err(_) if notes.unable.is_some() => (recorded, Vec::new()),
         Err(error) => (recorded, vec![refusal(&error)]),
     };
@@ -283,8 +285,8 @@ fn has_proposal(entry: &Entry<'_>, id: &str) -> bool {
     entry.public.get(tables::PROPOSALS, id.as_bytes()).is_some()
 }
 
-/// Returns the contradiction of a wrong proposal id, which depends on the Merkle root before the proposal and is signed
-/// by voters.
+/// Builds the difference for a mismatched proposal ID. The ID depends on the Merkle root before the proposal and is
+/// signed by the voters, so a mismatch means that the history was modified.
 fn different_history(expected: &str, found: &str) -> Difference {
     let what = "proposal ID, which depends on all previous transactions";
     Difference::new(
@@ -294,7 +296,8 @@ fn different_history(expected: &str, found: &str) -> Difference {
     )
 }
 
-/// Runs a decider with the context of a node. The secrets are dummies, since encrypted values are not compared.
+/// Calls `run` with the service context that a node would supply. The secrets are dummies, because encrypted values are
+/// not compared.
 pub(crate) fn with_context<T>(
     entry: &Entry<'_>,
     run: impl FnOnce(&ServiceContext<'_>) -> Result<T, ApiError>,
@@ -315,7 +318,7 @@ pub(crate) fn with_context<T>(
     })
 }
 
-/// Repeats a request as the service processed it, and returns how the record differs.
+/// Replays a request with `process`, and returns the differences from the recorded writes.
 pub(crate) fn repeat<T>(
     base: Base<'_>,
     entry: &Entry<'_>,
@@ -333,7 +336,8 @@ pub(crate) fn repeat<T>(
     }
 }
 
-/// Returns the node's clock that a decision was made by, which is recorded if the decision depends on it.
+/// Returns the node's clock reading at the time of a decision. The ledger records it whenever the decision depends on
+/// it.
 fn clock_of(entry: &Entry<'_>) -> i64 {
     let waits = entry
         .public

@@ -1,5 +1,5 @@
-//! Flags releases that an earlier version granted under weaker attestation rules (D54, D55). They were correct at the time, so they are
-//! remarks and not contradictions.
+//! Flags key releases that an older version of cgs granted under weaker attestation rules (D54, D55). They were correct
+//! at the time, so they are reported as remarks rather than contradictions.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +14,15 @@ use crate::{
     records::{Scope, json, text, utf8, written},
 };
 
-/// The remarks so far. Each is made once, at the first release that it applies to.
+/// Tracks the remarks about older attestation rules, so that each is reported only once, at the first key release that
+/// it affects.
 #[derive(Default)]
 pub(crate) struct EarlierRules {
     reported: BTreeSet<String>,
 }
 
 impl EarlierRules {
-    /// Returns the new remarks about the releases and charges of a transaction.
+    /// Returns any new remarks about the key releases and budget charges in a transaction.
     pub(crate) fn remarks(
         &mut self,
         base: Base<'_>,

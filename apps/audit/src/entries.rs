@@ -1,4 +1,5 @@
-//! All entries of the timeline as lines of JSON, also those that a report of a long ledger leaves out: auditors draw samples from all.
+//! Exports the full audit timeline as JSON Lines. The report omits entries for a long ledger, but auditors need to
+//! sample from all of them.
 
 use std::{
     fs::File,
@@ -10,21 +11,21 @@ use text_diff::visible_in_json;
 
 use crate::report::{Contradiction, Kind, Signature, TimelineEntry};
 
-/// A file to which entries are written once they are signed.
+/// Writes timeline entries to a JSON Lines file once a signature covers them.
 #[derive(Debug)]
 pub(crate) struct EntryLines {
     file: BufWriter<File>,
-    /// Entries since the last signature.
+    /// Entries since the last signature, not yet written.
     pending: Vec<TimelineEntry>,
-    /// The first failure to write.
+    /// The first write error, which `finish` returns.
     failure: Option<io::Error>,
 }
 
 impl EntryLines {
-    /// Creates the file, in place of an earlier one.
+    /// Creates the output file, replacing any existing file.
     ///
     /// # Errors
-    /// Those of the file.
+    /// Fails if the file cannot be created.
     pub(crate) fn create(path: &Path) -> io::Result<Self> {
         Ok(Self {
             file: BufWriter::new(File::create(path)?),
@@ -37,7 +38,7 @@ impl EntryLines {
         self.pending.push(entry.clone());
     }
 
-    /// Adds a contradiction to the entry of its transaction.
+    /// Attaches a contradiction to its transaction's timeline entry, creating the entry if needed.
     pub(crate) fn contradict(&mut self, contradiction: &Contradiction) {
         let seqno = contradiction.seqno.unwrap_or_default();
         if !self.pending.iter().any(|entry| entry.seqno == seqno) {
@@ -52,7 +53,7 @@ impl EntryLines {
             .for_each(|entry| entry.contradictions.push(contradiction.clone()));
     }
 
-    /// Writes the entries that a signature of the service covers; without one, those that none covers.
+    /// Writes the pending entries, marked as covered by `signature`. Pass `None` for entries that no signature covers.
     pub(crate) fn sign(&mut self, signature: Option<&Signature>) {
         for mut entry in std::mem::take(&mut self.pending) {
             entry.time = signature.and_then(|signature| signature.time.clone());
@@ -65,10 +66,10 @@ impl EntryLines {
         }
     }
 
-    /// Writes what is left.
+    /// Writes any remaining entries and flushes the file.
     ///
     /// # Errors
-    /// The first failure of all.
+    /// Returns the first write error since the file was created.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.sign(None);
         match self.failure {

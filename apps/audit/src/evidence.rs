@@ -1,5 +1,5 @@
-//! Verifies the evidence of clean rooms that a party has exported, and compares it with the policy of that moment. The ledger has only its
-//! digest in public.
+//! Verifies clean room attestation evidence that a party has exported, and checks it against the policy in force at the
+//! time. The public ledger holds only the digest of the evidence.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -15,7 +15,7 @@ use crate::{
     report::EvidenceChecked,
 };
 
-/// What the files prove, by digests.
+/// Verifies the exported evidence files in a directory, caching the result by digest.
 pub(crate) struct Evidence<'a> {
     directory: &'a Path,
     verifier: Verifier,
@@ -25,7 +25,7 @@ pub(crate) struct Evidence<'a> {
 
 type Proven = (&'static EvidenceKind, Claims);
 
-/// Endorsements and certificate chains that are kept.
+/// Number of endorsements and certificate chains that the verifier caches.
 const CACHED: usize = 64;
 
 impl<'a> Evidence<'a> {
@@ -42,7 +42,7 @@ impl<'a> Evidence<'a> {
         self.checked
     }
 
-    /// Checks the evidence that the records of a transaction name.
+    /// Checks the evidence that a transaction's key releases and charges refer to.
     pub(crate) fn check(&mut self, base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>) -> Vec<Difference> {
         let mut found = Vec::new();
         for table in [RELEASES, CHARGES] {
@@ -73,12 +73,14 @@ impl<'a> Evidence<'a> {
         found
     }
 
-    /// Returns the claims of the evidence with a digest; `None` if its file is missing or does not verify.
+    /// Returns the claims of the evidence with the given digest, or `None` if its file is missing or fails
+    /// verification.
     pub(crate) fn claims(&mut self, digest: &str) -> Option<Claims> {
         self.proven(digest)?.ok().map(|(_, claims)| claims)
     }
 
-    /// Returns what evidence proves; `None` if there is no file.
+    /// Returns the cached or newly computed verification result for the evidence with the given digest, or `None` if it
+    /// has no file.
     fn proven(&mut self, digest: &str) -> Option<Result<Proven, String>> {
         if let Some(known) = self.known.get(digest) {
             return known.clone();

@@ -1,7 +1,8 @@
-//! The facts that checklists ask for, collected during the one pass over the ledger: later the timeline is shortened.
+//! Collects the facts that checklists require. This happens during the single pass over the ledger, because the
+//! timeline is truncated afterwards.
 //!
-//! Releases, results and questions were compared with the rules of their moment before they are counted here. What did not fit is a
-//! contradiction, and after one nothing is shown.
+//! Key releases, results and questions have already been checked against the rules in force when they are counted here.
+//! Any mismatch is a contradiction, and after a contradiction no fact counts as shown.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,7 @@ use crate::{
     report::Signature,
 };
 
-/// Tables as commands name them.
+/// Table names in the form that `cgs ledger show --table` accepts.
 const OF_RELEASES: &str = "cgs.releases";
 const OF_CONSENT: &str = "contracts_execution_status";
 const OF_EVENTS: &str = "events-";
@@ -36,28 +37,28 @@ const OF_REQUESTS: &str = "cose_history";
 const OF_REHEARSALS: &str = "cgs.recovery_rehearsals";
 const OF_SHARES: &str = "recovery_shares";
 
-/// What a contract has released.
+/// Identifies a released item by contract, kind and item name.
 type Released = (String, String, String);
 
-/// Facts about all transactions so far.
+/// Accumulates checklist facts over the transactions read so far.
 #[derive(Debug, Default)]
 pub(crate) struct Facts<'a> {
     protection: Protection,
     people: People<'a>,
-    /// Contracts whose clean rooms got something.
+    /// Contracts with at least one key release to a clean room.
     ran: BTreeSet<String>,
-    /// By contract, kind and item.
+    /// Key releases, counted by contract, kind and item.
     released: BTreeMap<Released, Many>,
-    /// By contract.
+    /// Clean room events, counted by contract.
     reported: BTreeMap<String, Many>,
     stopped: Findings,
     decided: Findings,
-    /// Approvals of each result that is not approved yet, by contract and id.
+    /// Number of approvals for each result that is still pending, by contract and result ID.
     approvals: BTreeMap<(String, String), usize>,
     announced: Many,
     reviewed: Findings,
     answered: Many,
-    /// Time of the first valid signature, and of the last one.
+    /// Timestamps of the first and last valid signatures.
     kept: Option<[String; 2]>,
 }
 
@@ -69,12 +70,12 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Returns the people who signed.
+    /// Returns the tracker that attributes member signatures to team portal users.
     pub(crate) fn people(&self) -> &People<'a> {
         &self.people
     }
 
-    /// Takes a signature of the service, which covers all transactions since the one before.
+    /// Records a service signature, which covers all transactions since the previous signature.
     pub(crate) fn signature(&mut self, signature: &Signature, members: &Members) {
         self.people.until(signature.time.as_deref(), members);
         let Some(time) = signature.time.as_ref().filter(|_| signature.good) else {
@@ -86,7 +87,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Takes the next transaction that is no signature.
+    /// Records the next transaction, which must not be a signature transaction.
     pub(crate) fn take(&mut self, base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>, members: &Members) {
         self.protection.take(base, entry, scope);
         let at = entry.tx_id;
@@ -126,7 +127,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Takes a decision of members about something in the scope, or a step towards one.
+    /// Records a governance decision, or a step towards one, that is within the audit's scope.
     pub(crate) fn decision(&mut self, base: Base<'_>, entry: &Entry<'_>, decision: &Decision, members: &Members) {
         let at = entry.tx_id;
         let record = entry
@@ -159,7 +160,7 @@ impl<'a> Facts<'a> {
         self.decided.add(InTable::new(answer, text, OF_PROPOSALS, at));
     }
 
-    /// Notes that a member has signed a proposal, ballot or withdrawal.
+    /// Records that a member signed a proposal, ballot or withdrawal.
     pub(crate) fn signed(&mut self, member: &str, at: TxId) {
         self.people.signed(member, at, OF_REQUESTS);
     }
@@ -193,7 +194,7 @@ impl<'a> Facts<'a> {
             self.reviewed.add(InTable::new(Answer::NotShown, text, OF_RELEASES, at));
         }
         let kind = text(record, "kind");
-        // Others have a new name each time.
+        // Group only secrets and documents by name. Other kinds of item have a different name in every release.
         let item = if ["secret", "document"].contains(&kind) {
             text(record, "item")
         } else {
@@ -203,7 +204,8 @@ impl<'a> Facts<'a> {
         self.released.entry(released).or_default().note(at);
     }
 
-    /// Counts approvals, and finds recipients who have seen a result before.
+    /// Records a step in a result's review. Counts the approvals, and flags recipients who opened the result before it
+    /// was approved.
     fn result_step(&mut self, base: Base<'_>, at: TxId, contract: &str, record: &Value, members: &Members) {
         let result = (contract.to_owned(), text(record, "resultId").to_owned());
         let by = record
@@ -240,7 +242,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Ends the pass. `state` is that after all transactions.
+    /// Finishes the pass and returns the collected findings. `state` is the state after the last transaction.
     pub(crate) fn into_evidence(self, state: &State, members: &Members, names: CommandNames<'_>) -> Evidence {
         let released = released(&self.released, members);
         let reported = reported(&self.released, &self.reported);
@@ -289,32 +291,32 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// What the ledger has shown.
+/// The checklist findings collected from a whole ledger.
 #[derive(Debug, Default)]
 pub(crate) struct Evidence {
-    /// Findings by the name of the fact.
+    /// Findings by fact name.
     pub(crate) found: BTreeMap<&'static str, Vec<Finding>>,
-    /// Findings about people; `None` without the record of a desk.
+    /// Findings about which users signed for members, or `None` if no team portal audit log was supplied.
     pub(crate) people: Option<Vec<Finding>>,
-    /// Times of the first and the last valid signature, RFC 3339.
+    /// RFC 3339 timestamps of the first and last valid signatures.
     pub(crate) kept: Option<[String; 2]>,
-    /// The members with a recovery share.
+    /// The members that hold a recovery share.
     pub(crate) shares: Vec<Share>,
 }
 
-/// A member with a recovery share.
+/// A member that holds a recovery share.
 #[derive(Debug)]
 pub(crate) struct Share {
-    /// Name of the member.
+    /// The member's display name.
     who: String,
-    /// Time of its last rehearsal with its present key, with the transaction.
+    /// Time and transaction of the member's last recovery drill with its current key.
     rehearsed: Option<(i64, TxId)>,
     /// The transaction that issued the share.
     issued: TxId,
 }
 
 impl Share {
-    /// Returns whether the member has rehearsed a recovery since a time, in seconds since 1970.
+    /// Returns a finding on whether the member has completed a recovery drill since the Unix time `since`, in seconds.
     pub(crate) fn finding(&self, since: i64, names: CommandNames<'_>) -> Finding {
         let who = &self.who;
         let one = match self.rehearsed {
@@ -363,7 +365,8 @@ fn terms_of(state: &State, contract: &str) -> Option<InForce> {
     InForce::read(&mut Tx::new(state.clone()), contract).ok()
 }
 
-/// Says what each contract has released: keys and documents by their names, and the rest in one sentence.
+/// Summarises each contract's key releases. Secrets and documents are listed by name, and all other kinds are combined
+/// into one finding.
 fn released(released: &BTreeMap<Released, Many>, members: &Members) -> Findings {
     const ALLOWED: &str = "as permitted by the policy, consent and terms in force at the time";
     let mut findings = Findings::default();
@@ -400,7 +403,7 @@ fn released(released: &BTreeMap<Released, Many>, members: &Members) -> Findings 
     findings
 }
 
-/// Says which contracts have released something, and what their clean rooms have reported.
+/// For each contract with a key release, returns a finding on whether its clean rooms reported any events.
 fn reported(released: &BTreeMap<Released, Many>, reported: &BTreeMap<String, Many>) -> Findings {
     let mut findings = Findings::default();
     let mut seen = BTreeSet::new();
@@ -426,7 +429,7 @@ fn reported(released: &BTreeMap<Released, Many>, reported: &BTreeMap<String, Man
     findings
 }
 
-/// Returns a number with its noun.
+/// Formats a count followed by the singular or plural noun.
 pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }

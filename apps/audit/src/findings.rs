@@ -1,27 +1,28 @@
-//! What a ledger shows of a fact: sentences, each with its transaction and the command that shows the evidence again.
+//! Checklist findings: statements about what a ledger shows, each with its transaction and a command that reproduces
+//! the evidence.
 
 use kv::TxId;
 use serde::Serialize;
 
-/// Findings of a fact that are listed, with each answer. Of more, the number is.
+/// Maximum number of findings listed for each fact and answer. Further findings are only counted.
 const MAX_LISTED: usize = 12;
 
-/// Whether a ledger shows what is asked. Whether that suffices is the judgement of the auditor.
+/// Whether the ledger shows that a requirement is met. The auditor decides whether that evidence is sufficient.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Answer {
-    /// The ledger shows it.
+    /// The ledger shows that the requirement is met.
     Shown,
-    /// The ledger does not show it, or shows the opposite.
+    /// The ledger does not show that the requirement is met, or shows that it is not.
     NotShown,
-    /// Nothing has happened that could show it.
+    /// Nothing has happened yet that would exercise the requirement.
     NoCase,
-    /// A person attests it.
+    /// A person must attest to the requirement manually.
     ByHand,
 }
 
 impl Answer {
-    /// Returns what the findings of one fact say together: one against it outweighs all others.
+    /// Combines the findings for one fact. A single unfavourable finding outweighs all the others.
     pub(crate) fn of_findings(findings: &[Finding]) -> Self {
         let has = |answer: Self| findings.iter().any(|finding| finding.answer == answer);
         if has(Self::NotShown) {
@@ -33,7 +34,7 @@ impl Answer {
         }
     }
 
-    /// Returns the answer as the report shows it.
+    /// Returns the label that the report displays for this answer.
     #[must_use]
     pub fn words(self) -> &'static str {
         match self {
@@ -45,32 +46,32 @@ impl Answer {
     }
 }
 
-/// Evidence for a fact, or against it.
+/// One item of evidence for or against a checklist fact.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Finding {
-    /// Name of the fact, as checklists have it.
+    /// The fact's name, as used in checklist files.
     pub fact: &'static str,
-    /// What it says about the fact.
+    /// Whether this finding supports the fact.
     pub answer: Answer,
-    /// A sentence without its end.
+    /// The finding as a sentence, without final punctuation.
     pub text: String,
-    /// The transaction with the evidence, if it is in one.
+    /// ID of the transaction that contains the evidence, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transaction: Option<String>,
-    /// Shows the evidence again; `None` if there is none.
+    /// A command that reproduces the evidence, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
 }
 
-/// The names in the commands of a report, as a shell takes them.
+/// The paths to use in the commands that a report suggests, ready for use in a shell.
 #[derive(Debug, Clone, Copy)]
 pub struct CommandNames<'a> {
-    /// Directory of the ledger.
+    /// Path of the ledger directory.
     pub ledger: &'a str,
-    /// Certificate of the service.
+    /// Path of the service certificate.
     pub service_cert: &'a str,
-    /// Directory with the evidence of clean rooms.
+    /// Path of the directory that contains the clean rooms' attestation evidence.
     pub evidence: &'a str,
 }
 
@@ -85,7 +86,7 @@ impl Default for CommandNames<'_> {
 }
 
 impl CommandNames<'_> {
-    /// Returns the command that shows the writes to a table, from a transaction to another one.
+    /// Returns the command that shows the writes to `table` between seqnos `from` and `to`.
     pub(crate) fn show(&self, table: &str, from: u64, to: u64) -> String {
         let seqnos = if from == to {
             from.to_string()
@@ -95,12 +96,12 @@ impl CommandNames<'_> {
         format!("cgs ledger show {} --table {table} --seqno {seqnos}", self.ledger)
     }
 
-    /// Returns the command that verifies all signatures.
+    /// Returns the command that verifies all the ledger's signatures.
     pub(crate) fn verify(&self) -> String {
         format!("cgs ledger verify {} --service-cert {}", self.ledger, self.service_cert)
     }
 
-    /// Returns the command that verifies the evidence of clean rooms.
+    /// Returns the command that verifies the clean rooms' attestation evidence.
     pub(crate) fn prove(&self) -> String {
         format!(
             "cgs audit report {} --service-cert {} --evidence {}",
@@ -109,7 +110,7 @@ impl CommandNames<'_> {
     }
 }
 
-/// A finding in a table of the ledger.
+/// A finding whose evidence is a range of writes to one ledger table.
 #[derive(Debug, Clone)]
 pub(crate) struct InTable {
     answer: Answer,
@@ -131,7 +132,7 @@ impl InTable {
         }
     }
 
-    /// Creates one about all transactions of a number.
+    /// Creates a finding that spans all the transactions counted in `many`.
     pub(crate) fn many(answer: Answer, text: impl Into<String>, table: &'static str, many: Many) -> Self {
         Self {
             last: many.last,
@@ -139,7 +140,7 @@ impl InTable {
         }
     }
 
-    /// Returns the finding with its command.
+    /// Converts this into a report finding, adding the command that shows the evidence.
     pub(crate) fn finding(self, fact: &'static str, names: CommandNames<'_>) -> Finding {
         Finding {
             fact,
@@ -151,11 +152,11 @@ impl InTable {
     }
 }
 
-/// Findings of a fact, of which a long ledger can have any number.
+/// Collects the findings for one fact, with a size limit because a long ledger can produce any number of them.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     listed: Vec<InTable>,
-    /// Those that are not listed, one for each answer, with their number.
+    /// For each answer, the first finding over the limit and the number of unlisted findings.
     more: Vec<(InTable, u64)>,
 }
 
@@ -175,7 +176,7 @@ impl Findings {
         }
     }
 
-    /// Returns the findings, those first that speak against the fact.
+    /// Returns the findings, with unfavourable findings first.
     pub(crate) fn into_findings(self, fact: &'static str, names: CommandNames<'_>) -> Vec<Finding> {
         let more = self.more.into_iter().map(|(more, count)| InTable {
             text: format!("{count} more are not listed in this report"),
@@ -187,7 +188,7 @@ impl Findings {
     }
 }
 
-/// A number of transactions, with the first and the last.
+/// A count of transactions, with the first and last of them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Many {
     pub(crate) count: u64,
@@ -196,7 +197,7 @@ pub(crate) struct Many {
 }
 
 impl Many {
-    /// Adds other ones, which may be earlier.
+    /// Merges another tally, whose transactions may precede this tally's.
     pub(crate) fn add(&mut self, other: Self) {
         if self.count == 0 || other.first < self.first {
             self.first = other.first;
@@ -205,7 +206,7 @@ impl Many {
         self.last = self.last.max(other.last);
     }
 
-    /// Counts a transaction.
+    /// Counts one more transaction.
     pub(crate) fn note(&mut self, at: TxId) {
         if self.count == 0 {
             self.first = at;

@@ -1,4 +1,5 @@
-//! The first page of a report, for a reader who has to know what was agreed: the text, its terms in words, and who signed what and when.
+//! The first page of an audit report, which shows what was agreed: the contract text, its terms in plain language, and
+//! who signed what and when.
 
 use client::Names;
 use protocol::terms::TermsDocument;
@@ -11,23 +12,23 @@ use crate::{
     report::{ContractSummary, ContractVote, Fact, Kind, Member, Report, TimelineEntry, VoteChoice},
 };
 
-/// Longest name that is shown, in characters.
+/// Maximum displayed length of a member name, in characters.
 const MAX_NAME_CHARS: usize = 40;
 
-/// A signature under the contract.
+/// A member's signed vote on the contract.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Signed {
-    /// Name of the member, with the beginning of its id.
+    /// The member's name, followed by a prefix of its ID.
     pub(crate) name: String,
     pub(crate) approved: bool,
-    /// Person who has signed for the member, if the record of its desk was given.
+    /// The user who signed for the member, if the member's team portal audit log was supplied.
     pub(crate) person: Option<String>,
-    /// Time by the clock of the signer; `None` if the report leaves it out.
+    /// The signing time according to the signer's clock, or `None` if the report omits that vote.
     pub(crate) time: Option<String>,
     pub(crate) reason: Option<String>,
 }
 
-/// Returns the signatures under a contract, in the order of the ledger.
+/// Returns the signed votes on a contract, in ledger order.
 pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<Signed> {
     let fact = |entry: &TimelineEntry, name: &str| {
         let found = entry.facts.iter().find(|fact| fact.name == name);
@@ -45,7 +46,7 @@ pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<Sig
             time: fact(SIGNED_AT),
             reason: fact(BALLOT_REASON),
         };
-        // Those that a long report leaves out come last.
+        // Votes that were omitted from a long timeline sort last.
         (entry.map_or(u64::MAX, |entry| entry.seqno), signed)
     };
     let mut all: Vec<(u64, Signed)> = contract.votes.iter().map(signed).collect();
@@ -53,7 +54,7 @@ pub(crate) fn signatures(report: &Report, contract: &ContractSummary) -> Vec<Sig
     all.into_iter().map(|(_, signed)| signed).collect()
 }
 
-/// Returns the terms of a contract, in the words of the page.
+/// Returns a contract's terms in plain language, worded as in the web UI.
 pub(crate) fn terms(report: &Report, contract: &ContractSummary) -> Vec<Fact> {
     let text = contract.terms.as_deref().unwrap_or("{}");
     let json = serde_json::from_str(text).ok();
@@ -69,13 +70,13 @@ fn facts(terms: &TermsDocument, members: &[Member]) -> Vec<Fact> {
     let facts = workflows::terms::facts(terms, None, &names).into_iter();
     let fact = facts.map(|fact| {
         let sentences: Vec<String> = fact.phrases.into_iter().map(sentence).collect();
-        // Terms of a later version are shown as they are, not left out.
+        // Show terms from a newer software version verbatim rather than omitting them.
         Fact::new(&fact.label, fact.value.unwrap_or_else(|| sentences.join(" ")))
     });
     fact.collect()
 }
 
-/// Returns the name of a member with the beginning of its id, which nobody can choose.
+/// Returns a member's name followed by a prefix of its ID, which, unlike the name, cannot be chosen freely.
 fn name(member: &Member) -> String {
     let short = short_id(&member.id);
     let Some(name) = &member.name else { return short };
@@ -84,7 +85,7 @@ fn name(member: &Member) -> String {
     format!("{beginning}{more} ({short})")
 }
 
-/// Returns a phrase as a sentence.
+/// Formats a phrase as a capitalised sentence with a full stop.
 fn sentence(phrase: Phrase) -> String {
     in_words(&phrase.capitalized()) + "."
 }

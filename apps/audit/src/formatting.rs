@@ -6,22 +6,22 @@ use serde_json::Value;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use workflows::{Part, Phrase};
 
-/// Maximum size of a value in a sentence or comparison.
+/// Maximum size in bytes of a value shown within a sentence or comparison.
 const MAX_VALUE: usize = 600;
 
-/// Maximum size of a text of its own. Long contracts and constitutions are shorter.
+/// Maximum size in bytes of a standalone block of text. Even long contracts and constitutions fit.
 const MAX_TEXT: usize = 256 << 10;
 
-/// Time limit for computing the differences of two drafts, of which a ledger may contain thousands.
+/// Time limit for diffing two drafts. A ledger can contain thousands of drafts.
 const DIFF_TIMEOUT: Duration = Duration::from_millis(50);
 
-/// Number of digits of an id after a name. Names need not be unique.
+/// Number of ID digits shown after a name, since names need not be unique.
 pub(crate) const ID_DIGITS: usize = 12;
 
-/// Maximum size of each text of a long timeline.
+/// Maximum size in bytes of each text block when the timeline is long.
 const MAX_EXCERPT: usize = 2000;
 
-/// Formats a time as RFC 3339 in UTC; `None` for years beyond four digits.
+/// Formats a Unix time as RFC 3339 in UTC. Returns `None` if the year has more than four digits.
 pub(crate) fn utc(seconds: i64) -> Option<String> {
     OffsetDateTime::from_unix_timestamp(seconds).ok()?.format(&Rfc3339).ok()
 }
@@ -31,12 +31,12 @@ pub(crate) fn shown(time: &str) -> String {
     time.replace('T', " ").replace('Z', " UTC")
 }
 
-/// Truncates a long value.
+/// Truncates a value to `MAX_VALUE` bytes.
 pub(crate) fn shortened(text: &str) -> String {
     cut(text, MAX_VALUE)
 }
 
-/// Truncates a text of a long timeline.
+/// Truncates a text block to `MAX_EXCERPT` bytes, for use in a long timeline.
 pub(crate) fn excerpt(text: &str) -> String {
     match text.get(..text.floor_char_boundary(MAX_EXCERPT)) {
         Some(begin) if begin.len() < text.len() => format!("{begin}… (the rest is in the ledger)"),
@@ -44,12 +44,12 @@ pub(crate) fn excerpt(text: &str) -> String {
     }
 }
 
-/// Formats a document: text unchanged, anything else as indented JSON.
+/// Formats a document for display. Strings are shown unchanged, and other values as indented JSON.
 pub(crate) fn readable(value: &Value) -> String {
     cut(&text_diff::lines(value), MAX_TEXT)
 }
 
-/// Returns the line-by-line changes between two versions of a document.
+/// Returns a line-by-line diff of two versions of a document.
 pub(crate) fn changed(before: &Value, after: &Value) -> String {
     match text_diff::changes_within(DIFF_TIMEOUT, Some(before), Some(after)) {
         same if same.is_empty() => "no changes".into(),
@@ -57,7 +57,7 @@ pub(crate) fn changed(before: &Value, after: &Value) -> String {
     }
 }
 
-/// Formats a record as [`readable()`].
+/// Formats a raw table value with [`readable()`] if it is JSON, and as text otherwise.
 pub(crate) fn readable_bytes(bytes: &[u8]) -> String {
     match serde_json::from_slice(bytes) {
         Ok(value) => readable(&value),
@@ -65,7 +65,7 @@ pub(crate) fn readable_bytes(bytes: &[u8]) -> String {
     }
 }
 
-/// Formats a phrase. Names are in quotation marks, so that one with a comma is not taken for two members.
+/// Formats a phrase as plain text. Names are quoted, so that a name containing a comma is not mistaken for two members.
 pub(crate) fn in_words(phrase: &Phrase) -> String {
     let part = |part: &Part| match part {
         Part::Text(text) => text.clone(),
@@ -74,13 +74,14 @@ pub(crate) fn in_words(phrase: &Phrase) -> String {
     phrase.parts().iter().map(part).collect()
 }
 
-/// Quotes a text of a participant for use in a sentence. Replaces its quotation marks; otherwise a member named `a” and
-/// “b` would appear to be two.
+/// Quotes participant-supplied text for use in a sentence.
+///
+/// Quotation marks within the text are replaced. Otherwise, a member named `a” and “b` would appear to be two members.
 pub(crate) fn quoted(text: &str) -> String {
     quoted_up_to(text, 100)
 }
 
-/// As [`quoted`], with at most this number of bytes.
+/// Like [`quoted`], but truncates the text to `most` bytes.
 pub(crate) fn quoted_up_to(text: &str, most: usize) -> String {
     let mut line = String::new();
     for c in text.chars() {
@@ -94,7 +95,7 @@ pub(crate) fn quoted_up_to(text: &str, most: usize) -> String {
     format!("“{}”", cut(&line, most))
 }
 
-/// Shortens an id for use in a sentence. Quotes an invalid one as [`quoted`].
+/// Shortens an ID for use in a sentence. An invalid ID is escaped with [`quoted`].
 pub(crate) fn short_id(id: &str) -> String {
     let short = id.get(..ID_DIGITS).unwrap_or(id);
     if short.bytes().all(|digit| digit.is_ascii_hexdigit() || digit == b'-') {
@@ -113,8 +114,8 @@ fn cut(text: &str, most: usize) -> String {
 
 const APOSTROPHE: char = '’';
 
-/// Whether a character is a quotation mark in any language (Unicode `Quotation_Mark`), or looks like one: primes,
-/// accents, ornaments.
+/// Returns whether a character is a quotation mark in any language (Unicode `Quotation_Mark`) or resembles one, as
+/// primes, accents and ornaments do.
 fn is_quotation_mark(c: char) -> bool {
     matches!(
         c,

@@ -1,9 +1,9 @@
-//! Checks the first transaction of a service. No vote decides it: the founding members accept it by acknowledging the
-//! state.
+//! Checks a service's first (genesis) transaction. There is no vote on it: the founding members accept it by
+//! acknowledging the state.
 //!
-//! They review members and constitution. The transaction must therefore contain no other effective records, such as an
-//! accepted contract or a proposal with votes. The check builds the transaction again from its own content and compares
-//! the writes.
+//! The founders review only the members and the constitution, so the transaction must contain no other records that
+//! have an effect, such as an accepted contract or a proposal with votes. The check rebuilds the transaction from its
+//! own contents and compares the writes.
 
 use bytes::Bytes;
 use crypto::Certificate;
@@ -26,7 +26,7 @@ use crate::{
     timeline::Description,
 };
 
-/// Returns name, version and build of the application.
+/// Returns the application's name, version and build digest, as recorded in the transaction.
 pub(crate) fn application(entry: &Entry<'_>) -> Option<String> {
     let record: Value = serde_json::from_slice(entry.public.get(APPLICATION, &UNIT_KEY)??).ok()?;
     let text = |name: &str| record.get(name).and_then(Value::as_str).unwrap_or_default();
@@ -38,7 +38,8 @@ pub(crate) fn application(entry: &Entry<'_>) -> Option<String> {
     ))
 }
 
-/// Whether the node has no hardware attestation, so that its operator can access its memory.
+/// Returns whether the transaction records a node without hardware attestation, whose operator can therefore read its
+/// memory.
 pub(crate) fn lacks_attestation(entry: &Entry<'_>) -> bool {
     let nodes = entry
         .public
@@ -100,7 +101,7 @@ pub(crate) fn single<T: DeserializeOwned>(entry: &Entry<'_>, table: &'static str
     parsed(table, entry.public.get(table, &UNIT_KEY).flatten())
 }
 
-/// Tables of the join policy for nodes.
+/// The tables that make up the node join policy.
 pub(crate) const JOIN_POLICY: [&str; 6] = [
     tables::NODES_SNP_HOST_DATA,
     tables::NODES_SNP_MEASUREMENTS,
@@ -110,7 +111,7 @@ pub(crate) const JOIN_POLICY: [&str; 6] = [
     tables::NODES_VIRTUAL_MEASUREMENTS,
 ];
 
-/// Returns the first node of a service or of its recovery.
+/// Returns the first node of a new or recovered service.
 pub(crate) fn node(entry: &Entry<'_>) -> Result<GenesisNode, &'static str> {
     let nodes = entry.public.map(tables::NODES_INFO);
     let (id, record) = nodes
@@ -131,7 +132,7 @@ pub(crate) fn node(entry: &Entry<'_>) -> Result<GenesisNode, &'static str> {
     })
 }
 
-/// Checks that each member's id is the digest of its certificate.
+/// Checks that each member's ID is the digest of its certificate.
 fn certificates(entry: &Entry<'_>) -> Vec<Difference> {
     let certificates = written(entry, tables::MEMBERS_CERTS);
     let wrong = certificates.filter_map(|(id, pem)| {
@@ -143,7 +144,7 @@ fn certificates(entry: &Entry<'_>) -> Vec<Difference> {
     wrong.collect()
 }
 
-/// Returns all writes that creating a service does not produce.
+/// Returns the differences between the first transaction and the writes that creating a service produces.
 fn additions(entry: &Entry<'_>) -> Vec<Difference> {
     let invalid = |why: String| {
         vec![Difference::new(
@@ -162,8 +163,8 @@ fn additions(entry: &Entry<'_>) -> Vec<Difference> {
     private.into_iter().chain(found).collect()
 }
 
-/// Reconstructs the input from which the transaction was built. The error is the table with a missing or invalid
-/// record.
+/// Reconstructs the input from which the first transaction was built. On failure, returns the name of the table whose
+/// record is missing or invalid.
 fn genesis_input(entry: &Entry<'_>) -> Result<GenesisInput, &'static str> {
     let service: ServiceInfo = single(entry, tables::SERVICE_INFO)?;
     let members = written(entry, tables::MEMBERS_INFO);

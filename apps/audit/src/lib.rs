@@ -1,21 +1,24 @@
-//! Audits the history of a contract, offline, from the files of a ledger.
+//! Audits a contract's history offline, from the ledger files.
 //!
-//! While [`ledger::verify`] checks the structure of the ledger, its Merkle tree and all signatures of the service, each
-//! transaction is checked on the state before it. Members' decisions are recomputed from their signed requests with the
-//! constitution in force at the time, and compared with the recorded result. Writes without a decision are checked
-//! against the rules for them. Transactions that concern the contract are described in the timeline of the [`Report`],
-//! which [`page()`] renders as a printable HTML file. A ledger that does not verify is read again, since only then it is
-//! known which transactions are covered by valid signatures.
+//! [`ledger::verify`] checks the ledger's structure, its Merkle tree and all service signatures. Meanwhile, this crate
+//! checks each transaction against the state before it. Governance decisions are replayed from the members' signed
+//! requests under the constitution in force at the time, and compared with the recorded result. Other writes are
+//! checked against the rules that apply to them.
 //!
-//! A holder of the service's keys could sign a different history, but cannot forge members' signatures, which confirm
-//! the history too: a ballot names a proposal, whose id depends on the Merkle root before it, and an acknowledgement
-//! names a root. The report states the last transaction that each member's signatures confirm.
+//! Transactions that concern the contract are described in the timeline of the [`Report`], which [`page()`] renders as
+//! a printable HTML file. If the ledger fails verification, it is read a second time, because only then is it known
+//! which transactions valid signatures cover.
 //!
-//! Invariant: the content of a ledger is untrusted. Unverifiable content leads to a [`Remark`], and is reflected in the
-//! [`Verdict`].
+//! An attacker who holds the service keys could sign a different history, but cannot forge the members' signatures,
+//! which also commit to the history. A ballot contains a proposal ID, which depends on the Merkle root before the
+//! proposal, and an acknowledgement contains a root. The report gives the last transaction that each member's
+//! signatures confirm.
 //!
-//! Memory use is bounded by the governance tables, the contract's records and the report, not by the size of the
-//! ledger. For a long ledger the timeline contains the first and last entries of each kind.
+//! All ledger content is treated as untrusted. Content that cannot be verified produces a [`Remark`] and is reflected
+//! in the [`Verdict`].
+//!
+//! Memory use depends on the governance tables, the contract's records and the report, not on the size of the ledger.
+//! For a long ledger, the timeline keeps only the first and last entries of each kind.
 
 mod acknowledgement;
 mod application_writes;
@@ -86,26 +89,25 @@ pub use vouched::Vouched;
 /// The ledger and contract to audit.
 #[derive(Debug, Clone, Copy)]
 pub struct AuditInput<'a> {
-    /// Ledger directory.
     pub directory: &'a Path,
-    /// Certificate of the service that must have signed the ledger.
+    /// The certificate of the service that must have signed the ledger.
     pub service: &'a Certificate,
-    /// Contract id; `None` for the whole consortium.
+    /// ID of the contract to audit, or `None` to audit the whole consortium.
     pub contract: Option<&'a str>,
-    /// Directory with evidence of clean rooms, as a party has exported it.
+    /// A directory of clean room attestation evidence, exported by a party.
     pub evidence: Option<&'a Path>,
-    /// Checklists that the report answers.
+    /// The compliance checklists to answer in the report.
     pub checklists: &'a [Checklist],
-    /// Records of the desks of members, which name the people who signed.
+    /// Audit logs from the members' team portals, which identify the user behind each signature.
     pub desk_records: &'a [DeskRecord],
-    /// File for all entries of the timeline, a line of JSON each. An earlier one is replaced.
+    /// A file to receive the full timeline as JSON Lines. An existing file is replaced.
     pub entries: Option<&'a Path>,
-    /// Names in the commands that the report prints.
+    /// The paths to use in the commands that the report suggests.
     pub names: CommandNames<'a>,
 }
 
 impl<'a> AuditInput<'a> {
-    /// Creates the input for the whole consortium, without anything beside the ledger.
+    /// Creates the input for an audit of the whole consortium, using only the ledger.
     #[must_use]
     pub fn new(directory: &'a Path, service: &'a Certificate) -> Self {
         Self {
@@ -121,43 +123,44 @@ impl<'a> AuditInput<'a> {
     }
 }
 
-/// Failure to create a report. A forged ledger is no failure, but reported.
+/// An error that prevents an audit report from being produced. A forged ledger is not an error: it appears as
+/// contradictions in the report.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AuditError {
     /// The ledger files cannot be read.
     #[error("cannot read the ledger: {0}")]
     Unreadable(#[from] LedgerError),
-    /// The ledger has no such contract.
+    /// The requested contract is not in the ledger.
     #[error("contract {id:?} was not found in this ledger. {}", listed(known))]
     UnknownContract {
-        /// Requested contract id.
+        /// The requested contract ID.
         id: String,
-        /// Ids of existing contracts.
+        /// IDs of the contracts that the ledger does contain.
         known: Vec<String>,
     },
-    /// The directory lacks the beginning of the ledger, which every later decision depends on.
+    /// The directory is missing the start of the ledger, on which every later decision depends.
     #[error(
         "an audit requires the complete ledger, but this copy starts at transaction {first}, probably because it \
          came from a node that joined later. A member can download a complete copy with `cgs ledger backup DIR`"
     )]
     Incomplete {
-        /// The first transaction.
+        /// Seqno of the first available transaction.
         first: u64,
     },
-    /// The record of a desk is that of a member whom the ledger does not have.
     #[error(
         "the audit log belongs to member {member}, who is not in this ledger. Use the audit log from a team portal \
          that is connected to this service"
     )]
     OtherDesk {
-        /// Id of the member.
+        /// The member ID found in the audit log.
         member: String,
     },
-    /// The file for all entries cannot be written.
+    /// The JSON Lines timeline file cannot be written.
     #[error("cannot write the entries: {0}")]
     Entries(std::io::Error),
-    /// The certificate is not that of the service at the end of the ledger. This is no verdict on the ledger.
+    /// The certificate does not match the service identity at the end of the ledger. This says nothing about whether
+    /// the ledger is valid.
     #[error("the certificate does not match this ledger: {0}")]
     WrongService(#[from] WrongService),
 }
@@ -170,10 +173,13 @@ fn listed(known: &[String]) -> String {
     }
 }
 
-/// Audits a ledger. `engine` runs the constitution and ballots. `progress` gets the number of bytes that are checked.
+/// Audits a ledger.
+///
+/// `engine` runs the constitution and ballots. `progress` is called with the number of bytes checked.
 ///
 /// # Errors
-/// [`AuditError`]. Forgeries are no errors, but contradictions in the report. They are reported whichever certificate is given.
+/// See [`AuditError`]. A forgery is not an error. It is reported as a contradiction, whichever service certificate is
+/// supplied.
 pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnMut(u64)) -> Result<Report, AuditError> {
     let first = files::chunks(input.directory, Selection::default())?
         .first()
@@ -194,7 +200,7 @@ pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnM
             ..
         }) => return Err(source.into()),
         Err(fault) => {
-            // The ledger is read again, so these findings only take memory.
+            // The ledger will be read again, so free the results of the first pass.
             drop(walk);
             return walk::with_fault(input, fault, engine, progress);
         }
@@ -203,7 +209,8 @@ pub fn audit(input: &AuditInput<'_>, engine: &dyn Engine, progress: &mut dyn FnM
     let Err(wrong) = verified.check_service(input.service) else {
         return Ok(report);
     };
-    // The holder of a copy of the ledger can change it or continue it with another identity, but not with the votes of its members.
+    // Anyone with a copy of the ledger can modify it or extend it under another service identity, but cannot forge the
+    // members' votes.
     let is_open = verified.services.last().is_some_and(|last| last.status == "Open");
     let text = match &wrong {
         _ if report.verdict == Verdict::Contradicts => format!("The certificate does not match this ledger: {wrong}."),

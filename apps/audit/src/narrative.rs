@@ -1,4 +1,4 @@
-//! Describes decisions, and names their actions and members.
+//! Describes governance decisions in plain language, including their actions and the members involved.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +22,10 @@ use crate::{
     timeline::Description,
 };
 
-/// Maximum number of listed changes of a proposal.
+/// Maximum number of changed records listed for a proposal.
 const MAX_CHANGES: usize = 30;
 
-/// Longest reason of a ballot that the service accepts, in bytes.
+/// Maximum size of a ballot's reason that the service accepts, in bytes.
 const MAX_REASON: usize = 4000;
 
 /// Label of the fact that holds the proposal id of a decision.
@@ -34,7 +34,7 @@ pub(crate) const PROPOSAL_ID: &str = "Proposal";
 /// Label of the fact that holds the reason given with a ballot.
 pub(crate) const BALLOT_REASON: &str = "Reason";
 
-/// Label of the time at which a member has signed, by the clock of the signer.
+/// Label for the time at which a member signed, according to the signer's own clock.
 pub(crate) const SIGNED_AT: &str = "Signed (signer’s clock)";
 
 /// Tables that the service writes with every decision.
@@ -48,7 +48,7 @@ const WITH_DECISIONS: [&str; 7] = [
     recovery::SHARE_PROOFS,
 ];
 
-/// Returns the text of a proposal, from the transaction or the state before it.
+/// Returns a proposal's raw text, from the transaction if it is written there, and otherwise from the preceding state.
 pub(crate) fn text_of(base: Base<'_>, entry: &Entry<'_>, proposal: &str) -> Vec<u8> {
     let here = entry.public.get(tables::PROPOSALS, proposal.as_bytes()).flatten();
     here.or_else(|| base.record(tables::PROPOSALS, proposal.as_bytes()))
@@ -131,7 +131,7 @@ fn headline(base: Base<'_>, decision: &Decision, actions: &str, members: &Member
     }
 }
 
-/// Describes an earlier recorded request.
+/// Describes a request that was recorded by a previous transaction.
 fn earlier_request(base: Base<'_>, request: &Request, members: &Members) -> String {
     let named = || {
         let text = base.record(tables::PROPOSALS, request.proposal()?.as_bytes())?;
@@ -187,7 +187,7 @@ fn votes(record: &ProposalInfo, members: &Members) -> Vec<Fact> {
         .collect()
 }
 
-/// Lists the records that a proposal changed.
+/// Lists the records that a proposal changed, omitting the tables that every decision writes.
 fn changes(entry: &Entry<'_>) -> Option<Fact> {
     let tables = entry
         .public
@@ -217,7 +217,8 @@ fn checked(decision: &Decision, kind: Kind) -> Vec<String> {
     } else if decision.is_signed {
         checked.push("The request is signed with the certificate that the member held at that time.".to_owned());
     }
-    // With a recorded limit failure, only the consequences of that failure are confirmed.
+    // If a script hit a resource limit, the replay confirms only the consequences of that failure, not the whole
+    // decision.
     if decision.is_confirmed() && decision.notes.limits.is_empty() {
         checked.push(match kind {
             Kind::Withdrawal => "The proposal was withdrawn by its proposer.".into(),
@@ -229,17 +230,17 @@ fn checked(decision: &Decision, kind: Kind) -> Vec<String> {
     checked
 }
 
-/// Description of a proposal's actions, and the contracts that they concern.
+/// A plain-language summary of a proposal's actions, and the contracts that they concern.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub(crate) struct Actions {
-    /// `agree on the contract “trial” and open the service`
+    /// The actions as a verb phrase, such as `agree on the contract “trial” and open the service`.
     pub(crate) words: String,
-    /// The contract of each action; `None` for actions that concern the whole consortium.
+    /// The contract that each action concerns, or `None` if the action concerns the whole consortium.
     pub(crate) contracts: Vec<Option<String>>,
 }
 
 impl Actions {
-    /// Parses the text of a proposal.
+    /// Summarises a proposal from its raw JSON text.
     pub(crate) fn of(proposal: &[u8], members: &Members) -> Self {
         let proposal: Value = serde_json::from_slice(proposal).unwrap_or_default();
         let actions = proposal.get("actions").and_then(Value::as_array);
@@ -261,7 +262,7 @@ impl Actions {
     }
 }
 
-/// Parses an action. A custom constitution may accept any form.
+/// Parses an action leniently, since a custom constitution can accept any shape.
 fn action(action: &Value) -> Action {
     Action {
         name: text(action, "name").to_owned(),
@@ -269,7 +270,7 @@ fn action(action: &Value) -> Action {
     }
 }
 
-/// Returns the contract that an action names, also one of a custom constitution.
+/// Returns the contract ID in an action's arguments. This also works for actions defined by a custom constitution.
 fn contract(action: &Action) -> Option<&str> {
     let args = action.args.as_ref()?;
     args.get("contractId")
@@ -281,12 +282,12 @@ fn contract(action: &Action) -> Option<&str> {
 #[derive(Debug, Default)]
 pub(crate) struct Members {
     members: BTreeMap<String, Member>,
-    /// Ids in order of joining.
+    /// Member IDs, in the order in which the members joined.
     order: Vec<String>,
 }
 
 impl Members {
-    /// Updates the members from the writes of a transaction.
+    /// Applies a transaction's writes to the member list.
     pub(crate) fn update(&mut self, tx_id: TxId, writes: &WriteSet) {
         for (id, value) in writes.map(tables::MEMBERS_INFO).into_iter().flatten() {
             let id = utf8(id);
@@ -311,12 +312,13 @@ impl Members {
         }
     }
 
-    /// Returns whether somebody is or was a member.
+    /// Returns whether `id` is a current or former member.
     pub(crate) fn has(&self, id: &str) -> bool {
         self.members.contains_key(id)
     }
 
-    /// Records that a signature of a member covers the Merkle root of all transactions up to `up_to`.
+    /// Records that the member's signature in transaction `by` covers the Merkle root of all transactions up to
+    /// `up_to`.
     pub(crate) fn witness(&mut self, id: &str, up_to: u64, by: TxId) {
         let Some(member) = self.members.get_mut(id) else { return };
         if member.witness.as_ref().is_none_or(|witness| witness.up_to < up_to) {
@@ -327,7 +329,7 @@ impl Members {
         }
     }
 
-    /// Returns name and short id of a member, for use in a sentence.
+    /// Returns a member's quoted name and short ID, for use in a sentence.
     pub(crate) fn display_name(&self, id: &str) -> String {
         let short = short_id(id);
         match self.members.get(id).and_then(|member| member.name.as_deref()) {
@@ -336,7 +338,7 @@ impl Members {
         }
     }
 
-    /// Returns name and short id of a member without quotation marks.
+    /// Returns a member's name and short ID, without quotation marks.
     pub(crate) fn plain_name(&self, id: &str) -> String {
         let short = id.get(..ID_DIGITS).unwrap_or(id);
         match self.members.get(id).and_then(|member| member.name.as_deref()) {
@@ -345,7 +347,7 @@ impl Members {
         }
     }
 
-    /// Returns the members in order of joining.
+    /// Returns the members in the order in which they joined.
     pub(crate) fn into_members(mut self) -> Vec<Member> {
         self.order.iter().filter_map(|id| self.members.remove(id)).collect()
     }

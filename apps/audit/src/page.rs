@@ -10,7 +10,7 @@ use crate::{
     report::{ContractSummary, Detail, Fact, Kind, Report, TimelineEntry},
 };
 
-/// The template escapes all texts.
+/// The HTML template for a report. It escapes every interpolated string.
 #[derive(Template)]
 #[template(path = "report.html")]
 struct Page<'a> {
@@ -19,22 +19,23 @@ struct Page<'a> {
     zone: &'a TimeZone,
 }
 
-/// Renders the page, with its times in a time zone. `made` states the report's time and program version.
+/// Renders the report as HTML, with times shown in `zone`. `made` states when the report was generated and by which
+/// software version.
 ///
-/// Escapes markup, but not misleading Unicode characters such as changes of direction or invisible ones; the caller
-/// must make those visible.
+/// Markup is escaped, but misleading Unicode, such as bidirectional controls and invisible characters, is not. The
+/// caller must make those characters visible.
 ///
 /// # Errors
-/// The template fails, which no report should cause.
+/// Fails if the template cannot be rendered, which no report should cause.
 pub fn page(report: &Report, made: &str, zone: &TimeZone) -> Result<String, std::fmt::Error> {
     Page { report, made, zone }.render().map_err(|_| std::fmt::Error)
 }
 
-/// The time zone of a page; UTC by default.
+/// The time zone in which the HTML report shows times. Defaults to UTC.
 #[derive(Debug, Clone)]
 pub struct TimeZone(jiff::tz::TimeZone);
 
-/// A name that no time zone has.
+/// The error returned for an unrecognised time zone name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown time zone {0:?}. Use a name such as Europe/Berlin or UTC")]
 pub struct UnknownTimeZone(String);
@@ -46,16 +47,17 @@ impl Default for TimeZone {
 }
 
 impl TimeZone {
-    /// Returns the time zone with an IANA name, such as `Europe/Berlin`.
+    /// Looks up a time zone by its IANA name, such as `Europe/Berlin`.
     ///
     /// # Errors
-    /// There is none.
+    /// Fails if the name is unknown.
     pub fn named(name: &str) -> Result<Self, UnknownTimeZone> {
         let zone = jiff::tz::TimeZone::get(name);
         zone.map(Self).map_err(|_| UnknownTimeZone(name.to_owned()))
     }
 
-    /// Formats a time of the report, which is in UTC, such as `2027-07-01 10:00:00 UTC`. Returns `None` for any other text.
+    /// Converts a UTC time from the report, such as `2027-07-01 10:00:00 UTC`, to this time zone for display. Returns
+    /// `None` if `time` is not a UTC time.
     #[must_use]
     pub fn shown(&self, time: &str) -> Option<String> {
         let of_text = time.strip_suffix(" UTC").map(|time| time.replacen(' ', "T", 1) + "Z");
@@ -69,7 +71,7 @@ impl TimeZone {
 }
 
 impl TimelineEntry {
-    /// Returns the label of the entry's kind.
+    /// Returns the display label for the entry's kind.
     fn label(&self) -> &'static str {
         match self.kind {
             Kind::Founding => "Creation",
@@ -97,23 +99,23 @@ impl TimelineEntry {
 }
 
 impl Fact {
-    /// Whether the value is a SHA-256 digest.
+    /// Returns whether the value is a SHA-256 digest.
     fn is_digest(&self) -> bool {
         crypto::is_sha256(&self.value)
     }
 }
 
 impl Detail {
-    /// Whether only the beginning of the text is printed.
+    /// Returns whether the text is so long that only its beginning appears in print.
     fn is_long(&self) -> bool {
         self.text.len() > 8 << 10
     }
 }
 
-/// The evidence for one fact in a row of a checklist.
+/// The findings for one fact in a checklist row.
 struct FactEvidence<'a> {
     findings: &'a [Finding],
-    /// How many more there are, and the number of the earlier row that lists them.
+    /// If findings were omitted as repeats, their count and the number of the previous row that lists them.
     others: Option<(usize, &'a str)>,
 }
 
@@ -123,17 +125,17 @@ impl Page<'_> {
         self.report.contradictions.len() as u64 + self.report.more_contradictions
     }
 
-    /// Returns the terms of a contract in words.
+    /// Returns a contract's terms in plain language.
     fn terms(&self, contract: &ContractSummary) -> Vec<Fact> {
         first_page::terms(self.report, contract)
     }
 
-    /// Returns who has signed a contract, when, and why.
+    /// Returns the members who signed a contract, with the time and reason for each signature.
     fn signatures(&self, contract: &ContractSummary) -> Vec<Signed> {
         first_page::signatures(self.report, contract)
     }
 
-    /// Formats a time as `2026-11-30 00:53:20 UTC`.
+    /// Formats a time in the report's time zone, for example `2026-11-30 00:53:20 UTC`.
     fn when(&self, time: &Option<String>) -> String {
         let time = time.as_deref();
         time.map_or_else(
@@ -142,24 +144,24 @@ impl Page<'_> {
         )
     }
 
-    /// Returns the value of a fact, a time in the time zone of the page.
+    /// Returns a fact's value for display, converting times to the report's time zone.
     fn value(&self, fact: &Fact) -> String {
         self.zone.shown(&fact.value).unwrap_or_else(|| fact.value.clone())
     }
 
-    /// Returns whether a person is known for any signature.
+    /// Returns whether a team portal audit log identifies the user behind any of the signatures.
     #[expect(clippy::unused_self, reason = "templates call methods")]
     fn has_people(&self, signatures: &[Signed]) -> bool {
         signatures.iter().any(|signed| signed.person.is_some())
     }
 
-    /// Returns all answers that a row can have.
+    /// Returns every possible answer to a checklist row.
     #[expect(clippy::unused_self, reason = "templates call methods")]
     fn answers(&self) -> [Answer; 4] {
         [Answer::Shown, Answer::NotShown, Answer::NoCase, Answer::ByHand]
     }
 
-    /// Returns the class of an answer in the style sheet.
+    /// Returns the CSS class for a checklist answer.
     #[expect(clippy::unused_self, reason = "templates call methods")]
     fn style(&self, answer: &Answer) -> &'static str {
         match answer {
@@ -169,7 +171,7 @@ impl Page<'_> {
         }
     }
 
-    /// Returns the evidence in a row, by facts. What an earlier row lists is not repeated.
+    /// Groups a checklist row's findings by fact, abbreviating any that a previous row already lists.
     #[expect(clippy::unused_self, reason = "templates call methods")]
     fn evidence<'a>(&self, list: &'a Answers, row: &'a AnsweredRow) -> Vec<FactEvidence<'a>> {
         let evidence = |found: &'a [Finding]| {
@@ -190,7 +192,7 @@ impl Page<'_> {
         facts.map(evidence).collect()
     }
 
-    /// Returns a sentence without its end as one that begins.
+    /// Capitalises the first letter of `text`, so that it can start a sentence.
     #[expect(clippy::unused_self, reason = "templates call methods")]
     fn begun(&self, text: &str) -> String {
         let mut letters = text.chars();
@@ -198,7 +200,7 @@ impl Page<'_> {
         first.chain(letters).collect()
     }
 
-    /// Returns whether the timeline has an entry to which a finding can lead.
+    /// Returns whether the timeline has an entry for `transaction` that a finding can link to.
     fn is_listed(&self, transaction: &str) -> bool {
         let mut entries = self.report.timeline.iter();
         entries.any(|entry| entry.transaction == transaction)
@@ -360,7 +362,7 @@ mod tests {
         }
     }
 
-    /// Renders the page without its constant head.
+    /// Renders the report and returns only the HTML body, since the head never changes.
     fn body(report: &Report) -> String {
         let page = page(report, "made today", &TimeZone::default()).unwrap();
         page.split_once("<body>\n").unwrap().1.to_owned()
@@ -396,7 +398,7 @@ mod tests {
             let mut report = report();
             change(&mut report);
             let body = body(&report);
-            // The first page has lists of its own.
+            // Start at the verdict, because the report's first page has its own `<dl>` lists.
             let verdict = &body[body.find("<div class=\"verdict").unwrap()..];
             verdict[..verdict.find("<dl>").unwrap()].to_owned()
         };

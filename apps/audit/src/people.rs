@@ -1,4 +1,5 @@
-//! The people who signed for a member, from the record of its desk. The ledger has the member only.
+//! Attributes a member's signatures to individual users, based on the member's team portal audit log. The ledger itself
+//! records only the member.
 
 use std::collections::BTreeMap;
 
@@ -11,37 +12,37 @@ use crate::{
     report::Fact,
 };
 
-/// Label of a person in the timeline and on the first page.
+/// Label for the signing user in the timeline and on the report's first page.
 pub(crate) const PERSON: &str = "Person (team portal audit log)";
 
-/// The verified record of a desk.
+/// A verified audit log from a team portal.
 #[derive(Debug, Clone, Default)]
 pub struct DeskRecord {
-    /// Ids of the members for whom it signs; mostly one.
+    /// IDs of the members for which the portal signs. There is usually only one.
     pub members: Vec<String>,
-    /// Time of the first entry, RFC 3339 in UTC.
+    /// Time of the first log entry, as RFC 3339 in UTC.
     pub from: String,
-    /// Time of the last entry.
+    /// Time of the last log entry, as RFC 3339 in UTC.
     pub until: String,
-    /// Who has signed, by the id of the transaction.
+    /// The user behind each signature, by transaction ID.
     pub signers: BTreeMap<String, Signer>,
 }
 
-/// A person who has signed for a member.
+/// A team portal user who signed on behalf of a member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Signer {
-    /// Name.
+    /// The user's display name.
     pub name: String,
-    /// Id at the provider with which people sign in.
+    /// The user's ID at the single sign-on provider.
     pub id: String,
-    /// Name of the person who had asked for the signature, if it took two.
+    /// Name of the user who requested the signature, if it needed dual approval.
     pub asked_by: Option<String>,
-    /// Time at which the person had last proven who they are, RFC 3339 in UTC.
+    /// Time at which the user last authenticated, as RFC 3339 in UTC.
     pub proven: Option<String>,
 }
 
 impl Signer {
-    /// Returns the person, who else had a part in it, and the last sign-in.
+    /// Describes the user, including who requested the signature and when the user last signed in.
     pub(crate) fn words(&self) -> String {
         let asked_by = self.asked_by.as_ref();
         let asked_by = asked_by.map(|name| format!(", requested by {}", quoted(name)));
@@ -57,7 +58,7 @@ impl Signer {
     }
 }
 
-/// Returns the id of a person for use in a sentence, in quotation marks if it could say something else.
+/// Formats a user ID for use in a sentence, quoting it if it could be misread as part of the sentence.
 fn plain(id: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
     if id.len() <= 100 && id.bytes().all(is_plain) {
@@ -67,7 +68,7 @@ fn plain(id: &str) -> String {
     }
 }
 
-/// A signature of a member, before its time is known.
+/// A member's signature whose time is not yet known, because no service signature has covered it.
 #[derive(Debug)]
 struct Pending {
     member: String,
@@ -75,13 +76,13 @@ struct Pending {
     table: &'static str,
 }
 
-/// Compares the signatures of members with the records of their desks.
+/// Matches the members' signatures in the ledger against their team portal audit logs.
 #[derive(Debug, Default)]
 pub(crate) struct People<'a> {
     records: &'a [DeskRecord],
     pending: Vec<Pending>,
     findings: Findings,
-    /// The first signature of each member whose desk has given no record.
+    /// The first signature of each member for which no audit log was supplied.
     unnamed: BTreeMap<String, (TxId, &'static str)>,
 }
 
@@ -98,14 +99,14 @@ impl<'a> People<'a> {
         self.records.iter().find(of_member)
     }
 
-    /// Returns the person who signed a transaction, for the timeline.
+    /// Returns a timeline fact that identifies the user who signed transaction `at`.
     pub(crate) fn fact(&self, at: TxId) -> Option<Fact> {
         let at = at.to_string();
         let signer = self.records.iter().find_map(|record| record.signers.get(&at))?;
         Some(Fact::new(PERSON, signer.words()))
     }
 
-    /// Notes a signature by which a member decides something. `table` has it.
+    /// Records that a member signed a decision in transaction `at`. `table` is the table that holds the signature.
     pub(crate) fn signed(&mut self, member: &str, at: TxId, table: &'static str) {
         let member = member.to_owned();
         if self.of(&member).is_some() {
@@ -115,7 +116,8 @@ impl<'a> People<'a> {
         }
     }
 
-    /// Judges the signatures since the last signature of the service, which was at this time.
+    /// Checks the pending member signatures against the audit logs. `time` is the time of the service signature that
+    /// covers them.
     pub(crate) fn until(&mut self, time: Option<&str>, members: &Members) {
         for Pending { member, at, table } in std::mem::take(&mut self.pending) {
             let Some(record) = self.of(&member) else { continue };
@@ -142,7 +144,7 @@ impl<'a> People<'a> {
         }
     }
 
-    /// Returns the findings; `None` without a record.
+    /// Returns the findings, or `None` if no audit log was supplied.
     pub(crate) fn into_findings(mut self, members: &Members) -> Option<Findings> {
         if self.records.is_empty() {
             return None;

@@ -1,4 +1,5 @@
-//! Facts about protection: the processors of nodes, and what the policies demand under which clean rooms got something.
+//! Checklist facts about attestation: whether nodes run in a TEE, and what was required by the policies under which
+//! keys were released to clean rooms.
 
 use std::collections::BTreeSet;
 
@@ -17,30 +18,31 @@ use crate::{
     records::{Scope, json, text, utf8, written},
 };
 
-/// Certificate chains and endorsements that are kept while nodes are verified.
+/// Number of certificate chains and endorsements to cache while verifying nodes.
 const CACHED: usize = 16;
 
-/// Format of the evidence of nodes on SEV-SNP.
+/// The quote format recorded for nodes that run on SEV-SNP.
 const SEV_SNP: &str = "AMD_SEV_SNP_v1";
 
-/// Tables as commands name them.
+/// Table names in the form that `cgs ledger show --table` accepts.
 const NODES: &str = "nodes.info";
 const RELEASED: &str = "cgs.releases";
 const OF_POLICIES: &str = "policies.cleanroom";
 
-/// Findings about nodes and policies.
+/// Collects checklist findings about node attestation and attestation policies.
 #[derive(Debug)]
 pub(crate) struct Protection {
     verifier: Verifier,
-    /// Ids of the nodes that were ever trusted.
+    /// IDs of all nodes that have ever been trusted.
     nodes: BTreeSet<String>,
-    /// Contract, name and version of each policy under which something was released, and whether the earlier rules applied.
+    /// The policies that have been used for a key release: contract, name and version, and whether the older
+    /// attestation rules applied.
     policies: BTreeSet<([String; 3], bool)>,
-    /// `protected`
+    /// Findings for the `protected` fact: whether each node attested to running in a TEE.
     pub(crate) protected: Findings,
-    /// `program`
+    /// Findings for the `program` fact: whether each policy identifies the workload and the software beneath it.
     pub(crate) program: Findings,
-    /// `fresh`
+    /// Findings for the `fresh` fact: whether each policy requires a nonce.
     pub(crate) fresh: Findings,
 }
 
@@ -58,7 +60,7 @@ impl Default for Protection {
 }
 
 impl Protection {
-    /// Takes the next transaction.
+    /// Records the findings from the next transaction.
     pub(crate) fn take(&mut self, base: Base<'_>, entry: &Entry<'_>, scope: Scope<'_>) {
         for (id, record) in written(entry, tables::NODES_INFO) {
             let record = record.as_ref().map(|record| json(record)).unwrap_or_default();
@@ -96,7 +98,8 @@ impl Protection {
         self.protected.add(InTable::new(answer, text, NODES, entry.tx_id));
     }
 
-    /// Verifies the evidence of a node, which binds its key. Returns `None` if it has none.
+    /// Verifies a node's attestation evidence and checks that it binds the node's key. Returns `None` if the node has
+    /// no SEV-SNP evidence.
     fn processor(&mut self, id: &str, record: &Value) -> Option<Result<(), String>> {
         let quote = record.get("quote_info");
         let quote = quote.filter(|quote| text(quote, "format") == SEV_SNP)?;
@@ -109,14 +112,14 @@ impl Protection {
         let parsed = EvidenceKind::of_unnamed().parse(evidence);
         let proven = parsed.and_then(|parsed| parsed.verify(&mut self.verifier, &mut Trail::default()));
         Some(match proven.map(|proven| proven.bound) {
-            // The id of a node is the digest of its key, with which the report data begin.
+            // A node's ID is the digest of its public key, and the report data must start with that digest.
             Ok(Bound::ReportData(digits)) if digits.get(..64) == Some(id) => Ok(()),
             Ok(_) => Err("the evidence binds a different key".into()),
             Err(why) => Err(why.to_string()),
         })
     }
 
-    /// Looks at the policy of a release or charge when it is used for the first time.
+    /// Assesses the policy behind a key release or charge, the first time that the policy is used.
     fn used(&mut self, base: Base<'_>, entry: &Entry<'_>, contract: &str, record: &Value) {
         let name = text(record, "policy");
         let used = [contract, name, text(record, "policyVersion")].map(str::to_owned);
@@ -124,7 +127,7 @@ impl Protection {
             return;
         }
         let found = release::policy_of(&mut Tx::new(base.state.clone()), contract, record);
-        // What does not fit is a contradiction of its own.
+        // A missing or invalid policy is reported as a contradiction elsewhere.
         let Ok(Some((kind, policy))) = found else { return };
         let whose = if name == "contract" {
             format!("the policy of {}", quoted(contract))
@@ -166,13 +169,13 @@ impl Protection {
     }
 }
 
-/// Returns why others than the agreed programs meet a policy, each as a sentence.
+/// Returns one sentence for each way in which software other than the agreed workload could satisfy the policy.
 fn gaps(policy: &Map<String, Value>) -> Vec<String> {
     let machine = policy_lint::unendorsed_machine(policy).map(str::to_owned);
     policy_lint::check_policy(policy).into_iter().chain(machine).collect()
 }
 
-/// Returns whether only evidence that binds a nonce of the service meets a policy.
+/// Returns whether a policy accepts only evidence that binds a nonce from the service.
 fn demands_nonce(kind: &EvidenceKind, policy: &Map<String, Value>) -> bool {
     let fresh = kind.with_nonce(&attestation::Claims::new());
     fresh.keys().any(|claim| policy.contains_key(claim))

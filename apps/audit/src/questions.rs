@@ -1,4 +1,5 @@
-//! Describes and checks the steps of questions to clean rooms: asked, begun with their charge, answered or failed.
+//! Describes and checks the lifecycle of a question to a clean room: asked, started and charged, then answered or
+//! failed.
 
 use application::{
     CHARGES, QUESTIONS, RESULTS,
@@ -18,7 +19,8 @@ use crate::{
     timeline::Description,
 };
 
-/// Describes a step, and compares it with the signature of the asker, the approved analysis, the charge and the answer.
+/// Describes one step of a question, and checks it against the asker's signature, the approved analysis, the charge and
+/// the answer.
 pub(crate) fn describe(
     base: Base<'_>,
     entry: &Entry<'_>,
@@ -73,8 +75,8 @@ pub(crate) fn describe(
     description
 }
 
-/// Returns the contradictions of a transaction that charges for a question which it does not begin, or announces the answer to a question
-/// which it does not answer.
+/// Reports a transaction that charges for a question without starting it, or announces an answer without marking the
+/// question as answered.
 pub(crate) fn without_question(base: Base<'_>, entry: &Entry<'_>, contract: &str) -> Vec<Description> {
     let questions = format!("{QUESTIONS}{contract}");
     let state_of = |id: &[u8]| {
@@ -127,7 +129,8 @@ mod tests {
 
     use crate::testing::{Rules, World};
 
-    /// Returns the subjects of the contradictions in a ledger whose last transaction has these records.
+    /// Audits a ledger whose last transaction writes `records`, and returns the subjects of that transaction's
+    /// contradictions.
     fn contradicted(records: &[(&str, &str, &str)]) -> Vec<String> {
         let mut world = World::active();
         let mut asked = WriteSet::default();

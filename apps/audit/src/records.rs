@@ -1,5 +1,5 @@
-//! Records of the application: the names of their tables, the fields that audits read, and the records that belong to the contract
-//! of a report.
+//! Helpers for application records: table names, the fields that an audit reads, and which records belong to the
+//! audited contract.
 
 use application::{
     software::CURRENT,
@@ -21,45 +21,46 @@ pub(crate) use protocol::tables::{
 };
 use serde_json::Value;
 
-/// Authors of contract drafts: each transaction that writes a draft records its author here.
+/// The table of contract draft authors. Every transaction that writes a draft records its author here.
 pub(crate) const AUTHORS: &str = "public:cgs.authors.contracts";
 
-/// Documents that belong to contracts, each with the table of its authors.
+/// The tables of contract documents, each paired with the table of its authors.
 pub(crate) const DOCUMENTS: [(&str, &str); 2] = [
     ("public:documents", "public:cgs.authors.documents"),
     ("public:user_documents", "public:cgs.authors.user_documents"),
 ];
 
-/// The contract that the report covers; all contracts without one.
+/// The contract that an audit covers, or `None` for all contracts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Scope<'a>(pub(crate) Option<&'a str>);
 
-/// Tables whose records for a contract also count for those that replace it.
+/// Tables in which a contract's records also apply to the contracts that replace it.
 const OF_LINEAGE: [&str; 2] = [EXECUTION, CURRENT];
 
-/// Tables by which the releases of contracts with terms are judged.
+/// Tables needed to check key releases against a contract's terms.
 const OF_TERMS: [&str; 4] = [BUDGETS, SIGNED_TIME, RECOVERIES, CONFIRMATIONS];
 
-/// Tables by which restarts and their confirmations are judged.
+/// Tables needed to check restarts and their confirmations.
 const OF_RESTARTS: [&str; 3] = [RESUME_MODE, RESUMES, RESUME_WITNESSES];
 
-/// Tables by which the signatures of members are judged who have renewed their certificates.
+/// Tables needed to verify the signatures of members that have renewed their certificates.
 const OF_KEYS: [&str; 2] = [MEMBER_CERTIFICATES, MEMBER_KEYS];
 
-/// Further tables that decisions and rehearsals of a recovery depend on.
+/// Additional tables on which governance decisions and recovery drills depend.
 const OF_DECISIONS: [&str; 5] = [WAITS, RUNNING_TIME, DOCUMENT_CONSENT, REHEARSALS, SHARE_PROOFS];
 
-/// Large records of signature transactions that no later check needs. (The signature itself is needed: members
-/// acknowledge the last signed root.)
+/// Large tables in signature transactions that no later check needs. The node signature table is needed, because
+/// members acknowledge the last signed root.
 const UNUSED: [&str; 2] = [tables::COSE_SIGNATURES, tables::TREE];
 
 impl Scope<'_> {
-    /// Whether the report covers a contract.
+    /// Returns whether the audit covers `contract`.
     pub(crate) fn has(self, contract: &str) -> bool {
         self.0.is_none_or(|own| own == contract)
     }
 
-    /// Whether the report covers a proposal about these contracts: all except those only about other contracts.
+    /// Returns whether the audit covers a proposal whose actions concern `contracts`. Only proposals that solely
+    /// concern other contracts are excluded.
     pub(crate) fn has_any(self, contracts: &[Option<String>]) -> bool {
         contracts.is_empty()
             || contracts
@@ -67,7 +68,8 @@ impl Scope<'_> {
                 .any(|one| one.as_deref().is_none_or(|one| self.has(one)))
     }
 
-    /// Returns the writes that checks of later transactions need: governance, and records of the contract.
+    /// Filters a write set down to the records needed to check later transactions: governance records and the audited
+    /// contract's records.
     pub(crate) fn kept(self, writes: &WriteSet) -> WriteSet {
         let mut kept = WriteSet::default();
         for (table, entries) in writes.maps() {
@@ -94,32 +96,32 @@ impl Scope<'_> {
     }
 }
 
-/// Whether a table is needed to verify signatures of members.
+/// Returns whether a table is needed to verify members' signatures.
 pub(crate) fn is_of_member_keys(table: &str) -> bool {
     [tables::MEMBERS_CERTS, tables::MEMBERS_INFO].contains(&table) || OF_KEYS.contains(&table)
 }
 
-/// Parses a record; an invalid one is `null`.
+/// Parses a record as JSON, returning `null` if it is invalid.
 pub(crate) fn json(record: &[u8]) -> Value {
     serde_json::from_slice(record).unwrap_or_default()
 }
 
-/// Returns a string field of a record; a missing one is empty.
+/// Returns a string field of a JSON record, or an empty string if it is missing.
 pub(crate) fn text<'a>(record: &'a Value, name: &str) -> &'a str {
     record.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Returns the text of a key or record; an invalid one has replacement characters.
+/// Converts a key or value to a string, replacing invalid UTF-8.
 pub(crate) fn utf8(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Returns the writes of a transaction to a table.
+/// Iterates over a transaction's writes to one public table.
 pub(crate) fn written<'e>(entry: &'e Entry<'_>, table: &str) -> impl Iterator<Item = (&'e Bytes, &'e Option<Bytes>)> {
     entry.public.map(table).into_iter().flatten()
 }
 
-/// Returns the only write to a table, with its key; `None` for several writes, and for a removal.
+/// Returns the key and value if the transaction makes exactly one write to `table` and that write is not a removal.
 pub(crate) fn only_written<'e>(entry: &'e Entry<'_>, table: &str) -> Option<(&'e Bytes, &'e Bytes)> {
     let mut written = written(entry, table);
     match (written.next(), written.next()) {
@@ -128,12 +130,13 @@ pub(crate) fn only_written<'e>(entry: &'e Entry<'_>, table: &str) -> Option<(&'e
     }
 }
 
-/// Returns the id of the contract that a document belongs to.
+/// Returns the ID of the contract to which a document belongs.
 pub(crate) fn contract_of(document: &[u8]) -> String {
     text(&json(document), "contractId").to_owned()
 }
 
-/// Returns the SHA-256 of a document: of a text itself, otherwise of the JSON as serialized by the service.
+/// Returns a document's hex SHA-256 digest. A string is hashed directly, and any other value is hashed as the service
+/// serialises it.
 pub(crate) fn digest(data: &Value) -> String {
     let text = data.as_str().map_or_else(|| handler::to_js_text(data), str::to_owned);
     hex::encode(crypto::sha256(text.as_bytes()))

@@ -1,8 +1,9 @@
-//! Checks the steps of a recovery that no vote decides: its first transaction, the submitted recovery shares, and its
-//! end. The vote between them is recomputed as any other.
+//! Checks the steps of a disaster recovery that are not decided by vote: the first transaction, the submitted recovery
+//! shares and the final transaction. The vote in between is replayed like any other.
 //!
-//! The first and the last transaction are built again as the service does, from the state before them. Random and
-//! encrypted values are not compared; the endorsement of the earlier identity is verified with the signatures.
+//! The first and final transactions are rebuilt from the preceding state, as the service builds them. Random and
+//! encrypted values are not compared. The endorsement of the previous service identity is verified along with the
+//! ledger's signatures.
 
 use crypto::{AesKey, Certificate, Curve, SigningKey};
 use governance::{
@@ -26,18 +27,18 @@ use crate::{
 
 const SUBMITTED: &str = tables::ENCRYPTED_SUBMITTED_SHARES;
 
-/// A step of a recovery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RecoveryStep {
-    /// The first transaction, with a new service identity.
+    /// The first transaction of the recovery, which introduces a new service identity.
     Begin,
-    /// A submitted share, or the removal of all because one is wrong.
+    /// A member submits a recovery share, or all submitted shares are discarded because one is wrong.
     Share,
     /// The opening of the recovered service.
     End,
 }
 
-/// Returns the step that a transaction without a decision is. It is told by the records that only a recovery writes.
+/// Classifies a transaction that is not a governance decision as a recovery step, based on the records that only a
+/// recovery writes.
 pub(crate) fn step(entry: &Entry<'_>) -> Option<RecoveryStep> {
     let info = entry.public.get(tables::SERVICE_INFO, &UNIT_KEY).flatten();
     let begins = entry.public.map(recovery::RECOVERIES).is_some()
@@ -64,7 +65,7 @@ pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, step: RecoveryStep, me
     description
 }
 
-/// Compares a transaction with the one that the service would have written.
+/// Compares a transaction with the writes that the service should have made, which `write` produces.
 fn compare(
     base: Base<'_>,
     entry: &Entry<'_>,
@@ -123,7 +124,7 @@ fn certificate_id(pem: &str) -> String {
     Certificate::from_pem(pem).map_or_else(|_| "unreadable".into(), |certificate| certificate.id())
 }
 
-/// Lists the claims that the recovering node added to the join policy.
+/// Lists the claims that the recovering node added to the node join policy.
 fn allowed(writes: &WriteSet) -> Option<Fact> {
     let tables = genesis::JOIN_POLICY
         .into_iter()
@@ -135,7 +136,7 @@ fn allowed(writes: &WriteSet) -> Option<Fact> {
     (!added.is_empty()).then(|| Fact::new("Added to the node join policy", added.join(", ")))
 }
 
-/// The recovery shares that were issued.
+/// The recovery threshold and the members that were issued a share.
 struct Holders {
     needed: u64,
     issued: Vec<String>,
@@ -165,7 +166,7 @@ fn member(state: &State, id: &str) -> Value {
         .unwrap_or_default()
 }
 
-/// Returns the members whose shares are stored.
+/// Returns the IDs of the members that have submitted their recovery shares.
 fn submitters(state: &State) -> Vec<String> {
     state.iter(SUBMITTED).map(|(id, _)| utf8(id)).collect()
 }
@@ -253,7 +254,7 @@ fn end(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> Description {
     description
 }
 
-/// Returns secrets in place of those of the service, whose values are not compared.
+/// Returns dummy ledger secrets and a dummy service key for the replay. Values derived from them are not compared.
 fn dummy_secrets(entry: &Entry<'_>) -> Option<(LedgerSecrets, SigningKey)> {
     let info: ServiceInfo = genesis::single(entry, tables::SERVICE_INFO).ok()?;
     let created = info.current_service_create_txid?.parse::<kv::TxId>().ok()?;

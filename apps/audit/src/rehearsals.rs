@@ -1,4 +1,4 @@
-//! Describes and checks rehearsals of a recovery: a member has proven that it can open its recovery share.
+//! Describes and checks recovery drills, in which a member proves that it can decrypt its recovery share.
 
 use governance::{
     envelope::MessageType,
@@ -16,15 +16,15 @@ use crate::{
     timeline::Description,
 };
 
-/// Returns whether a transaction records a rehearsal.
+/// Returns whether a transaction records a recovery drill.
 pub(crate) fn is_rehearsal(entry: &Entry<'_>) -> bool {
     entry.public.map(REHEARSALS).is_some()
 }
 
-/// Describes a rehearsal, which must have the signature of the member and the proof of its share.
+/// Describes a recovery drill, and checks the member's signature and its proof of holding the share.
 ///
 /// # Errors
-/// The transaction has no readable request.
+/// Fails if the transaction contains no readable request.
 pub(crate) fn describe(base: Base<'_>, entry: &Entry<'_>, members: &Members) -> Result<Description, Difference> {
     let one = only_written(entry, REHEARSALS);
     let one = one.and_then(|(member, record)| Some((member, serde_json::from_slice::<Rehearsal>(record).ok()?)));

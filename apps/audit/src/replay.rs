@@ -1,5 +1,5 @@
-//! Replays irreproducible results from the ledger: scripts that exceeded a time or memory limit (D39, D41), and
-//! certificates, which contain random values.
+//! Supplies results from the ledger that a replay cannot reproduce: scripts that exceeded a time or memory limit (D39,
+//! D41), and certificates, which contain random values.
 
 use std::{
     collections::BTreeMap,
@@ -22,23 +22,25 @@ use serde_json::Value;
 const APPLY_FAILED: &str = "Failed to apply(): ";
 const CRASHED: &str = "the script ended its interpreter: ";
 
-/// Observations while the scripts of a decision were run.
+/// Observations collected while replaying the scripts of one decision.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Notes {
-    /// Votes by member; `None` for a failed ballot.
+    /// Each member's vote, or `None` if its ballot script failed.
     pub(crate) votes: BTreeMap<String, Option<bool>>,
-    /// Scripts that were not run again, with their recorded limits.
+    /// Messages for the scripts that were skipped because the ledger records that they exceeded a limit.
     pub(crate) limits: Vec<String>,
-    /// The reason why this machine could not run a script.
+    /// The reason why the auditor's machine could not run a script, if any.
     pub(crate) unable: Option<String>,
 }
 
-/// Runs scripts, except those with a recorded limit failure, which it replays.
+/// A script engine for audits. It runs scripts normally, but returns the recorded failure for any script that
+/// originally exceeded a limit.
 pub(crate) struct ReplayEngine<'a> {
     engine: &'a dyn Engine,
-    /// The transaction, for which scripts run one after the other. Those of a member may run for several decisions at once.
+    /// The caller ID under which scripts are serialised. Using the transaction ID lets one member's scripts run for
+    /// several decisions concurrently.
     caller: String,
-    /// Records after the decision, by proposal id.
+    /// The proposal records that the transaction wrote, by proposal ID.
     proposals: BTreeMap<String, ProposalInfo>,
     notes: Mutex<Notes>,
 }
@@ -60,7 +62,7 @@ impl<'a> ReplayEngine<'a> {
         let mut notes = self.notes.into_inner().unwrap_or_else(PoisonError::into_inner);
         for record in self.proposals.values() {
             for (member, ballot) in &record.ballots {
-                // The usual ballots are counted without running them.
+                // Standard ballots with a constant vote are counted without being run, so add their votes here.
                 let vote = ballots::constant_vote(ballot).filter(|_| !record.limited_ballots.contains_key(member));
                 notes.votes.extend(vote.map(|vote| (member.clone(), Some(vote))));
             }
@@ -68,7 +70,7 @@ impl<'a> ReplayEngine<'a> {
         notes
     }
 
-    /// Returns the recorded limit failure of a script.
+    /// Returns the limit failure that the ledger records for this script call, if any.
     fn limit(&self, call: &Call) -> Option<ScriptError> {
         if let Some((proposal, member)) = ballot_of(&call.module_name) {
             return limit_of(self.proposals.get(proposal)?.limited_ballots.get(member)?, "");
@@ -85,7 +87,8 @@ impl<'a> ReplayEngine<'a> {
         limit_of(record.failure.as_ref()?, APPLY_FAILED)
     }
 
-    /// Describes the ballots without a vote in a call of `resolve` because of a limit, now or earlier.
+    /// For a call to the constitution's `resolve`, describes the ballots that gave no vote because they hit a limit, in
+    /// this or a previous transaction.
     fn limited_ballots(&self, call: &Call) -> Vec<String> {
         let proposal = call
             .arguments
@@ -142,9 +145,11 @@ impl Engine for ReplayEngine<'_> {
     }
 }
 
-/// Answers certificate requests with the certificates of a transaction, if they match the request and are signed by the
-/// service. Those of a proposal that failed later are not recorded, so a [`StandIn`] makes them; if a transaction should have
-/// recorded one, its writes differ.
+/// A certificate issuer for replays. It returns a certificate from the audited transaction if that certificate matches
+/// the request and is signed by the service.
+///
+/// Certificates issued for a proposal that later failed are not recorded, so a [`StandIn`] generates them. If the
+/// transaction should have recorded such a certificate, the replayed writes will differ.
 pub(crate) struct RecordedCertificates(Vec<Certificate>);
 
 impl RecordedCertificates {
@@ -160,7 +165,8 @@ impl RecordedCertificates {
         )
     }
 
-    /// Returns the recorded certificate for the key and the subject of `model`, or else the model.
+    /// Returns the recorded, service-issued certificate with the key and subject of `model` and the given validity.
+    /// Falls back to `model`.
     fn find(&self, model: Certificate, validity: Validity, service: &Certificate) -> Certificate {
         let last = validity.from + i64::from(validity.days) * DAY - 1;
         let is_meant = |one: &&Certificate| {
@@ -183,14 +189,14 @@ impl Issuer for RecordedCertificates {
     }
 }
 
-/// Parses proposal and member from the module name of a ballot.
+/// Extracts the proposal ID and member ID from a ballot's module name.
 fn ballot_of(module: &str) -> Option<(&str, &str)> {
     let rest = module.strip_prefix(tables::PROPOSALS_INFO)?.strip_prefix('[')?;
     let (proposal, rest) = rest.split_once("].ballots[m[")?;
     Some((proposal, rest.strip_suffix("]]")?))
 }
 
-/// Parses the limit of a recorded failure; `None` for other failures.
+/// Converts a recorded script failure to the limit that it exceeded. Returns `None` for other failures.
 fn limit_of(failure: &ScriptFailure, prefix: &str) -> Option<ScriptError> {
     let reason = failure.reason.strip_prefix(prefix)?;
     if let Some(how) = reason.strip_prefix(CRASHED) {
@@ -204,7 +210,7 @@ fn limit_of(failure: &ScriptFailure, prefix: &str) -> Option<ScriptError> {
 const DAY: i64 = 86_400;
 const BEGIN: &[u8] = b"-----BEGIN CERTIFICATE-----";
 
-/// Returns the texts in a record: the record itself, or the strings of a JSON object.
+/// Returns the strings in a record: the string fields of a JSON object, or else the record itself.
 fn texts(value: &Bytes) -> Vec<String> {
     match serde_json::from_slice(value) {
         Ok(Value::Object(members)) => members.values().filter_map(Value::as_str).map(str::to_owned).collect(),

@@ -1,43 +1,42 @@
-//! The audit report, which is also its JSON form. Times are RFC 3339 in UTC.
+//! The audit report's data model, which also defines its JSON form. Times are RFC 3339 in UTC.
 
 use serde::Serialize;
 
 use crate::checklist_answers::Answers;
 
-/// An audit report.
+/// The result of auditing a ledger.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
-    /// Overall result.
     pub verdict: Verdict,
-    /// Whether everything was checked without a contradiction.
+    /// Whether everything was checked and no contradiction was found.
     pub agrees: bool,
-    /// Contradictions in ledger order; at most the first 500.
+    /// The first contradictions in ledger order, up to 500.
     pub contradictions: Vec<Contradiction>,
-    /// Number of further contradictions.
+    /// Number of contradictions omitted from `contradictions`.
     pub more_contradictions: u64,
-    /// The requested contract.
+    /// The audited contract, or `None` for an audit of the whole consortium.
     pub contract: Option<ContractSummary>,
-    /// The budgets of the contract, or of all.
+    /// The budgets of the audited contract, or of all contracts.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub budgets: Vec<Budget>,
-    /// Evidence of clean rooms that was given, and checked.
+    /// Statistics on the clean room attestation evidence, if any was supplied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub evidence: Option<EvidenceChecked>,
-    /// The checklists that were asked for, with their answers.
+    /// The requested checklists, with their answers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checklists: Vec<Answers>,
     /// The service that the ledger belongs to.
     pub service: Service,
-    /// Extent of the ledger, and of the service's signatures over it.
+    /// The length of the ledger, and how much of it the service's signatures cover.
     pub ledger: LedgerCoverage,
-    /// Current and former members in order of joining.
+    /// Current and former members, in the order in which they joined.
     pub members: Vec<Member>,
-    /// Numbers of recomputed decisions.
+    /// Counts of the replayed decisions, by kind.
     pub recomputed: Recomputed,
-    /// Events in ledger order. If there are many of one kind, the first and last ones.
+    /// Timeline entries in ledger order. If one kind has many entries, only the first and last are included.
     pub timeline: Vec<TimelineEntry>,
-    /// Number of omitted events.
+    /// Number of entries omitted from the timeline.
     pub left_out: u64,
     /// Limitations of this report.
     pub remarks: Vec<Remark>,
@@ -45,66 +44,64 @@ pub struct Report {
     pub signatures: Signatures,
 }
 
-/// Overall result of an audit.
+/// The overall result of an audit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Verdict {
-    /// No contradictions. [`Recomputed::limited`] is the number of decisions that are partly unverified.
+    /// No contradictions were found. [`Recomputed::limited`] counts any decisions that were only partly verified.
     Agrees,
-    /// No contradictions, but some decisions could not be recomputed on this machine: see [`Recomputed::failed`].
+    /// No contradictions were found, but the auditor's machine could not replay some decisions (see
+    /// [`Recomputed::failed`]).
     NotFullyChecked,
     /// The ledger contains contradictions.
     Contradicts,
 }
 
-/// A contradiction between the ledger and its recomputation or signatures.
+/// A point at which the ledger disagrees with the replayed result or with its own signatures.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Contradiction {
-    /// The transaction, `view.seqno`; none if it concerns the whole ledger.
+    /// The transaction ID (`view.seqno`), or `None` if the contradiction concerns the whole ledger.
     pub transaction: Option<String>,
-    /// The transaction's seqno.
     pub seqno: Option<u64>,
-    /// The subject, such as `final_votes of proposal …`.
+    /// The subject of the contradiction, such as `final_votes of proposal …`.
     pub what: String,
-    /// Expected content.
+    /// The content that the audit expected.
     pub expected: String,
-    /// Recorded content.
+    /// The content that the ledger records.
     pub found: String,
 }
 
-/// A limitation or other remark.
+/// A limitation of the audit, or another note for the report's reader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Remark {
-    /// The transaction, if the remark concerns one.
+    /// ID of the transaction that the remark concerns, if any.
     pub transaction: Option<String>,
-    /// The text.
     pub text: String,
 }
 
-/// A contract and its decision.
+/// The audited contract and the vote on it.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ContractSummary {
-    /// Contract id.
     pub id: String,
-    /// `Accepted`, or `Draft` if it was never accepted.
+    /// `Accepted`, or `Draft` if the contract was never accepted.
     pub state: String,
-    /// The accepted text, otherwise the last draft.
+    /// The accepted contract text, or the last draft if none was accepted.
     pub text: String,
-    /// SHA-256 of the recorded text, hex.
+    /// Hex SHA-256 digest of the recorded contract text.
     pub digest: String,
-    /// What the service enforces beside the text, as extended; `None` without terms.
+    /// The terms that the service enforces, including any extensions. `None` if the contract has no terms.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub terms: Option<String>,
-    /// The accepted proposal.
+    /// ID of the proposal by which the contract was accepted.
     pub proposal: Option<String>,
-    /// The transaction of the acceptance.
+    /// The transaction in which the contract was accepted.
     pub transaction: Option<String>,
-    /// Time of the acceptance.
+    /// The time at which the contract was accepted.
     pub time: Option<String>,
-    /// Votes by member.
+    /// Each member's vote on the contract.
     pub votes: Vec<ContractVote>,
 }
 
@@ -127,90 +124,89 @@ pub enum VoteChoice {
     Against,
 }
 
-/// Numbers of checks of evidence.
+/// Counts from verifying the clean rooms' attestation evidence.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct EvidenceChecked {
-    /// Pieces of evidence that are genuine.
+    /// Number of evidence files that verified.
     pub verified: u64,
-    /// Releases and charges whose evidence was compared with the policy of that moment.
+    /// Number of key releases and charges whose evidence was checked against the policy in force at the time.
     pub records: u64,
-    /// Releases and charges whose evidence was not given.
+    /// Number of key releases and charges for which no evidence was supplied.
     pub without: u64,
 }
 
-/// A budget of a contract, and what is spent of it.
+/// One of a contract's budgets, and how much of it has been spent.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Budget {
-    /// Contract id.
+    /// ID of the contract that defines the budget.
     pub contract: String,
-    /// Name.
     pub name: String,
-    /// The whole amount, such as `9.000`.
+    /// The total agreed amount, such as `9.000`.
     pub agreed: String,
-    /// What is spent.
+    /// The amount spent.
     pub spent: String,
-    /// What is left.
+    /// The amount remaining.
     pub left: String,
     /// Number of charges under this contract.
     pub charges: u64,
-    /// What was spent under the contracts that this one has replaced.
+    /// The amount spent under the contracts that this contract replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
-    /// Who has spent it under this contract.
+    /// Spending under this contract, broken down by analysis or workload.
     pub by: Vec<Spender>,
 }
 
-/// What one analysis, or one program, has charged to a budget.
+/// The total that one analysis or workload has charged to a budget.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Spender {
-    /// The approved analysis; `None` if the program has charged by itself.
+    /// The approved analysis, or `None` if the workload made the charges without one.
     pub analysis: Option<String>,
-    /// The software that ran, as far as its evidence tells.
+    /// The workload that ran, as far as its attestation evidence identifies it.
     pub program: String,
-    /// The sum.
+    /// The total amount charged.
     pub spent: String,
     /// Number of charges.
     pub charges: u64,
 }
 
-/// The service.
+/// The identity of the audited service.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Service {
-    /// SHA-256 of the service certificate, hex.
+    /// Hex SHA-256 digest of the service certificate.
     pub id: String,
-    /// Subject of the certificate.
+    /// The service certificate's subject.
     pub name: String,
     /// Name, version and build of the application when the service was created.
     pub application: Option<String>,
 }
 
-/// Extent of the ledger and of its valid signatures.
+/// The length of the ledger, and how much of it valid signatures cover.
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LedgerCoverage {
-    /// The last transaction.
+    /// ID of the last transaction.
     pub last: Option<String>,
-    /// The last valid signature of the service.
+    /// Transaction ID of the last valid service signature.
     pub covered: Option<String>,
-    /// Time of that signature.
+    /// Time of the last valid service signature.
     pub time: Option<String>,
-    /// Number of transactions after it.
+    /// Number of transactions after the last valid service signature.
     pub uncovered: u64,
 }
 
-/// A member, with the status at the end of the ledger.
+/// A member and its status at the end of the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// SHA-256 of the certificate, hex.
+    /// The member ID: the hex SHA-256 digest of its certificate.
     pub id: String,
-    /// Name recorded by the consortium.
+    /// The member's name, as recorded by the consortium.
     pub name: Option<String>,
-    /// `Accepted`, `Active`, or `Removed`.
+    /// The member's status: `Accepted`, `Active` or `Removed`.
     pub status: String,
     /// The transaction that added the member.
     pub since: String,
@@ -218,85 +214,85 @@ pub struct Member {
     pub witness: Option<Witness>,
 }
 
-/// A member's signature that covers a Merkle root.
+/// A member's signature that commits to a Merkle root, and so confirms the ledger up to that point.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Witness {
-    /// The last transaction covered.
+    /// Seqno of the last transaction that the signature confirms.
     pub up_to: u64,
     /// The transaction that contains the signature.
     pub by: String,
 }
 
-/// Numbers of recomputed decisions.
+/// Counts of the decisions and records that the audit replayed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Recomputed {
-    /// Proposals.
     pub proposals: u64,
-    /// Ballots.
     pub ballots: u64,
-    /// Withdrawals.
+    /// Proposal withdrawals.
     pub withdrawals: u64,
-    /// Acknowledgements of the state by members.
+    /// Members' acknowledgements of the service state.
     pub acknowledgements: u64,
-    /// Proposals resolved again after a change of members or rules.
+    /// Proposals that were re-evaluated after the members or rules changed.
     pub reconsidered: u64,
-    /// Releases to clean rooms, whose consent and policy were checked.
+    /// Key releases to clean rooms, checked against consent and policy.
     pub releases: u64,
-    /// Charges to budgets, whose approval and sums were checked.
+    /// Budget charges, checked for approval and correct totals.
     pub charges: u64,
-    /// Partly unverified decisions: the ledger records that a script exceeded a time or memory limit, so it was not run
-    /// again. A holder of the service's keys could record that falsely to suppress a vote.
+    /// Decisions that were only partly verified, because the ledger records that a script exceeded a time or memory
+    /// limit and the script was not replayed.
+    ///
+    /// An attacker who holds the service keys could record such a failure falsely to suppress a vote.
     pub limited: u64,
-    /// Decisions not included above because this machine could not recompute them: it was too busy, or could not run
-    /// scripts.
+    /// Decisions that the auditor's machine could not replay, because it was too busy or unable to run scripts. They
+    /// are not included in the other counts.
     pub failed: u64,
 }
 
-/// Kind of a timeline entry.
+/// The kind of event that a timeline entry describes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Kind {
-    /// Creation of the service.
+    /// The service was created.
     Founding,
-    /// Restart of the service.
+    /// The service restarted.
     Restart,
-    /// Step of a recovery with a new service identity.
+    /// A step in a disaster recovery, which gives the service a new identity.
     Recovery,
-    /// Rehearsal of a recovery by a member.
+    /// A member's recovery drill.
     Rehearsal,
-    /// Acknowledgement of the state by a member.
+    /// A member acknowledged the service state.
     Acknowledgement,
-    /// Renewed certificate or new spare key of a member.
+    /// A member renewed its certificate or registered a spare key.
     KeyChange,
-    /// Proposal.
+    /// A member submitted a proposal.
     Proposal,
-    /// Ballot.
+    /// A member voted on a proposal.
     Vote,
-    /// Withdrawal of a proposal.
+    /// A proposal was withdrawn.
     Withdrawal,
-    /// Draft of a contract or document.
+    /// A draft of a contract or document was changed.
     Draft,
-    /// Consent given or withdrawn.
+    /// A party gave or withdrew consent.
     Consent,
-    /// Release to a clean room.
+    /// A key release to a clean room.
     Release,
-    /// Amounts that a clean room has charged to budgets.
+    /// A clean room charged a budget.
     Charge,
-    /// Step of a question to clean rooms: asked, begun, answered or failed.
+    /// A question to a clean room was asked, started, answered or failed.
     Question,
-    /// Step of a result: announcement, review, decision, release to a recipient.
+    /// A result was announced, reviewed, decided on or released to a recipient.
     Result,
-    /// Event reported by a clean room.
+    /// A clean room reported an event.
     Event,
-    /// Access granted by a clean room to others.
+    /// A clean room granted access to a delegate.
     Delegation,
-    /// Registration of a signed statement.
+    /// A signed statement was registered.
     Statement,
-    /// Omitted entries of one kind, with their number.
+    /// A placeholder that gives the number of omitted entries of one kind.
     Many,
-    /// Other transaction, listed because of a contradiction.
+    /// Any other transaction, listed only because it contains a contradiction.
     #[default]
     Other,
 }
@@ -305,48 +301,45 @@ pub enum Kind {
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TimelineEntry {
-    /// `view.seqno`
+    /// The transaction ID, as `view.seqno`.
     pub transaction: String,
-    /// The transaction's seqno.
     pub seqno: u64,
-    /// Signing time by the service's clock.
+    /// Time at which the service signed the transaction, by the service's clock.
     pub time: Option<String>,
-    /// The valid signature of the service that covers it, if any.
+    /// Transaction ID of the valid service signature that covers this entry, if any.
     pub covered_by: Option<String>,
-    /// Kind.
     pub kind: Kind,
-    /// Summary in one sentence.
+    /// A one-sentence summary.
     pub title: String,
     /// Display name of the member who cast the ballot, if the entry is a vote.
     #[serde(skip)]
     pub voter: Option<String>,
-    /// Further facts.
+    /// Additional labelled values.
     pub facts: Vec<Fact>,
-    /// Checks that succeeded, besides the service's signature.
+    /// The checks that passed, in addition to verifying the service signature.
     pub checked: Vec<String>,
     /// Recorded content that could not be verified.
     pub unchecked: Vec<String>,
-    /// Long texts.
+    /// Long blocks of text, such as a draft or its diff.
     pub details: Vec<Detail>,
     /// Contradictions in this transaction.
     pub contradictions: Vec<Contradiction>,
 }
 
-/// A label with a value.
+/// A labelled value in the report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Fact {
-    /// Label.
+    /// The label shown next to the value.
     pub name: String,
-    /// Value.
     pub value: String,
 }
 
-/// A long text.
+/// A labelled block of long text in the report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Detail {
-    /// Label.
+    /// The label shown with the text.
     pub name: String,
-    /// The text, unchanged.
+    /// The text, verbatim.
     pub text: String,
 }
 
@@ -354,39 +347,39 @@ pub struct Detail {
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Signatures {
-    /// Total number.
+    /// Total number of service signatures.
     pub total: u64,
-    /// Number of valid ones.
+    /// Number of valid service signatures.
     pub good: u64,
-    /// All signatures; for a long ledger, those that cover the timeline.
+    /// All service signatures or, for a long ledger, only the signatures that cover timeline entries.
     pub listed: Vec<Signature>,
 }
 
-/// A signature of the service over all earlier transactions.
+/// A service signature over all preceding transactions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Signature {
-    /// `view.seqno`
+    /// ID of the signature transaction, as `view.seqno`.
     pub transaction: String,
-    /// The transaction's seqno.
     pub seqno: u64,
     /// Signing time by the service's clock.
     pub time: Option<String>,
-    /// The signed Merkle root, hex.
+    /// The signed Merkle root, hex-encoded.
     pub root: String,
-    /// Whether it is valid.
+    /// Whether the signature is valid.
     pub good: bool,
 }
 
 impl Report {
-    /// Returns the last transaction that members have signed themselves, so that no key of the service can change what is before it.
+    /// Returns the seqno of the last transaction that any member's own signature confirms. The history up to that point
+    /// cannot be rewritten, even with the service keys.
     #[must_use]
     pub fn vouched(&self) -> u64 {
         let witnesses = self.members.iter().filter_map(|member| member.witness.as_ref());
         witnesses.map(|witness| witness.up_to).max().unwrap_or_default()
     }
 
-    /// Returns the number of transactions.
+    /// Returns the number of transactions in the ledger.
     #[must_use]
     pub fn transactions(&self) -> u64 {
         let last = self.ledger.last.as_deref().and_then(|last| last.split_once('.'));

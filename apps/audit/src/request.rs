@@ -1,4 +1,4 @@
-//! Signed requests of members as the ledger records them: how they are read, completed and verified.
+//! Reads and verifies members' signed requests from the ledger, reattaching detached payloads.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -17,25 +17,25 @@ use crate::{
     records::{only_written, utf8, written},
 };
 
-/// A signed request recorded in the ledger, not yet verified.
+/// A member's signed request as recorded in the ledger, not yet verified.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
-    /// The member for whom it is recorded.
+    /// ID of the member under which the request is recorded.
     pub(crate) member: String,
-    /// Type in the header.
+    /// The message type from the COSE header.
     pub(crate) kind: MessageType,
-    /// Signing time by the member's clock, in seconds since 1970.
+    /// Signing time by the member's clock, in seconds since the Unix epoch.
     pub(crate) signed_at: i64,
     message: Bytes,
-    /// The message as recorded, which can be detached from its payload.
+    /// The COSE message exactly as recorded, possibly with its payload detached.
     recorded: Bytes,
 }
 
 impl Request {
-    /// Returns the request recorded with a decision; `state` is the one before it.
+    /// Returns the request recorded with a governance decision. `state` is the state before the transaction.
     ///
     /// # Errors
-    /// There is no request, more than one, or an invalid one.
+    /// Fails unless the transaction records exactly one valid request.
     pub(crate) fn of_decision(entry: &Entry<'_>, state: &State) -> Result<Self, Difference> {
         let (member, value) = only_written(entry, tables::COSE_HISTORY)
             .ok_or_else(|| wrong("one recorded request", "none, or more than one"))?;
@@ -43,10 +43,10 @@ impl Request {
         Ok(Self::read(member, &text.unwrap_or_default())?.completed(entry, state))
     }
 
-    /// Decodes a base64 request.
+    /// Decodes a base64-encoded request.
     ///
     /// # Errors
-    /// The text is not a signed request.
+    /// Fails if the input is not a signed governance request.
     pub(crate) fn read(member: &[u8], base64: &str) -> Result<Self, Difference> {
         let unreadable = || wrong("a signed request", "an unreadable record");
         let message = STANDARD.decode(base64).map_err(|_| unreadable())?;
@@ -67,8 +67,9 @@ impl Request {
         })
     }
 
-    /// Adds the payload to a request that is recorded without it. The same transaction has the content; the signature tells
-    /// how it was written.
+    /// Reattaches the payload of a request that was recorded without it.
+    ///
+    /// The same transaction stores the payload's content. Each possible encoding is tried until the signature verifies.
     fn completed(self, entry: &Entry<'_>, state: &State) -> Self {
         let Ok(detached) = Sign1::from_bytes(&self.recorded) else {
             return self;
@@ -89,7 +90,8 @@ impl Request {
         signed.unwrap_or(self)
     }
 
-    /// Whether this is the member's last recorded request, which means that it was verified at that record.
+    /// Returns whether this is already the member's last recorded request, in which case it was verified when first
+    /// recorded.
     pub(crate) fn is_recorded(&self, state: &State) -> bool {
         let stored = state.get(tables::COSE_HISTORY, self.member.as_bytes());
         let text: Option<String> = stored.and_then(|stored| serde_json::from_slice(&stored.value).ok());
@@ -97,13 +99,13 @@ impl Request {
             .is_some_and(|message| *message == *self.recorded)
     }
 
-    /// Returns the proposal id in the header.
+    /// Returns the proposal ID from the COSE header.
     pub(crate) fn proposal(&self) -> Option<String> {
         let message = Sign1::from_bytes(&self.message).ok()?;
         message.text_header("ccf.gov.msg.proposal_id").map(str::to_owned)
     }
 
-    /// Returns the reason for a ballot in the header.
+    /// Returns the voter's stated reason from a ballot's COSE header.
     pub(crate) fn reason(&self) -> Option<String> {
         let message = Sign1::from_bytes(&self.message).ok()?;
         message.text_header(REASON).map(str::to_owned)
@@ -117,11 +119,11 @@ impl Request {
             .unwrap_or_default()
     }
 
-    /// Verifies the signature with the member's certificate in `tx`, and the member's right to make this request at
-    /// that time.
+    /// Verifies the signature against the member's certificate in `tx`, and checks that the member was entitled to make
+    /// this request at the time.
     ///
     /// # Errors
-    /// The refusal that the service would have answered.
+    /// Returns the error with which the service would have rejected the request.
     pub(crate) fn verify(&self, tx: &mut Tx) -> Result<Signed, ApiError> {
         let policy = match self.kind {
             MessageType::Proposal
@@ -145,8 +147,8 @@ impl Request {
     }
 }
 
-/// Returns the payloads that a request can have had, by what its transaction records. CCF's tools sign ballots with a blank after
-/// the colon, those of cgs without.
+/// Reconstructs the candidate payloads for a request from its transaction's records. CCF's tools sign ballots with a
+/// space after the colon, and cgs signs them without.
 fn possible_payloads(request: &Request, entry: &Entry<'_>) -> Vec<Vec<u8>> {
     match request.kind {
         MessageType::Proposal => {
@@ -187,7 +189,7 @@ fn wrong(expected: &str, found: &str) -> Difference {
     Difference::new("signed request", expected, found)
 }
 
-/// Converts a refusal into the contradiction that the ledger records the request as accepted.
+/// Converts a rejection during replay into a contradiction, since the ledger records the request as accepted.
 pub(crate) fn refusal(error: &ApiError) -> Difference {
     let causes: Vec<&str> = error.details.iter().map(|detail| detail.message.as_str()).collect();
     if causes.is_empty() {

@@ -1,4 +1,5 @@
-//! Describes and checks the steps of results: announcements, decisions of reviewers, and releases to recipients.
+//! Describes and checks the lifecycle of a result: its announcement, the reviewers' decisions and its release to
+//! recipients.
 
 use application::{RESULT_STEPS, RESULTS, results::audit};
 use kv::Tx;
@@ -13,7 +14,8 @@ use crate::{
     timeline::Description,
 };
 
-/// Describes a step, and compares it with the terms of the contract, the state before and the signature of the reviewer.
+/// Describes one step of a result, and checks it against the contract's terms, the preceding state and the reviewer's
+/// signature.
 pub(crate) fn describe(
     base: Base<'_>,
     entry: &Entry<'_>,
@@ -55,7 +57,7 @@ pub(crate) fn describe(
             "The terms and the state at that time allowed this step.{signature}"
         ));
     }
-    // An announcement has the digest of its release record.
+    // Skip announcements, whose claims digest covers their key release record instead.
     if step != "announced" && entry.claims_digest != Some(crypto::sha256(value)) {
         description.contradict(
             "claims digest of a result step",
@@ -66,7 +68,7 @@ pub(crate) fn describe(
     description
 }
 
-/// Returns the contradiction of a result that was changed without a step.
+/// Returns a contradiction for a transaction that writes to a contract's results, unless it also records a result step.
 pub(crate) fn unexplained(entry: &Entry<'_>, contract: &str) -> Option<Description> {
     if entry.public.get(RESULT_STEPS, contract.as_bytes()).flatten().is_some() {
         return None;

@@ -1,4 +1,4 @@
-//! Checks restarts, and the signatures with which members confirm them (D31).
+//! Audits service restarts and the members' signed confirmations of them (D31).
 
 use governance::{
     RESUME_MODE,
@@ -19,31 +19,33 @@ use crate::{
     timeline::Description,
 };
 
-/// The confirmation of a restart by a member.
+/// A member's signed confirmation of a restart.
 pub(crate) struct Confirmation {
-    /// The signed request.
     request: Request,
-    /// The counter of the restart.
+    /// The restart counter, which identifies the confirmed restart.
     counter: u64,
-    /// The transaction of the restart.
+    /// The transaction that recorded the restart.
     restart: Option<kv::TxId>,
     differences: Vec<Difference>,
 }
 
-/// Whether a transaction without a decision changes only the confirmations of a restart.
+/// Returns whether a transaction that is not a governance decision writes restart confirmations without recording a new
+/// restart.
 pub(crate) fn is_confirmation(entry: &Entry<'_>) -> bool {
     entry.public.map(RESUME_WITNESSES).is_some() && entry.public.map(RESUMES).is_none()
 }
 
-/// Returns the counter of a restart whose record has the Merkle root of the ledger before it.
+/// If the transaction records a restart whose Merkle root matches the preceding ledger, returns the restart counter.
 pub(crate) fn verified(base: Base<'_>, entry: &Entry<'_>) -> Option<u64> {
     let (counter, record) = entry.public.map(RESUMES)?.iter().next()?;
     let is_right = text(&json(record.as_ref()?), "previousRoot") == hex::encode(base.root);
     key_text(counter).parse().ok().filter(|_| is_right)
 }
 
-/// Describes a restart. The node records the Merkle root that it continues, which reveals a truncated or replaced ledger,
-/// and the members who must confirm that nothing is missing.
+/// Describes and checks a restart.
+///
+/// The node records the Merkle root from which it continues, which reveals a truncated or replaced ledger. It also
+/// records the members that must confirm that nothing is missing.
 pub(crate) fn restart(base: Base<'_>, entry: &Entry<'_>, counter: &[u8], value: &[u8]) -> Description {
     let record = json(value);
     let continued = text(&record, "previousRoot");
@@ -62,7 +64,7 @@ pub(crate) fn restart(base: Base<'_>, entry: &Entry<'_>, counter: &[u8], value: 
     description
 }
 
-/// Compares the members who must confirm a restart with those who were active and counted.
+/// Checks that the members required to confirm a restart are exactly the voting members at the time.
 fn awaited(base: Base<'_>, entry: &Entry<'_>, counter: &str) -> Vec<Difference> {
     let mut tx = Tx::new(base.state.clone());
     let mode = base.state.get(RESUME_MODE, &UNIT_KEY);
@@ -80,7 +82,7 @@ fn awaited(base: Base<'_>, entry: &Entry<'_>, counter: &str) -> Vec<Difference> 
     differences(tx.writes(), &recorded)
 }
 
-/// Checks a transaction that changes confirmations: it must have the signature of one member.
+/// Checks a transaction that writes restart confirmations. It must contain exactly one member's signed confirmation.
 pub(crate) fn confirmation(base: Base<'_>, entry: &Entry<'_>) -> Result<Confirmation, Difference> {
     let one = only_written(entry, RESUME_WITNESSES);
     let one = one.and_then(|(member, row)| Some((member, serde_json::from_slice::<Witness>(row).ok()?)));
@@ -112,7 +114,7 @@ pub(crate) fn confirmation(base: Base<'_>, entry: &Entry<'_>) -> Result<Confirma
     })
 }
 
-/// Repeats a confirmation as the service processed it.
+/// Replays a restart confirmation and returns any differences from the recorded transaction.
 fn repeat(base: Base<'_>, entry: &Entry<'_>, request: &Request) -> Vec<Difference> {
     if request.kind != MessageType::Resume {
         return vec![Difference::new(
@@ -126,7 +128,7 @@ fn repeat(base: Base<'_>, entry: &Entry<'_>, request: &Request) -> Vec<Differenc
     })
 }
 
-/// Returns the contradiction of a release that did not wait for the members.
+/// Returns a difference if a key release at this point would precede the members' confirmation of a restart.
 pub(crate) fn early_release(base: Base<'_>) -> Option<Difference> {
     let error = resume::check(&mut Tx::new(base.state.clone())).err()?;
     Some(Difference::new(
@@ -137,8 +139,10 @@ pub(crate) fn early_release(base: Base<'_>) -> Option<Difference> {
 }
 
 impl Confirmation {
-    /// Returns the member, and the last transaction that the signature covers: the one before the restart, if the root in its
-    /// record is right. `verified` are the counters of such restarts.
+    /// Returns the member and the last seqno that its signature confirms, which is the transaction before the restart.
+    ///
+    /// Returns `None` unless the confirmation is valid and the restart is in `verified`, the counters of the restarts
+    /// whose recorded Merkle root was correct.
     pub(crate) fn covers(&self, verified: &[u64]) -> Option<(&str, u64)> {
         let restart = self
             .restart

@@ -1,4 +1,4 @@
-//! Adds up what clean rooms have charged to the budgets of contracts, by analysis and program.
+//! Totals the charges that clean rooms have made to contract budgets, by analysis and workload.
 
 use std::collections::BTreeMap;
 
@@ -14,18 +14,18 @@ use crate::{
     report::{Budget, Spender},
 };
 
-/// Most spenders of a budget that are named. What others have charged is one more line.
+/// Maximum number of spenders listed individually for a budget. Any others are combined into one extra line.
 const MAX_SPENDERS: usize = 200;
 
-/// An approved analysis, or a program that charges by itself, with the software that ran.
+/// Identifies a spender by its approved analysis, if any, and the software that ran.
 type Name = (Option<String>, String);
 
-/// What was charged under each contract, by budgets.
+/// The total amount and number of charges for each spender, by contract and budget.
 #[derive(Debug, Default)]
 pub(crate) struct Spending(BTreeMap<(String, String), BTreeMap<Name, (Amount, u64)>>);
 
 impl Spending {
-    /// Adds the charges of a transaction.
+    /// Adds a transaction's charges to the totals.
     pub(crate) fn add(&mut self, entry: &Entry<'_>, scope: Scope<'_>) {
         for (contract, record) in written(entry, application::CHARGES) {
             let contract = utf8(contract);
@@ -50,14 +50,14 @@ impl Spending {
         }
     }
 
-    /// Returns the budgets of the contracts at the end of the ledger.
+    /// Returns each contract's budgets as of the end of the ledger.
     pub(crate) fn into_budgets(mut self, state: &State, scope: Scope<'_>) -> Vec<Budget> {
         let mut tx = Tx::new(state.clone());
         let contracts = tx.entries(CONTRACT_TERMS);
         let contracts = contracts.iter().map(|(contract, _)| utf8(contract));
         let mut budgets = Vec::new();
         for contract in contracts.filter(|contract| scope.has(contract)) {
-            // Terms that cannot be read are a contradiction of the transaction that has written them.
+            // Skip unreadable terms, which are reported as a contradiction in the transaction that wrote them.
             for (status, spent) in charges::sums(&mut tx, &contract).unwrap_or_default() {
                 let spenders = self.0.remove(&(contract.clone(), status.name.clone()));
                 budgets.push(budget(&contract, &status, spent, spenders.unwrap_or_default()));
@@ -96,7 +96,8 @@ fn budget(
     }
 }
 
-/// Returns the software that has charged, as far as its evidence says that; else the policy that it met.
+/// Describes the software that made a charge, from its attestation evidence if possible, and otherwise by the policy
+/// that it satisfied.
 fn program(record: &Value) -> String {
     let software = record.get("software").unwrap_or(&Value::Null);
     let (feed, digest) = (text(software, "feed"), text(software, "digest"));

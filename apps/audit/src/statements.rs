@@ -1,5 +1,7 @@
-//! Checks the registration of signed statements: its issuer has signed it, the claims digest is that of the statement, and what the
-//! service states about a decision of the members is what its tables say.
+//! Audits the registration of signed statements.
+//!
+//! The issuer's signature must be valid, the claims digest must match the statement, and any statement that the service
+//! makes about a governance decision must agree with its tables.
 
 use application::statements::{REGISTERED_STATEMENT, STATEMENTS, check_record, decision};
 use bytes::Bytes;
@@ -18,7 +20,7 @@ use crate::{
     timeline::Description,
 };
 
-/// Returns how a transaction differs from a registration, if it writes the tables of statements.
+/// If a transaction writes to the statement tables, checks that it is a valid registration and returns any difference.
 pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>) -> Option<Difference> {
     let tables = [STATEMENTS, REGISTERED_STATEMENT];
     tables.iter().find(|table| entry.public.map(table).is_some())?;
@@ -30,7 +32,8 @@ pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>) -> Option<Difference> {
     ))
 }
 
-/// Describes a registration, which [`check`] has judged. Reports on one contract tell only of decisions about it.
+/// Describes a statement registration that [`check`] has already verified. A report on a single contract includes only
+/// statements about decisions on that contract.
 pub(crate) fn describe(scope: Scope<'_>, members: &Members, key: &str, record: &Value) -> Option<Description> {
     let subject = text(record, "subject");
     let is_decision = key != text(record, "digest");
@@ -83,7 +86,8 @@ fn fault(base: Base<'_>, entry: &Entry<'_>) -> Option<String> {
     fault_of_decision(base, &key, statement)
 }
 
-/// Composes the decision again from the state before, as the service did.
+/// Rebuilds the statement about a decision from the preceding state, as the service did, and returns a message if the
+/// two differ.
 fn fault_of_decision(base: Base<'_>, proposal: &str, statement: &Bytes) -> Option<String> {
     let message = Sign1::from_bytes(statement).ok();
     let stated = message.as_ref().and_then(Sign1::payload);

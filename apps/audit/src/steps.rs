@@ -1,6 +1,6 @@
-//! The transactions of a ledger in order, each with the state and the Merkle root before it.
+//! Steps through a ledger's transactions in order, pairing each with the state and Merkle root before it.
 //!
-//! A decision of the members depends on nothing else, so those of a batch are recomputed on all processors.
+//! A governance decision depends on nothing else, so the decisions in a batch are replayed in parallel on all CPUs.
 
 use std::{
     collections::BTreeMap,
@@ -31,15 +31,15 @@ use crate::{
 /// A transaction with the state before it.
 pub(crate) struct WalkStep<'e> {
     pub(crate) entry: &'e Entry<'e>,
-    /// Whether the ledger begins with it.
+    /// Whether this is the first transaction of the ledger.
     pub(crate) is_first: bool,
-    /// The tables before it, as far as later checks need them.
+    /// The state before the transaction, limited to the tables that the audit needs.
     pub(crate) state: State,
-    /// The Merkle root before it.
+    /// The Merkle root before the transaction.
     pub(crate) root: Digest,
 }
 
-/// A recomputed decision, or the contradiction that there is no valid request for one.
+/// A replayed decision, or a difference if the transaction has no valid request.
 pub(crate) type RecomputedDecision = Result<Decision, Difference>;
 
 impl WalkStep<'_> {
@@ -57,8 +57,8 @@ impl WalkStep<'_> {
     }
 }
 
-/// Recomputes decisions on all processors. Meanwhile `take` gets the transactions in order, each with its
-/// decision, if it has one.
+/// Replays the decisions in `steps` on all CPUs. Meanwhile, `take` is called for each transaction in order, with its
+/// replayed decision if it has one.
 pub(crate) fn decide(
     steps: &[WalkStep<'_>],
     engine: &dyn Engine,
@@ -76,7 +76,7 @@ pub(crate) fn decide(
     );
 }
 
-/// The state after all transactions so far.
+/// The key-value state and Merkle tree after the transactions read so far.
 pub(crate) struct History<'a> {
     scope: Scope<'a>,
     state: State,
@@ -95,12 +95,12 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Returns the tables after the last transaction.
+    /// Returns the state after the most recent transaction.
     pub(crate) fn state(&self) -> &State {
         &self.state
     }
 
-    /// Returns the next transaction.
+    /// Applies the next transaction, and returns it together with the state before it.
     pub(crate) fn step<'e>(&mut self, seen: &'e EntrySeen<'e>) -> WalkStep<'e> {
         let EntrySeen { entry, leaf } = seen;
         let is_first = self.tree.size() == 1;
@@ -119,12 +119,14 @@ impl<'a> History<'a> {
     }
 }
 
-/// Limits of a batch, which is in memory with the states before its transactions.
+/// Size limits for a batch, which is held in memory along with the state before each of its transactions.
 const BATCH_BYTES: usize = 8 << 20;
 pub(crate) const BATCH_ENTRIES: usize = 1024;
 
-/// Reads the next transactions of a chunk: none at its end, which may be inside a transaction. Those before a fault are returned
-/// with it.
+/// Reads the next batch of transactions from a chunk.
+///
+/// The batch is empty at the end of the chunk, and an incomplete final transaction is ignored. On error, the
+/// transactions read so far are returned with the error.
 pub(crate) fn read_batch<R: Read + Seek>(reader: &mut ChunkReader<R>) -> (Vec<Positioned>, Option<LedgerError>) {
     let mut batch = Vec::new();
     let mut bytes = 0;
@@ -141,7 +143,7 @@ pub(crate) fn read_batch<R: Read + Seek>(reader: &mut ChunkReader<R>) -> (Vec<Po
     (batch, None)
 }
 
-/// Decodes the transactions of a batch, up to the first that cannot be decoded.
+/// Decodes a batch of transactions, stopping at the first error.
 pub(crate) fn decode(batch: &[Positioned]) -> (Vec<EntrySeen<'_>>, Option<LedgerError>) {
     let mut entries = Vec::with_capacity(batch.len());
     for positioned in batch {
@@ -156,11 +158,12 @@ pub(crate) fn decode(batch: &[Positioned]) -> (Vec<EntrySeen<'_>>, Option<Ledger
     (entries, None)
 }
 
-/// Maximum number of threads. Each needs a script process.
+/// Maximum number of replay threads. Each thread needs its own script process.
 const MAX_THREADS: usize = 16;
 
-/// Applies `each` to all items on all processors, while `take` gets the results in the order of the items. Every processor
-/// takes the next item that is left, since some take much longer than others.
+/// Applies `each` to all items in parallel, while `take` consumes the results in the original order.
+///
+/// Threads pull items from a shared queue, because some items take much longer than others.
 fn on_all_processors<T: Send, R: Send>(
     items: impl Iterator<Item = T> + Send,
     each: impl Fn(T) -> R + Sync,

@@ -1,4 +1,4 @@
-//! Collects timeline, signatures, contradictions and remarks into the report.
+//! Assembles the timeline, signatures, contradictions and remarks into the audit report.
 
 use std::collections::BTreeSet;
 
@@ -21,18 +21,18 @@ use crate::{
     timeline::{Description, Timeline},
 };
 
-/// Maximum number of signatures that are all listed. Of more, only those that cover the timeline are.
+/// Maximum number of signatures to list in full. Above this, only the signatures that cover timeline entries are
+/// listed.
 const MAX_SIGNATURES: usize = 2000;
-/// Maximum number of signatures in memory, before those that do not cover the timeline are dropped.
+/// Maximum number of signatures held in memory before dropping the signatures that cover no timeline entry.
 const MAX_SIGNATURES_IN_MEMORY: usize = 1 << 14;
-/// Maximum numbers of contradictions, of remarks and of unverified entries. Later contradictions often follow from the
-/// first.
+/// Maximum number of contradictions, remarks and unverified entries to list, each counted separately. Later
+/// contradictions are often consequences of the first.
 const MAX_LISTED: usize = 500;
 
-/// A report under construction.
 #[derive(Default)]
 pub(crate) struct ReportBuilder {
-    /// The fault that ended the verification of the signatures.
+    /// The error that stopped signature verification, if any.
     fault: Option<VerifyError>,
     contradictions: Vec<Contradiction>,
     more_contradictions: u64,
@@ -42,11 +42,11 @@ pub(crate) struct ReportBuilder {
     signatures: Signatures,
     /// The last valid signature.
     covered: Option<Signature>,
-    /// The seqno of the last signature, valid or not.
+    /// Seqno of the last signature, whether or not it is valid.
     signed: u64,
-    /// Number of entries kept because they are unverified.
+    /// Number of entries retained in the timeline because they are partly unverified.
     unchecked: usize,
-    /// All entries, if a file for them was asked for.
+    /// The JSON Lines export of the full timeline, if one was requested.
     lines: Option<EntryLines>,
 }
 
@@ -59,7 +59,8 @@ impl ReportBuilder {
         }
     }
 
-    /// Whether the signature at this seqno is verified: all are before a fault.
+    /// Returns whether the signature at `seqno` was verified, which is true of every signature before the first
+    /// verification error.
     pub(crate) fn is_covered(&self, seqno: u64) -> bool {
         let fault = self.fault.as_ref();
         fault.is_none_or(|fault| seqno < fault.seqno.unwrap_or_default())
@@ -133,13 +134,13 @@ impl ReportBuilder {
         self.timeline.push(entry, is_important || contradicts || is_unchecked);
     }
 
-    /// Adds a signature, which covers all entries since the previous one. `root` is the Merkle root of the ledger at
-    /// this point.
+    /// Adds a service signature, which covers all entries since the previous signature. `root` is the Merkle root
+    /// computed from the ledger at this point.
     pub(crate) fn signature(&mut self, signature: Signature, root: &str) {
         self.signatures.total += 1;
         self.signatures.good += u64::from(signature.good);
         if signature.good && signature.root != root {
-            // The verification has read different files.
+            // A mismatch here means that signature verification and the audit read different files.
             let found = Difference::new("signed Merkle root", root, signature.root.clone());
             self.add_contradiction(&signature.transaction, signature.seqno, found);
         }
@@ -159,7 +160,7 @@ impl ReportBuilder {
         }
     }
 
-    /// Drops the signatures that do not cover the timeline.
+    /// Drops the signatures that cover no timeline entry.
     fn drop_signatures(&mut self) {
         let covering: BTreeSet<&str> = self.timeline.covering().collect();
         self.signatures
@@ -221,7 +222,7 @@ impl ReportBuilder {
         })
     }
 
-    /// Adds the error of the signature verification, which names the changed place.
+    /// Adds the signature verification error, if any, as a contradiction at the position of the modification.
     fn add_verification_error(&mut self, timeline: &[TimelineEntry]) {
         let Some(fault) = self.fault.take() else {
             return;
@@ -263,7 +264,7 @@ impl ReportBuilder {
         }
     }
 
-    /// Adds the remarks about the end of the ledger and about omissions, regardless of the limit for remarks.
+    /// Adds remarks about the end of the ledger and about omitted remarks. They are exempt from the limit on remarks.
     fn add_final_remarks(&mut self, ledger: &LedgerCoverage, incomplete_tail: u64) {
         let more = std::mem::take(&mut self.more_remarks);
         let mut remark = |text: String| {
@@ -296,19 +297,19 @@ impl ReportBuilder {
     }
 }
 
-/// Returns the id of a transaction if the timeline contains it, otherwise its seqno.
+/// Returns the full transaction ID for `seqno` if the timeline contains that transaction, and otherwise just the seqno.
 fn transaction_id(timeline: &[TimelineEntry], seqno: u64) -> String {
     let known = timeline.iter().find(|entry| entry.seqno == seqno);
     known.map_or_else(|| format!("seqno {seqno}"), |entry| entry.transaction.clone())
 }
 
-/// Returns the terms of a contract, as extended.
+/// Returns a contract's current terms, including any extensions.
 fn terms_in_force(id: &str, state: &State) -> Option<Value> {
     let stored = state.get(CONTRACT_TERMS, id.as_bytes())?;
     json(&stored.value).get("terms").cloned()
 }
 
-/// Describes the contract at the end of the ledger.
+/// Summarises a contract as of the end of the ledger.
 fn contract_summary(id: &str, state: &State, members: &Members, timeline: &[TimelineEntry]) -> Option<ContractSummary> {
     let accepted = state.get(ACCEPTED_CONTRACTS, id.as_bytes());
     let stored = accepted.or_else(|| state.get(CONTRACTS, id.as_bytes()))?;

@@ -44,15 +44,15 @@ const VALIDITY: Validity = Validity {
 };
 const NOW: i64 = 1_700_000_100;
 
-/// A constitution that accepts every proposal with the first vote.
+/// A mock constitution that accepts every proposal on its first vote.
 #[derive(Default)]
 pub(crate) struct Rules {
-    /// Simulated failures by function, the next one last.
+    /// Script failures to inject, each with the function that it applies to. They are consumed from the end.
     pub(crate) troubles: Mutex<Vec<(&'static str, ScriptError)>>,
 }
 
 impl Rules {
-    /// Returns a constitution that fails `count` times in a function.
+    /// Returns a constitution whose `function` fails with `error` for the first `times` calls.
     pub(crate) fn failing(times: usize, function: &'static str, error: &ScriptError) -> Self {
         Self {
             troubles: Mutex::new(vec![(function, error.clone()); times]),
@@ -87,7 +87,7 @@ impl Engine for Rules {
 
 const OPEN: &str = "transition_service_to_open";
 
-/// Returns the effects of a proposal, which may open the service.
+/// Returns a proposal's effects. The only supported effect is opening the service.
 fn effects(proposal: &Value) -> Vec<Effect> {
     let proposal: Value = serde_json::from_str(proposal.as_str().unwrap()).unwrap();
     let text = |action: &Value, name: &str| action["args"][name].as_str().map(str::to_owned);
@@ -104,7 +104,7 @@ fn effects(proposal: &Value) -> Vec<Effect> {
         .collect()
 }
 
-/// Returns the public and the private key to which the member's recovery shares are encrypted.
+/// Returns the PEM public and private keys with which the member's recovery shares are encrypted and decrypted.
 fn encryption_keys() -> &'static (String, String) {
     static KEYS: OnceLock<(String, String)> = OnceLock::new();
     KEYS.get_or_init(|| {
@@ -113,7 +113,7 @@ fn encryption_keys() -> &'static (String, String) {
     })
 }
 
-/// What an audit gets beside the ledger.
+/// The optional inputs to a test audit, in addition to the ledger.
 #[derive(Default)]
 pub(crate) struct Audited<'a> {
     pub(crate) checklists: &'a [Checklist],
@@ -121,10 +121,10 @@ pub(crate) struct Audited<'a> {
     pub(crate) entries: Option<&'a Path>,
 }
 
-/// Changes the writes of the first transaction; gets the id of the member.
+/// A callback that tampers with the writes of the genesis transaction. Its second argument is the member ID.
 pub(crate) type Change<'a> = &'a dyn Fn(&mut WriteSet, &str);
 
-/// A service with one node and one member.
+/// A test service with one node and one member.
 pub(crate) struct World {
     service: SigningKey,
     pub(crate) certificate: Certificate,
@@ -140,12 +140,12 @@ pub(crate) struct World {
     created: TxId,
     signed: u64,
     entries: Vec<Vec<u8>>,
-    /// Whether decisions record requests without their payloads.
+    /// Whether to record signed requests with their payloads detached.
     pub(crate) detaches: bool,
 }
 
 impl World {
-    /// Creates a service whose first transaction is changed before it is signed.
+    /// Creates a service, applying `change` to its first transaction before signing it.
     pub(crate) fn created(change: Change<'_>) -> Self {
         let [service, node, member] = [(); 3].map(|()| SigningKey::generate(Curve::P256).unwrap());
         let certificate = issue::service_certificate(&service, "CCF Service", VALIDITY).unwrap();
@@ -180,7 +180,7 @@ impl World {
         Self::created(&|_, _| {}).activated()
     }
 
-    /// Has the member acknowledge the state of the service.
+    /// Activates the member by acknowledging the service state.
     pub(crate) fn activated(mut self) -> Self {
         let update = self.request(MessageType::StateDigest, None, "");
         let rules = Rules::default();
@@ -222,7 +222,7 @@ impl World {
         }
     }
 
-    /// Adds a transaction that no signature covers yet.
+    /// Appends a transaction without signing it.
     pub(crate) fn commit(&mut self, writes: &WriteSet) {
         let tx_id = TxId::new(self.view, self.tree.size());
         let input = EntryInput {
@@ -238,7 +238,8 @@ impl World {
         self.entries.push(sealed.bytes);
     }
 
-    /// Adds a signature transaction, signed by the service or only by its node.
+    /// Appends a signature transaction. It includes the service's signature if `as_service` is set, and otherwise only
+    /// the node's.
     pub(crate) fn sign(&mut self, as_service: bool) {
         let tx_id = TxId::new(self.view, self.tree.size());
         let root = self.tree.root();
@@ -272,7 +273,7 @@ impl World {
         .unwrap()
     }
 
-    /// Runs a decision as a node does.
+    /// Processes and commits a governance request as a node would.
     fn decide<T>(
         &mut self,
         rules: &Rules,
@@ -302,7 +303,7 @@ impl World {
         decided
     }
 
-    /// Returns the service's endorsement of itself.
+    /// Returns the service's endorsement of its own identity.
     fn identity_endorsement(&self) -> String {
         let key = self.service.public();
         let begin = self.created.to_string();
@@ -315,23 +316,22 @@ impl World {
         .to_string()
     }
 
-    /// Returns the id of the member.
     pub(crate) fn member_id(&self) -> String {
         self.member_certificate.id()
     }
 
-    /// Adds a transaction of the application, and its signature.
+    /// Appends an application transaction, followed by a signature.
     pub(crate) fn write_application(&mut self, writes: &WriteSet) {
         self.commit(writes);
         self.sign(true);
     }
 
-    /// Returns the last transaction.
+    /// Returns the ID of the last transaction.
     pub(crate) fn last(&self) -> TxId {
         self.state.tx_id()
     }
 
-    /// Creates a proposal; returns its id.
+    /// Submits an empty proposal and returns its ID.
     pub(crate) fn propose(&mut self, rules: &Rules) -> String {
         self.propose_text(rules, r#"{"actions":[]}"#)
     }
@@ -354,7 +354,7 @@ impl World {
         });
     }
 
-    /// Writes the ledger files as a running node does.
+    /// Writes the ledger to `directory` as a single open chunk, as a running node would leave it.
     pub(crate) fn write(&self, directory: &Path) {
         std::fs::write(
             directory.join("ledger_1"),
@@ -367,7 +367,7 @@ impl World {
         self.audit_with(engine, Audited::default())
     }
 
-    /// As [`Self::audit`], with what is given beside the ledger.
+    /// Like [`Self::audit`], but with additional inputs such as checklists.
     pub(crate) fn audit_with(&self, engine: &dyn Engine, audited: Audited<'_>) -> Report {
         let directory = tempfile::tempdir().unwrap();
         self.write(directory.path());

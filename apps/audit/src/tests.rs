@@ -1,4 +1,4 @@
-//! Audits of whole ledgers, genuine and forged.
+//! Tests that audit complete ledgers, both genuine and forged.
 
 use std::{
     sync::{Condvar, Mutex},
@@ -14,7 +14,7 @@ use crate::{
     testing::{Change, Rules, World},
 };
 
-/// Returns a service with a proposal accepted by vote.
+/// Returns a service with a proposal that was accepted by vote.
 fn decided(rules: &Rules) -> World {
     let mut world = World::active();
     let proposal = world.propose(&Rules::default());
@@ -22,7 +22,7 @@ fn decided(rules: &Rules) -> World {
     world
 }
 
-/// Returns the successful checks and the unverified parts of the vote.
+/// Returns the passed checks and the unverified parts of the report's vote entry.
 fn vote(report: &Report) -> (String, String) {
     let vote = report.timeline.iter().find(|one| one.kind == Kind::Vote).unwrap();
     (vote.checked.join(" "), vote.unchecked.join(" "))
@@ -79,7 +79,8 @@ fn requests_recorded_without_payload_are_verified() {
     assert!(vote(&report).0.contains("Replaying the decision under"));
 }
 
-/// Founding members review members and constitution, so no other record of the first transaction may have an effect.
+/// Founding members review only the members and the constitution, so the first transaction must contain no other record
+/// that has an effect.
 #[test]
 fn genesis_may_contain_members_and_rules_only() {
     let active = |writes: &mut WriteSet, member: &str| {
@@ -130,7 +131,7 @@ fn genesis_may_contain_members_and_rules_only() {
     );
 }
 
-/// Unlike in CCF, the signature of a node alone is not sufficient.
+/// Unlike in CCF, a node's signature alone is not sufficient.
 #[test]
 fn a_node_key_cannot_replace_the_service_identity() {
     let mut world = World::active();
@@ -151,7 +152,7 @@ fn a_starved_check_is_retried_and_then_undecided() {
         let report = world.audit(&Rules::failing(2, "vote", &error));
         assert_eq!((report.verdict, witness(&report).as_str()), (Verdict::Agrees, "2.9"));
     }
-    // A vote does not confirm the history if it, or the id of its proposal, could not be recomputed.
+    // A vote confirms the history only if both the vote and its proposal's ID could be replayed.
     for function in ["vote", "validate"] {
         let report = world.audit(&Rules::failing(4, function, &ScriptError::Starved));
         assert_eq!((report.verdict, report.agrees), (Verdict::NotFullyChecked, false));
@@ -171,7 +172,7 @@ fn a_starved_check_is_retried_and_then_undecided() {
     }
 }
 
-/// D39, D41: scripts with a recorded limit failure are not run again, which the report must state.
+/// Scripts with a recorded limit failure are not replayed, and the report must say so (D39, D41).
 #[test]
 fn recorded_limit_failures_are_reported_as_unverified() {
     let world = decided(&Rules::failing(1, "vote", &ScriptError::TimeLimit));
@@ -195,11 +196,11 @@ fn recorded_limit_failures_are_reported_as_unverified() {
     );
 }
 
-/// Holds each script until two have run at the same time, or for a while.
+/// A script engine that blocks each script until two are running concurrently or a timeout passes.
 #[derive(Default)]
 struct Together {
     rules: Rules,
-    /// The number of running scripts, and the most so far.
+    /// The number of scripts running now, and the peak so far.
     running: Mutex<(u32, u32)>,
     changed: Condvar,
 }

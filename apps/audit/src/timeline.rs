@@ -1,4 +1,5 @@
-//! A timeline of bounded size: the first and last entries of each kind, and all important ones, such as contradictions.
+//! A size-limited audit timeline. It keeps the first and last entries of each kind, and every important entry, such as
+//! those with contradictions.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,12 +12,12 @@ use crate::{
     report::{Detail, Fact, Kind, Signature, TimelineEntry},
 };
 
-/// Maximum number of entries of each kind from the beginning of the ledger, and from its end.
+/// Number of entries of each kind to keep from each end of the ledger.
 const MAX_ENTRIES: usize = 250;
-/// Number of entries of each kind with complete texts; later ones have excerpts.
+/// Number of entries of each kind whose details are kept in full. Later entries have only excerpts.
 const COMPLETE: u64 = 50;
 
-/// The description of a transaction for the timeline, with the contradictions found in it.
+/// A transaction's description for the timeline, with any contradictions found in it.
 #[derive(Default)]
 pub(crate) struct Description {
     pub(crate) kind: Kind,
@@ -27,7 +28,7 @@ pub(crate) struct Description {
     pub(crate) unchecked: Vec<String>,
     pub(crate) details: Vec<Detail>,
     pub(crate) differences: Vec<Difference>,
-    /// Whether the timeline must contain it however long the ledger is.
+    /// Whether the timeline must keep this entry regardless of the ledger's length.
     pub(crate) is_important: bool,
 }
 
@@ -40,12 +41,11 @@ impl Description {
         }
     }
 
-    /// Adds a fact.
     pub(crate) fn fact(&mut self, name: &str, value: impl Into<String>) {
         self.facts.push(Fact::new(name, value));
     }
 
-    /// Adds the fields of a record that are texts, each with its label.
+    /// Adds a fact for each `(label, field)` pair whose field is a string in `record`.
     pub(crate) fn fields(&mut self, record: &Value, fields: &[(&str, &str)]) {
         for (name, field) in fields {
             let value = record.get(*field).and_then(Value::as_str);
@@ -53,12 +53,12 @@ impl Description {
         }
     }
 
-    /// Adds a check that succeeded.
+    /// Records a check that passed.
     pub(crate) fn confirm(&mut self, text: impl Into<String>) {
         self.checked.push(text.into());
     }
 
-    /// Adds a contradiction.
+    /// Records a contradiction.
     pub(crate) fn contradict(
         &mut self,
         what: impl Into<String>,
@@ -68,7 +68,8 @@ impl Description {
         self.differences.push(Difference::new(what, expected, found));
     }
 
-    /// Adds the fault that a check has found, and returns whether there is none.
+    /// Records the outcome of a check as a contradiction if it found a problem or could not run. Returns whether the
+    /// check passed.
     pub(crate) fn agrees(&mut self, what: &str, expected: &str, found: Result<Option<String>, ApiError>) -> bool {
         match found {
             Ok(None) => return true,
@@ -87,7 +88,7 @@ pub(crate) struct Timeline {
     important: Vec<TimelineEntry>,
 }
 
-/// Entries of one kind.
+/// The retained timeline entries of one kind.
 #[derive(Debug, Default)]
 struct Entries {
     count: u64,
@@ -96,19 +97,19 @@ struct Entries {
     omitted: Option<Omitted>,
 }
 
-/// The omitted entries between the first and last ones.
+/// A summary of the entries omitted between the first and last entries of one kind.
 #[derive(Debug)]
 struct Omitted {
     count: u64,
-    /// Number of partly unverified ones.
+    /// Number of omitted entries that were only partly verified.
     unchecked: u64,
-    /// Transaction and signature of the first one.
+    /// The first omitted entry, retained for its transaction ID and covering signature.
     from: TimelineEntry,
     to: u64,
 }
 
 impl Timeline {
-    /// Adds a later entry. Important entries are never omitted.
+    /// Appends an entry, which must follow all existing entries. Important entries are never omitted.
     pub(crate) fn push(&mut self, mut entry: TimelineEntry, is_important: bool) {
         if is_important {
             if self.important.len() as u64 >= COMPLETE {
@@ -132,7 +133,8 @@ impl Timeline {
         }
     }
 
-    /// Assigns a signature to all entries after the previous signature's seqno. Returns whether there are any.
+    /// Marks all entries after seqno `before`, the previous signature, as covered by `signature`. Returns whether there
+    /// were any such entries.
     pub(crate) fn cover(&mut self, signature: &Signature, before: u64) -> bool {
         let covered_by = signature.good.then(|| signature.transaction.clone());
         let mut any = false;
@@ -155,7 +157,7 @@ impl Timeline {
         any
     }
 
-    /// Returns the transactions of the signatures that cover the timeline.
+    /// Returns the transaction IDs of the signatures that cover timeline entries.
     pub(crate) fn covering(&self) -> impl Iterator<Item = &str> {
         let kinds = self.kinds.values();
         let entries = kinds.flat_map(|entries| {

@@ -1,15 +1,15 @@
-//! Checks transactions without a decision, which must not change records that only a decision may change.
+//! Checks that transactions without a governance decision do not change records that only a decision may change.
 //!
-//! Exceptions, with their reasons:
+//! The following writes are allowed without a decision:
 //!
-//! - `nodes.info`, `nodes.endorsed_certificates`, `nodes.claims`: a node asked to join, was restarted, or renewed its
-//!   certificate. A node becomes trusted without a decision only if its evidence meets the join policy, and only before the
-//!   service is open;
-//! - `jwt.public_signing_keys_metadata_v2`: the service refreshed the keys of an issuer with `auto_refresh`;
-//! - `members.acks` and its consequences: see [`crate::acknowledgement`];
-//! - the steps of a recovery: see [`crate::recovery`];
-//! - the members' confirmations of a restart: see [`crate::resumes`];
-//! - certificates and keys that members have renewed themselves: see [`crate::acknowledgement`].
+//! - `nodes.info`, `nodes.endorsed_certificates` and `nodes.claims`, when a node asks to join, restarts or renews its
+//!   certificate. A node can become trusted without a decision only if its evidence satisfies the join policy and the
+//!   service is not yet open.
+//! - `jwt.public_signing_keys_metadata_v2`, when the service refreshes the keys of an issuer with `auto_refresh`.
+//! - `members.acks` and the resulting changes (see [`crate::acknowledgement`]).
+//! - Recovery steps (see [`crate::recovery`]).
+//! - Members' confirmations of a restart (see [`crate::resumes`]).
+//! - Certificates and keys that members renew themselves (see [`crate::acknowledgement`]).
 
 use application::{
     CHARGES, RELEASES, software,
@@ -37,10 +37,10 @@ use crate::{
 };
 
 const GOVERNANCE: &str = "public:ccf.gov.";
-/// Other records about signed requests, written by the service.
+/// Additional tables in which the service tracks proposals and signed requests.
 const PROPOSAL_RECORDS: [&str; 9] = [
     OPEN_PROPOSALS,
-    // It exists for scripts only: a record in the ledger would be a forged answer.
+    // This table is computed on demand for scripts, so any record of it in the ledger would be forged.
     OPEN_SUBJECTS,
     RECENT_PROPOSERS,
     SIGNED_TIME,
@@ -54,7 +54,7 @@ const PROPOSAL_RECORDS: [&str; 9] = [
 const SETTINGS: [&str; 2] = [APPLICATION, RESUME_MODE];
 const OF_NODES: [&str; 3] = [tables::NODES_INFO, tables::NODES_ENDORSED_CERTIFICATES, join::CLAIMS];
 
-/// Returns the writes that would need a decision.
+/// Returns a difference for each write that would have required a governance decision.
 pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let mut found = Vec::new();
     let is_recorded = [RELEASES, CHARGES]
@@ -100,7 +100,8 @@ pub(crate) fn check(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     found
 }
 
-/// Returns what the service has not added up as it does: the time that it has run since something began to wait.
+/// Checks updates to the service's running time during a waiting period. Each update must apply to an existing counter
+/// and must not decrease it.
 fn running_time(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let ran = |value: &Bytes| serde_json::from_slice::<i64>(value).ok();
     let written = written(entry, RUNNING_TIME);
@@ -124,7 +125,7 @@ fn running_time(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
         .collect()
 }
 
-/// Returns the releases of software that became current although new ones waited for a vote.
+/// Reports software versions that became current while new versions required a vote.
 fn early_software(base: Base<'_>, entry: &Entry<'_>) -> Vec<Difference> {
     let mut before = Tx::new(base.state.clone());
     let written = written(entry, software::CURRENT);
@@ -146,8 +147,8 @@ fn is_trusted(record: Option<&Bytes>) -> bool {
     record.is_some_and(|record| text(&json(record), "status") == "Trusted")
 }
 
-/// Whether a node may be trusted without a decision: it was before, or its evidence is enough in a service that is not open
-/// yet.
+/// Returns whether a node may be trusted without a decision: either it was already trusted, or the service is not yet
+/// open and the node's evidence satisfies the join policy.
 fn may_trust(state: &State, entry: &Entry<'_>, node: &[u8]) -> bool {
     if is_trusted(state.get(tables::NODES_INFO, node).map(|before| &before.value)) {
         return true;
@@ -159,7 +160,7 @@ fn may_trust(state: &State, entry: &Entry<'_>, node: &[u8]) -> bool {
         && claims.is_some_and(|claims| claims.platform != Platform::Virtual && claims.check(&mut before).is_ok())
 }
 
-/// Whether the keys of issuers without `auto_refresh` are unchanged.
+/// Returns whether the write leaves the keys of all JWT issuers without `auto_refresh` unchanged.
 fn keeps_fixed_keys(state: &State, key: &[u8], after: Option<&Bytes>) -> bool {
     let is_fixed = |entry: &Value| {
         let issuer = state.get(tables::JWT_ISSUERS, text(entry, "issuer").as_bytes());

@@ -1,4 +1,4 @@
-//! Tells which part of a ledger members have signed themselves, without repeating their decisions.
+//! Determines how much of a ledger the members' own signatures confirm, without replaying their decisions.
 
 use governance::envelope::MessageType;
 use kv::{State, Tx, UNIT_KEY, WriteSet};
@@ -11,7 +11,7 @@ use crate::{
     request::Request,
 };
 
-/// Reads the acknowledgements of members: each is a signature over the Merkle root of the ledger.
+/// Tracks how much of a ledger is confirmed by member acknowledgements, each of which signs a Merkle root.
 #[derive(Debug, Default)]
 pub struct Vouched {
     state: State,
@@ -21,12 +21,12 @@ pub struct Vouched {
 }
 
 impl Vouched {
-    /// Reads the next transactions.
+    /// Processes the next batch of transactions.
     pub fn take(&mut self, entries: &[EntrySeen<'_>]) {
         entries.iter().for_each(|seen| self.entry(&seen.entry));
     }
 
-    /// Returns the last transaction that a member has signed, and the last one.
+    /// Returns the last seqno that a member's acknowledgement confirms, and the last seqno read.
     #[must_use]
     pub const fn extent(&self) -> (u64, u64) {
         (self.up_to, self.last)
@@ -52,7 +52,7 @@ impl Vouched {
         self.state.apply_decoded(entry.tx_id, kept);
     }
 
-    /// Returns the last transaction that an acknowledgement covers, if its signature is that of the member.
+    /// Returns the last seqno that an acknowledgement covers, or `None` unless the member validly signed it.
     fn acknowledged(&self, member: &[u8], record: &[u8]) -> Option<u64> {
         let record: Value = serde_json::from_slice(record).ok()?;
         let request = Request::read(member, record.get("cose_sign1_req")?.as_str()?).ok()?;

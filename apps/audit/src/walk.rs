@@ -1,4 +1,4 @@
-//! Checks a ledger transaction by transaction and builds the report.
+//! Audits a ledger one transaction at a time and builds the report.
 
 use std::collections::BTreeSet;
 
@@ -41,19 +41,20 @@ use crate::{
     ungoverned_writes,
 };
 
-/// Checks the transactions of a ledger, which it gets in order.
+/// Audits a ledger's transactions, which must be supplied in order.
 pub(crate) struct Walk<'a> {
     history: History<'a>,
     audit: Audit<'a>,
-    /// Total size of the transactions.
+    /// Total size of the transactions processed so far, in bytes.
     bytes: u64,
 }
 
 impl<'a> Walk<'a> {
-    /// Begins before the first transaction. `fault` is that of the verification, if it has failed before.
+    /// Starts an audit at the beginning of the ledger. `fault` is the error from a previous verification pass, if that
+    /// pass failed.
     ///
     /// # Errors
-    /// The file for all entries cannot be created.
+    /// Fails if the JSON Lines timeline file cannot be created.
     pub(crate) fn new(
         input: &AuditInput<'a>,
         engine: &'a dyn Engine,
@@ -73,7 +74,7 @@ impl<'a> Walk<'a> {
         })
     }
 
-    /// Checks the next transactions. `progress` gets the total size of all so far.
+    /// Audits the next transactions. `progress` is called with the total number of bytes processed so far.
     pub(crate) fn take(&mut self, entries: &[EntrySeen<'_>], progress: &mut dyn FnMut(u64)) {
         for batch in entries.chunks(BATCH_ENTRIES) {
             let steps: Vec<WalkStep<'_>> = batch.iter().map(|seen| self.history.step(seen)).collect();
@@ -85,13 +86,14 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Returns the report. `incomplete_tail` is the size of an unfinished transaction at the end.
+    /// Builds the report. `incomplete_tail` is the size in bytes of any incomplete transaction at the end of the
+    /// ledger.
     pub(crate) fn finish(self, input: &AuditInput<'_>, incomplete_tail: u64) -> Result<Report, AuditError> {
         self.audit.finish(input, self.history.state(), incomplete_tail)
     }
 }
 
-/// Audits a ledger whose verification has failed: all that can be read of it.
+/// Audits as much as can be read of a ledger that failed verification.
 pub(crate) fn with_fault(
     input: &AuditInput<'_>,
     fault: VerifyError,
@@ -118,21 +120,21 @@ pub(crate) fn with_fault(
     walk.finish(input, 0)
 }
 
-/// The findings on all transactions so far.
+/// The audit state accumulated over the transactions so far.
 struct Audit<'a> {
     scope: Scope<'a>,
     engine: &'a dyn Engine,
     roots: Roots,
     members: Members,
     recomputed: Recomputed,
-    /// Ids of all contracts.
+    /// IDs of all contracts seen so far.
     contracts: BTreeSet<String>,
     application: Option<String>,
-    /// Whether a node so far had no hardware attestation.
+    /// Whether any node so far has lacked hardware attestation.
     lacks_attestation: bool,
-    /// Proposals whose ids were verified against the Merkle root before them.
+    /// Proposals whose IDs have been verified against the preceding Merkle root.
     verified_ids: BTreeSet<String>,
-    /// Counters of restarts whose records have the Merkle root before them.
+    /// Counters of the restarts whose recorded Merkle root matched the preceding ledger.
     restarts: Vec<u64>,
     spending: Spending,
     evidence: Option<Evidence<'a>>,
@@ -182,7 +184,7 @@ impl<'a> Audit<'a> {
         let signed = signed.map(|signature| signature.root).unwrap_or_default();
         let cose = value(tables::COSE_SIGNATURES).and_then(|json| cose_bytes(json).ok());
         if cose.is_none() {
-            // In CCF the node's signature is sufficient; this service also signs with its own key.
+            // CCF accepts a node's signature alone, but cgs always adds a service signature, so require it.
             let what = "service signature accompanying the node's signature";
             self.report.contradict(
                 entry.tx_id,
@@ -257,7 +259,7 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Counts the records that a transaction writes about contracts in the scope.
+    /// Counts a transaction's writes to `table` that concern contracts in the audit's scope.
     fn written(&self, entry: &Entry<'_>, table: &str) -> u64 {
         let written = entry.public.map(table).into_iter().flat_map(|writes| writes.keys());
         let own = written.filter(|id| self.scope.has(&String::from_utf8_lossy(id)));
@@ -302,7 +304,7 @@ impl<'a> Audit<'a> {
         Vec::new()
     }
 
-    /// Counts a decision, and records its unverified parts and the history that it confirms.
+    /// Adds a decision to the replay counts, and records its unverified parts and the history that it confirms.
     fn count(&mut self, base: Base<'_>, entry: &Entry<'_>, decision: &Decision) {
         for text in decision.unchecked() {
             self.report.remark(Some(entry.tx_id), text);
@@ -330,8 +332,8 @@ impl<'a> Audit<'a> {
         }
     }
 
-    /// Records the history confirmed by a ballot or withdrawal: its signature covers the proposal's id, which depends
-    /// on all earlier transactions.
+    /// Records the history that a ballot or withdrawal confirms. Its signature covers the proposal ID, which depends on
+    /// all transactions before the proposal.
     fn witness(&mut self, base: Base<'_>, entry: &Entry<'_>, decision: &Decision) {
         if decision.request.kind == MessageType::Proposal {
             self.verified_ids.insert(decision.proposal.clone());

@@ -35,7 +35,7 @@ fn a_forged_renewal_is_named() {
         let (member, record) = writes.map(MEMBER_KEYS).unwrap().first_key_value().unwrap();
         let member = member.clone();
         let mut record: KeyChange = serde_json::from_slice(record.as_ref().unwrap()).unwrap();
-        // The last characters are those of the signature.
+        // Corrupt the signature, which is at the end of the encoded request.
         let at = record.request.len() - 8;
         let other = if record.request.as_bytes()[at] == b'A' {
             "B"

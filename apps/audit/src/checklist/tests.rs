@@ -10,7 +10,7 @@ use crate::{
     testing::{Audited, Rules, World},
 };
 
-/// Every fact, one a row.
+/// Returns a checklist with one row for each fact.
 fn all() -> Checklist {
     let rows = [
         json!("whole"),
@@ -115,7 +115,7 @@ fn nothing_happened_is_no_case() {
 fn a_requirement_waits_for_each_of_its_facts() {
     let (shown, lacking, none) = (Answer::Shown, Answer::NotShown, Answer::NoCase);
     for (facts, together) in [
-        // Protected nodes protect nothing as long as nothing has run.
+        // Nodes in a TEE do not satisfy the requirement until a workload has run.
         ([(Fact::Protected, shown), (Fact::Program, none)], none),
         ([(Fact::Released, shown), (Fact::Stopped, none)], shown),
         ([(Fact::Released, none), (Fact::Stopped, none)], none),

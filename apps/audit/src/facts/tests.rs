@@ -1,4 +1,5 @@
-//! Facts about records as they stand. Whether a ledger may have such records is compared elsewhere.
+//! Tests fact collection from records taken at face value. Whether such records are valid in a ledger is checked
+//! elsewhere.
 
 use application::terms::CONTRACT_TERMS;
 use crypto::Digest;
@@ -10,7 +11,8 @@ use crate::testing::Rules;
 
 const ROOT: Digest = [0; 32];
 
-/// Returns the answers about a contract with these terms, of which a clean room got a key. `then` adds what came after.
+/// Returns the answer for each fact, for a contract with `terms` that has had one key release. `then` records any later
+/// activity.
 fn answers(terms: &Value, then: impl FnOnce(&mut Facts<'_>, Base<'_>)) -> BTreeMap<&'static str, Answer> {
     let mut state = State::default();
     let mut writes = WriteSet::default();

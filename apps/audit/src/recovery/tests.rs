@@ -6,7 +6,7 @@ use crate::{
     testing::{Forge, GENUINE, Rules, World},
 };
 
-/// Recovers a service with a change of one of the three steps.
+/// Audits a recovery in which the three callbacks can tamper with the begin, share and end steps.
 fn recovered([begin, share, end]: [Forge<'_>; 3]) -> Report {
     let mut world = World::open();
     let earlier = world.recover(begin);

@@ -60,7 +60,7 @@ fn a_forged_confirmation_is_named() {
     let unsigned = |writes: &mut WriteSet| change(writes, &|row| row.request = None);
     let broken = |writes: &mut WriteSet| {
         change(writes, &|row| {
-            // The last characters are those of the signature.
+            // Corrupt the signature, which is at the end of the encoded request.
             let request = row.request.as_mut().unwrap();
             let at = request.len() - 8;
             let other = if request.as_bytes()[at] == b'A' { "B" } else { "A" };
@@ -96,7 +96,7 @@ fn a_forged_confirmation_is_named() {
             "{says}"
         );
     }
-    // A restart that waits for nobody.
+    // A forged restart that requires no confirmations.
     let mut world = World::witnessed();
     world.restart(&nobody);
     let report = world.audit(&Rules::default());
@@ -107,7 +107,8 @@ fn a_forged_confirmation_is_named() {
     );
 }
 
-/// A member signs the record, which another part of the ledger must not contradict.
+/// A member signs the restart record, so the signature confirms the history only if that record agrees with the rest of
+/// the ledger.
 #[test]
 fn a_confirmation_of_a_wrong_root_confirms_nothing() {
     let other_root = |writes: &mut WriteSet| {

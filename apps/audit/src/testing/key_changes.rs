@@ -1,4 +1,4 @@
-//! Changes of the member's keys in the test service. Each transaction can be changed before it is signed.
+//! Member key changes for the test service. Tests can tamper with each transaction before it is signed.
 
 use governance::{
     RESUME_MODE,
@@ -10,7 +10,7 @@ use kv::UNIT_KEY;
 use super::*;
 
 impl World {
-    /// Has the member replace its certificate, and use the new key from then on.
+    /// Renews the member's certificate, and signs with the new key from then on.
     pub(crate) fn renew_certificate(&mut self, forge: Forge<'_>) {
         let new = SigningKey::generate(Curve::P256).unwrap();
         let certificate = issue::self_signed(&new, "CN=ada", &[], VALIDITY).unwrap().to_pem();
@@ -22,7 +22,7 @@ impl World {
         self.member = new;
     }
 
-    /// Has the member name a spare key.
+    /// Registers a spare key for the member.
     pub(crate) fn name_spare_key(&mut self, forge: Forge<'_>) {
         let spare = SigningKey::generate(Curve::P256).unwrap();
         let signed = self.key_change(MessageType::SpareKey, &spare, ("spareKey", spare.public().to_pem()));
@@ -54,15 +54,15 @@ impl World {
     }
 }
 
-// Restarts of the test service, and their confirmation. Each transaction can be changed before it is signed.
+// Restarts and restart confirmations for the test service. Tests can tamper with each transaction before it is signed.
 
 impl World {
-    /// Creates a service with the resume mode `witnessed` and an active member.
+    /// Creates a service with resume mode `witnessed` and an active member.
     pub(crate) fn witnessed() -> Self {
         Self::created(&|writes, _| writes.put(RESUME_MODE, UNIT_KEY.to_vec(), r#""witnessed""#)).activated()
     }
 
-    /// Restarts the service.
+    /// Records a service restart.
     pub(crate) fn restart(&mut self, forge: Forge<'_>) {
         let mut tx = Tx::new(self.state.clone());
         let counter = tx.entries(RESUMES).len() as u64 + 1;
@@ -77,7 +77,7 @@ impl World {
         self.forged(tx, forge);
     }
 
-    /// Has the member confirm the last restart.
+    /// Confirms the last restart as the member.
     pub(crate) fn confirm(&mut self, forge: Forge<'_>) {
         let mut tx = Tx::new(self.state.clone());
         let statement = confirmation(&mut tx).unwrap().unwrap().statement;

@@ -1,4 +1,4 @@
-//! A recovery of the test service, step by step. Each step can be changed before it is signed.
+//! Step-by-step disaster recovery for the test service. Tests can tamper with each step before it is signed.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use crypto::{Curve, SigningKey, issue, wrap::rsa_oaep_decrypt};
@@ -11,21 +11,21 @@ use ledger::shares::RecoveryShares;
 
 use super::*;
 
-/// Changes the writes of a step.
+/// A callback that tampers with a transaction's writes before they are committed.
 pub(crate) type Forge<'a> = &'a dyn Fn(&mut WriteSet);
 
-/// Leaves a step as it is.
+/// A callback that leaves the writes unchanged.
 pub(crate) const GENUINE: Forge<'static> = &|_| {};
 
 impl World {
-    /// Returns an open service.
+    /// Creates a service that has been opened.
     pub(crate) fn open() -> Self {
         let mut world = Self::active();
         world.transition(None);
         world
     }
 
-    /// Has the member open the service.
+    /// Opens the service with a proposal and the member's vote.
     pub(crate) fn transition(&mut self, previous: Option<&Certificate>) {
         let mut args = json!({ "next_service_identity": self.certificate.to_pem() });
         if let Some(previous) = previous {
@@ -43,7 +43,7 @@ impl World {
         self.sign(true);
     }
 
-    /// Begins a recovery with new keys; returns the earlier certificate.
+    /// Starts a recovery with new keys, and returns the previous service certificate.
     pub(crate) fn recover(&mut self, forge: Forge<'_>) -> Certificate {
         let [service, node] = [(); 2].map(|()| SigningKey::generate(Curve::P256).unwrap());
         let earlier = self.certificate.clone();
@@ -73,7 +73,7 @@ impl World {
         earlier
     }
 
-    /// Submits the share of the member.
+    /// Submits the member's recovery share.
     pub(crate) fn share(&mut self, forge: Forge<'_>) {
         let issued = self.state.get(tables::RECOVERY_SHARES, &UNIT_KEY).unwrap();
         let sealed = RecoveryShares::from_json(&issued.value).unwrap().encrypted_shares;
@@ -90,7 +90,7 @@ impl World {
         self.forged(tx, forge);
     }
 
-    /// Ends the recovery.
+    /// Completes the recovery.
     pub(crate) fn complete(&mut self, forge: Forge<'_>) {
         let mut tx = Tx::new(self.state.clone());
         let input = CompleteInput {
