@@ -1,5 +1,6 @@
-//! The clean room that answers questions: its program, `cgs sidecar`, and the agent that obtains evidence. All three are known, so the
-//! contract need not describe them. The template also makes the store for the encrypted tables.
+//! Generates the deployment for the query engine, the built-in clean room that answers questions. It always consists of
+//! the query engine, `cgs sidecar` and the attestation agent, so the contract does not need to describe its containers.
+//! The template also creates the storage for the encrypted tables.
 
 mod images;
 
@@ -18,23 +19,23 @@ use crate::{
     text::to_base64,
 };
 
-/// Name of the container with the program, and of its image.
+/// Name of the query engine's container and image.
 pub(crate) const PROGRAM: &str = "cgs-answers";
 
-/// Where the sidecar finds the encrypted tables: below an address with a token that can only read. Azure makes both when it deploys the
-/// template.
+/// The sidecar variable that locates the encrypted tables, and the template expression for its value: a storage URL
+/// with a read-only SAS token. Azure creates both the URL and the token when it deploys the template.
 const DATA_URL: (&str, &str) = (
     "ccrgovDataUrl",
     "[concat(reference(variables('store'), '2023-05-01').primaryEndpoints.blob, 'tables?', \
      listServiceSas(variables('store'), '2023-05-01', variables('read')).serviceSasToken)]",
 );
 
-/// Generates the clean room for Azure Container Instances. The images of `cgs` are in `registry`, such as
-/// `registry.example.com/cgs`; the agent for evidence is that of a release of Azure's clean rooms.
-/// [`Generated::policy_input`] is empty.
+/// Generates the query engine's deployment for Azure Container Instances. The cgs images are pulled from `registry`,
+/// such as `registry.example.com/cgs`, and the attestation agent comes from the Azure Clean Room `release`.
+/// [`Generated::policy_input`] is left empty.
 ///
 /// # Errors
-/// A text that says why the contract or an image does not fit.
+/// Returns a message that explains why the contract or an image is unsuitable.
 pub fn generate(
     order: &Order<'_>,
     images: &ReleaseImages,
@@ -65,7 +66,7 @@ pub fn generate(
     Ok(Generated::new(&template, policy))
 }
 
-/// Refuses a contract that describes another clean room.
+/// Rejects a contract that specifies its own clean room instead of the query engine.
 pub(crate) fn check(data: &Value) -> Result<(), String> {
     match Specification::read(data) {
         Err(Unusable::Other) => Ok(()),
@@ -73,20 +74,20 @@ pub(crate) fn check(data: &Value) -> Result<(), String> {
     }
 }
 
-/// Whether a template is that of this clean room.
+/// Returns whether the container group contains the query engine's three containers.
 pub(crate) fn is_room(group: &Group<'_>) -> bool {
     [PROGRAM, SIDECAR, EVIDENCE]
         .iter()
         .all(|name| group.containers.iter().any(|container| container.name == *name))
 }
 
-/// Returns the containers. `program` is the reference of the image that answers.
+/// Builds the query engine's containers. `program` is the query engine's image reference.
 pub(crate) fn containers(program: &str, contract: &str, references: &References<'_>) -> Result<Vec<Container>, String> {
     let chosen = json!({"requests": {"cpu": "[parameters('processors')]", "memoryInGB": "[parameters('memoryInGB')]"}});
     let mut sidecar = sidecar(contract, references)?;
     let (name, expression) = DATA_URL;
     sidecar.chosen = vec![(name.to_owned(), expression.to_owned())];
-    // It decrypts all tables.
+    // The sidecar needs extra resources because it decrypts all tables.
     sidecar.resources = json!({"requests": {"cpu": 1, "memoryInGB": 1}});
     Ok(vec![
         Container {
@@ -100,7 +101,7 @@ pub(crate) fn containers(program: &str, contract: &str, references: &References<
     ])
 }
 
-/// Returns the template.
+/// Builds the query engine's deployment template.
 pub(crate) fn template(containers: &[Container], contract: &str, policy: &str) -> Result<Value, String> {
     filled(
         include_str!("answers/template.json"),

@@ -1,4 +1,4 @@
-//! Judges a deployment by its contract.
+//! Checks a deployment against its contract.
 
 mod admission;
 mod answers;
@@ -33,45 +33,45 @@ const RESOURCE: [&str; 7] = [
     "type",
 ];
 
-/// A deployment with its contract: accepted, or as open proposals would make it.
+/// A deployment and its contract, either as accepted or as they would be if open proposals passed.
 #[derive(Debug, Clone, Copy)]
 pub struct CheckInput<'a> {
-    /// Id of the contract.
+    /// The contract ID.
     pub contract: &'a str,
-    /// Data of the contract.
+    /// The contract's `data` field.
     pub data: &'a Value,
-    /// Deployment template: the `data` of the deployment spec.
+    /// The deployment template, which is the `data` field of the deployment spec.
     pub template: &'a Value,
-    /// Attestation policy of the contract: claims with their accepted values.
+    /// The contract's attestation policy, which maps claims to their accepted values.
     pub policy: &'a Map<String, Value>,
-    /// The attestation policy before a proposal; `None` if none is judged.
+    /// The attestation policy currently in force when checking a proposal, or `None` if no proposal is being checked.
     pub accepted_policy: Option<&'a Map<String, Value>>,
-    /// The service that has the contract; `None` if the caller does not know it.
+    /// The service that holds the contract, if the caller knows it.
     pub service: Option<Service<'a>>,
-    /// The files of the release that the deployment should be made from. Without them nobody can tell which programs the
-    /// digests in the container policy belong to.
+    /// The files of the Azure Clean Room release that the deployment should be generated from. Without them, the
+    /// digests in the container policy cannot be attributed to known programs.
     pub release: Option<&'a Release>,
 }
 
-/// Identity of a service.
+/// The identity of the service that a deployment is expected to contact.
 #[derive(Debug, Clone, Copy)]
 pub struct Service<'a> {
-    /// Addresses of its nodes.
+    /// The URLs of the service's nodes.
     pub urls: &'a [String],
-    /// Its certificate.
     pub certificate: &'a Certificate,
 }
 
-/// Judges a deployment. The most urgent findings come first. "Cannot be judged" is a finding of its own, never "fits".
+/// Checks a deployment against its contract and returns the findings, most urgent first.
 ///
-/// It names what the template or its container policy allows beyond the contract, and what both leave to the operator.
+/// The findings cover everything that the template or its container policy allows beyond the contract, and the choices
+/// that they leave to the operator. Anything that cannot be checked is reported as unknown, never as a match.
 #[must_use]
 pub fn check(input: &CheckInput<'_>) -> Vec<Finding> {
     check_with(input, None, ReleaseImages::installed())
 }
 
-/// As [`check`]. With images, the container policy of a small clean room is generated again; with those of a release of `cgs`, that of the
-/// clean room that answers questions.
+/// Like [`check`], but also regenerates the container policy for comparison. `images` is used for a small clean room,
+/// and the cgs images in `release` for the query engine.
 pub(crate) fn check_with(
     input: &CheckInput<'_>,
     images: Option<&Images<'_>>,
@@ -117,9 +117,9 @@ pub(crate) fn check_with(
     findings.finish()
 }
 
-// The service that clean rooms ask: this one, and no other.
+// Checks that clean rooms contact this service and no other.
 
-/// Judges the address and the certificate that clean rooms are told.
+/// Checks the service URL and certificate that the template passes to clean rooms.
 fn judge_service(
     endpoint: &str,
     certificate: &str,
@@ -176,9 +176,9 @@ fn judge_service(
     }
 }
 
-// The group of confidential containers, which the template deploys alone.
+// Checks for the confidential container group, which must be the template's only resource.
 
-/// Members that are read or have no effect on the clean room.
+/// Template fields that are either checked or have no effect on the clean room.
 const TEMPLATE: [&str; 7] = [
     "$schema",
     "contentVersion",
@@ -212,7 +212,7 @@ const CONTAINER: [&str; 7] = [
 ];
 
 fn judge_group(group: &Group<'_>, findings: &mut Findings) {
-    // The template of the clean room that answers questions is compared as a whole.
+    // The query engine's template has additional resources, which are covered by comparing the whole template.
     if !group.others.is_empty() && !is_room(group) {
         findings.wrong(
             TEMPLATE_PLACE,
@@ -313,7 +313,8 @@ fn judge_group(group: &Group<'_>, findings: &mut Findings) {
     }
 }
 
-/// Names members that are not read. Azure ignores case in them, so other spellings are among these.
+/// Reports fields that are not in `known` as unchecked. Azure treats field names as case-insensitive, so a known field
+/// in different case is reported too.
 fn unread(members: &Map<String, Value>, known: &[&str], place: &str, findings: &mut Findings) {
     for name in members
         .keys()
@@ -323,7 +324,8 @@ fn unread(members: &Map<String, Value>, known: &[&str], place: &str, findings: &
     }
 }
 
-/// Names the ports that the group opens to everybody, and the contract does not. `is_expected` judges an entry of the template.
+/// Reports ports that the container group opens to the public although the contract does not allow it. `is_expected`
+/// decides whether a port entry in the template is allowed.
 fn judge_ports(group: &Group<'_>, is_expected: impl Fn(&Value) -> bool, findings: &mut Findings) {
     let address = group.properties.get("ipAddress");
     let ports = address.and_then(|address| address.get("ports")?.as_array());

@@ -1,4 +1,4 @@
-//! The containers of a clean room in Azure Container Instances, as a specification gives them.
+//! Derives a clean room's Azure Container Instances containers from its specification.
 
 use serde_json::{Value, json};
 
@@ -9,39 +9,39 @@ use crate::{
     text::{from_base64, spaced, to_base64},
 };
 
-/// Where containers share logs and other telemetry.
+/// The directory in which containers share logs and other telemetry.
 pub(crate) const TELEMETRY: &str = "/mnt/telemetry";
 
-/// Where containers say whether data are mounted.
+/// The directory in which containers report whether data volumes are mounted.
 pub(crate) const VOLUME_STATUS: &str = "/mnt/volumestatus";
 
-/// The port of the launcher of a program.
+/// The port on which a workload's launcher listens.
 pub(crate) const LAUNCHER_PORT: u64 = 8200;
 
-/// The local port at which containers ask the service.
+/// The local port through which containers call the governance service.
 const GOVERNANCE_PORT: &str = "8300";
 
-/// The local port at which they get keys from a key vault.
+/// The local port through which containers obtain keys from a key vault.
 const KEY_RELEASE_PORT: &str = "8284";
 
-/// The local port at which they get tokens of Azure.
+/// The local port through which containers obtain Azure tokens.
 const IDENTITY_PORT: &str = "8290";
 
-/// Settings of a deployment besides the specification.
+/// Deployment settings that do not come from the specification.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Setting<'a> {
-    /// Id of the contract.
+    /// The contract ID.
     pub(crate) contract: &'a str,
-    /// Address of the service, as clean rooms are told it.
+    /// The service URL that is passed to clean rooms.
     pub(crate) endpoint: &'a str,
-    /// Certificate of the service: base64 of its PEM.
+    /// The service certificate, as base64-encoded PEM.
     pub(crate) certificate: &'a str,
-    /// Reference of the bundle with the rules for requests to the service.
+    /// Reference to the policy bundle that governs requests to the service.
     pub(crate) governance_bundle: &'a str,
 }
 
 impl<'a> Setting<'a> {
-    /// Reads the setting of an existing template.
+    /// Reads the settings from an existing template's container group.
     pub(crate) fn of_group(contract: &'a str, group: &Group<'a>) -> Self {
         let variable = |container: &str, name: &str| {
             let container = group.container(container);
@@ -58,16 +58,16 @@ impl<'a> Setting<'a> {
     }
 }
 
-/// One container, made from a sidecar of the release.
+/// One container to be instantiated from a sidecar definition in the Azure Clean Room release.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Part {
-    /// Name of the sidecar.
+    /// The sidecar's name.
     pub(crate) sidecar: &'static str,
-    /// Values of its placeholders.
+    /// Values for the placeholders in the sidecar definition.
     pub(crate) values: Values,
-    /// Arguments that are appended to its command.
+    /// Arguments to append to the sidecar's command.
     pub(crate) arguments: Vec<String>,
-    /// Ports besides its own.
+    /// Ports to expose in addition to the sidecar's own.
     pub(crate) ports: Vec<u64>,
 }
 
@@ -94,13 +94,13 @@ impl Part {
         self
     }
 
-    /// Whether the container runs before the others, and ends.
+    /// Returns whether this is an init container, which runs to completion before the others start.
     pub(crate) fn is_init(&self) -> bool {
         self.sidecar == "ccr-init"
     }
 }
 
-/// Returns all containers, in the order of the container policy.
+/// Returns all of the clean room's containers, in container policy order.
 pub(crate) fn parts(specification: &Specification, setting: &Setting<'_>) -> Result<Vec<Part>, String> {
     let mut parts = Vec::new();
     for application in &specification.applications {
@@ -149,7 +149,7 @@ pub(crate) fn parts(specification: &Specification, setting: &Setting<'_>) -> Res
     Ok(parts)
 }
 
-/// The containers that are the same for all contracts.
+/// Returns the containers that are the same for every contract.
 fn services(setting: &Setting<'_>) -> [Part; 4] {
     [
         Part::new(
@@ -180,7 +180,8 @@ fn services(setting: &Setting<'_>) -> [Part; 4] {
     ]
 }
 
-/// The launcher of a program. It is told everything about it in one argument, which is measured.
+/// Builds a workload's launcher container. The workload's whole description is passed as one argument, so that it is
+/// measured.
 fn launcher(application: &Value) -> Part {
     let requests = |name: &str| {
         let value = application.pointer(&format!("/runtimeSettings/resource/requests/{name}"));
@@ -198,7 +199,7 @@ fn launcher(application: &Value) -> Part {
     part.with(["--application-base-64".into(), to_base64(&application.to_string())])
 }
 
-/// The ports of programs that are open to everybody.
+/// Returns the workload ports that are open to the public.
 pub(crate) fn open_ports(specification: &Specification) -> impl Iterator<Item = u64> {
     let inbound = specification.network.pointer("/http/inbound");
     let is_reachable = inbound.is_some_and(|inbound| !inbound.is_null());
@@ -209,13 +210,13 @@ pub(crate) fn open_ports(specification: &Specification) -> impl Iterator<Item = 
         .flat_map(ports)
 }
 
-/// The ports on which a program listens.
+/// Returns the ports on which a workload listens.
 pub(crate) fn ports(application: &Value) -> impl Iterator<Item = u64> {
     let ports = application.pointer("/runtimeSettings/ports").and_then(Value::as_array);
     ports.into_iter().flatten().filter_map(Value::as_u64)
 }
 
-/// The Azure identities that a clean room may use.
+/// Returns the Azure identities that the clean room can use.
 fn identities(specification: &Specification, contract: &str) -> Value {
     let is_of = |identity: &&Value, kind: &str| {
         identity.pointer("/tokenIssuer/issuerType").and_then(Value::as_str) == Some(kind)
@@ -244,7 +245,7 @@ fn identities(specification: &Specification, contract: &str) -> Value {
     }})
 }
 
-/// The container that applies the policy for one direction of traffic.
+/// Builds the container that enforces the HTTP policy for one traffic direction.
 fn proxy_rules(name: &str, port: &str, traffic: &Value) -> Result<Part, String> {
     let policy = traffic
         .pointer("/policy/privacyPolicy/policy")
@@ -268,7 +269,7 @@ fn proxy_rules(name: &str, port: &str, traffic: &Value) -> Result<Part, String> 
     ))
 }
 
-/// The arguments of the container that sets the rules for the network.
+/// Returns the arguments for the init container that sets up the network rules.
 fn init_arguments(network: &Value) -> Vec<String> {
     let mut arguments = Vec::new();
     if let Some(port) = network.pointer("/dns/port") {
@@ -281,9 +282,9 @@ fn init_arguments(network: &Value) -> Vec<String> {
     arguments
 }
 
-// The containers that mount encrypted data.
+// Containers that mount encrypted data.
 
-/// Values about the keys of encrypted data; empty where the clean room needs none.
+/// Key vault settings for encrypted data. All fields are empty if the clean room needs no keys.
 #[derive(Debug, Default)]
 struct Keys {
     authority: String,
@@ -293,7 +294,8 @@ struct Keys {
     secret_vault: String,
 }
 
-/// Returns the containers for a place with data: two if the clean room decrypts itself, else one.
+/// Returns the containers that mount a data source or sink: two if the clean room decrypts the data itself, otherwise
+/// one.
 fn data_containers(point: &Value) -> Result<Vec<Part>, String> {
     let name = name_of(point);
     let failed = |why: &str| format!("data {name:?}: {why}");
@@ -318,7 +320,7 @@ fn data_containers(point: &Value) -> Result<Vec<Part>, String> {
     }
 }
 
-/// A member of settings that are base64 of JSON.
+/// Reads the string field `member` from base64-encoded JSON settings.
 fn configured(settings: Option<&Value>, member: &str) -> Option<String> {
     let settings: Value = serde_json::from_str(&from_base64(settings?.as_str()?)?).ok()?;
     settings.get(member)?.as_str().map(str::to_owned)
@@ -343,7 +345,7 @@ fn data_keys(point: &Value) -> Result<Keys, String> {
     })
 }
 
-/// The host of a URL, and its path.
+/// Splits a URL into its host and path.
 fn split(url: &str) -> (&str, &str) {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     rest.split_once('/').unwrap_or((rest, ""))

@@ -1,5 +1,5 @@
-//! Container policies of confidential containers (CCE policies of Azure): a fixed frame around a list of the containers
-//! that may run. The frame is compared, not interpreted.
+//! Parses and writes Azure confidential container (CCE) policies. A policy is a fixed Rego frame around a list of the
+//! containers that can run. The frame is matched against known statements rather than evaluated.
 
 mod entry;
 mod open;
@@ -12,7 +12,7 @@ pub(crate) use entry::{ContainerEntry, Expressions, Mount, Rule, USUAL_CAPABILIT
 pub use open::allows_all;
 pub(crate) use open::{is_policy, is_same};
 
-/// Settings that open the machine to its host if they are true.
+/// Settings that expose the guest to its host when true.
 const DEBUGGING: [&str; 3] = [
     "allow_dump_stacks",
     "allow_runtime_logging",
@@ -26,11 +26,12 @@ const USUAL: [&str; 3] = [
     "allow_capability_dropping",
 ];
 
-/// What all policies have around their own list of containers, as the release writes it: settings, the decisions that are left to
-/// the framework of the guest, and last in the list the container that holds a group together.
+/// The boilerplate around a policy's container list, as the Azure Clean Room release writes it. It contains the
+/// settings, the decisions delegated to the guest's policy framework and, as the last list entry, the group's pause
+/// container.
 const FRAME: &str = include_str!("container_policy/frame.rego");
 
-/// Decisions that later versions of the framework know as well.
+/// Additional decisions supported by newer versions of the guest's policy framework.
 const LATER_DECISIONS: [&str; 6] = [
     "rw_mount_device",
     "rw_unmount_device",
@@ -40,41 +41,42 @@ const LATER_DECISIONS: [&str; 6] = [
     "host_network",
 ];
 
-/// Settings that later versions of `az confcom` write, and that open the machine only if they are true.
+/// Settings written by newer versions of `az confcom`. They expose the guest only when true.
 const LATER_SETTINGS: [&str; 1] = ["allow_host_network"];
 
-/// The fragment with Azure's own containers.
+/// The feed of the policy fragment that lists Azure's infrastructure containers.
 const FRAGMENT_FEED: &str = "mcr.microsoft.com/aci/aci-cc-infra-fragment";
 
 const FRAGMENT_ISSUER: &str =
     "did:x509:0:sha256:I__iuL25oXEVFdTP_aBLx_eT1RPHbCQ_ECBQfYZpt9s::eku:1.3.6.1.4.1.311.76.59.1.3";
 
-/// The layer of the container that holds a group together.
+/// The layer of the pause container, which holds a container group together.
 const PAUSE_LAYER: &str = "16b514057a06ad665f92c02863aca074fd5976c755d26bff16365299169e8415";
 
-/// First version of the fragment with Azure's own containers that release 8.0.0 admits.
+/// The minimum version of Azure's infrastructure fragment that Azure Clean Room 8.0.0 allows.
 pub(crate) const INFRASTRUCTURE_OF_RELEASE: u32 = 1;
 
-/// First version that `az confcom` admits at present. The host may load any later one.
+/// The minimum version of Azure's infrastructure fragment that `az confcom` currently allows. The host can load any
+/// newer version.
 pub const INFRASTRUCTURE_VERSION: u32 = 4;
 
 const REASON_STATEMENT: &str = "{\"errors\": data.framework.errors}";
 
-/// Permissions of a container policy.
+/// The permissions that a container policy grants.
 #[derive(Debug, Default)]
 pub(crate) struct ContainerPolicy {
-    /// The containers that may run, without the one that holds a group together.
+    /// The containers that can run, excluding the pause container.
     pub(crate) entries: Vec<ContainerEntry>,
-    /// Decisions that are always positive, such as `create_container`.
+    /// Decisions, such as `create_container`, that the policy allows unconditionally.
     pub(crate) always: Vec<String>,
-    /// Settings that open the machine to its host.
+    /// Enabled settings that expose the guest to its host.
     pub(crate) debugging: Vec<&'static str>,
-    /// First versions of Azure's own containers that the host may add; empty if it may add none.
+    /// Minimum versions of the Azure infrastructure containers that the host can add. Empty if it cannot add any.
     pub(crate) infrastructure: Vec<String>,
 }
 
-/// Writes a policy in the form of the release, with these entries in their order. `infrastructure` is the first version of Azure's
-/// own containers that the host may add.
+/// Writes a policy in the Azure Clean Room release's format, with `entries` in the given order. `infrastructure` is the
+/// minimum version of the Azure infrastructure containers that the host can add.
 pub(crate) fn write(entries: &[Value], infrastructure: u32) -> String {
     let entries: String = entries.iter().map(|entry| sorted(entry) + ",").collect();
     let frame = FRAME.trim_end().replace("$infrastructure", &infrastructure.to_string());
@@ -82,7 +84,7 @@ pub(crate) fn write(entries: &[Value], infrastructure: u32) -> String {
 }
 
 impl ContainerPolicy {
-    /// Reads a policy. The error says which part is not known.
+    /// Parses a container policy. The error identifies the unrecognised part.
     pub(crate) fn read(text: &str) -> Result<Self, String> {
         let mut policy = Self::default();
         let mut seen = Vec::new();
@@ -93,7 +95,7 @@ impl ContainerPolicy {
             seen.push(name);
             policy.take(name, term)?;
         }
-        // Without a list of containers, the framework allows none.
+        // The container list is optional, because without it the framework allows no containers.
         for name in ["create_container", "mount_overlay"] {
             if !seen.contains(&name) {
                 return Err(format!("{name} is not set"));
@@ -131,7 +133,7 @@ impl ContainerPolicy {
                 None if LATER_SETTINGS.contains(&name) && !value => Ok(()),
                 None => unknown(),
             },
-            // The framework decides under the same name.
+            // The decision is delegated to the framework rule of the same name.
             (name, Term::Framework(decision)) if name == decision => Ok(()),
             ("reason", Term::Reason) => Ok(()),
             (name, Term::Json(value)) if is_decision(name) => match value.get("allowed") {
@@ -150,12 +152,12 @@ fn is_decision(name: &str) -> bool {
     FRAME.contains(&format!("\n{name} := data.framework.")) || LATER_DECISIONS.contains(&name)
 }
 
-/// The version in a fragment, which is a text or a number.
+/// Returns a fragment's minimum version, which can be a JSON string or number, as a string.
 fn minimum(version: &Value) -> String {
     version.as_str().map_or_else(|| version.to_string(), str::to_owned)
 }
 
-/// Whether an entry is the container that holds a group together. Its program is given by its layer.
+/// Returns whether an entry is the group's pause container. The layer digest pins the program that it runs.
 fn is_pause(entry: &ContainerEntry) -> bool {
     entry.layers == [PAUSE_LAYER]
         && entry.command.as_deref() == Some(&["/pause".to_owned()])
@@ -164,7 +166,7 @@ fn is_pause(entry: &ContainerEntry) -> bool {
         && !entry.allow_elevated
 }
 
-/// Accepts the fragment of Azure. The issuer of any other could add containers at any time.
+/// Accepts only Azure's infrastructure fragment. The issuer of any other fragment could add containers at any time.
 fn check_fragment(fragment: &Value) -> Result<(), String> {
     let text = |name: &str| fragment.get(name).and_then(Value::as_str).unwrap_or_default();
     let feed = text("feed");
@@ -183,19 +185,19 @@ fn check_fragment(fragment: &Value) -> Result<(), String> {
     ))
 }
 
-// Statements of a policy: `name := value`, each on a line of its own.
+// Policy statements, which have the form `name := value` and each start on a new line.
 
-/// The value of a statement.
+/// The right-hand side of a policy statement.
 #[derive(Debug, PartialEq)]
 enum Term<'a> {
     Json(Value),
-    /// `data.framework.` and this name.
+    /// A reference to the framework rule `data.framework.<name>`.
     Framework(&'a str),
-    /// The errors of the framework, for messages.
+    /// The standard `reason` value, which exposes the framework's errors for use in messages.
     Reason,
 }
 
-/// Splits a policy into its statements. Anything else than the usual forms is an error.
+/// Splits a policy into statements. Any unrecognised syntax is an error.
 fn statements(text: &str) -> Result<Vec<(&str, Term<'_>)>, String> {
     let rest = text
         .trim_start()
@@ -232,7 +234,7 @@ fn unknown(text: &str) -> String {
     )
 }
 
-/// Skips blanks and the end of a line.
+/// Skips trailing whitespace and the line break. Fails if anything else remains on the line.
 fn next_line(text: &str) -> Result<&str, String> {
     let rest = text.trim_start_matches([' ', '\t', '\r']);
     if rest.is_empty() {
@@ -242,7 +244,7 @@ fn next_line(text: &str) -> Result<&str, String> {
     }
 }
 
-/// Reads a value, and returns the text after it.
+/// Parses a statement's value and returns it with the remaining input.
 fn term(text: &str) -> Result<(Term<'_>, &str), String> {
     if let Some(after) = text.strip_prefix(REASON_STATEMENT) {
         return Ok((Term::Reason, after));
@@ -270,7 +272,7 @@ mod tests {
     use super::*;
     use crate::samples;
 
-    /// The entries of a policy as they stand there, without the last.
+    /// Returns a policy's raw container entries, without the final pause container.
     fn entries(text: &str) -> Vec<Value> {
         let list = text
             .lines()

@@ -1,38 +1,37 @@
 use serde_json::Value;
 
-/// Place of findings about a template as a whole.
+/// The location used for findings about the template as a whole.
 pub(crate) const TEMPLATE_PLACE: &str = "template";
 
-/// Most characters of a foreign text in a finding.
+/// Maximum number of characters of untrusted text to include in a finding.
 const MAX_SHOWN_CHARS: usize = 80;
 
-/// A judgement about one part of a deployment.
+/// The result of checking one part of a deployment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {
-    /// Judgement.
     pub level: Level,
-    /// Part of the deployment, such as `template, container "skr"`.
+    /// The part of the deployment that was checked, such as `template, container "skr"`.
     pub place: String,
-    /// Sentence for people, without a full stop at its end. Texts of members in it are quoted and escaped.
+    /// A human-readable sentence without a final full stop. Any member-supplied text in it is quoted and escaped.
     pub text: String,
 }
 
-/// Judgements, the most urgent first.
+/// The severity of a finding, ordered from most to least urgent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
-    /// Contradicts the contract, or protects nothing.
+    /// The deployment contradicts the contract or provides no protection.
     Wrong,
-    /// Cannot be judged, which is never the same as fitting.
+    /// This part of the deployment could not be checked. It must never be treated as a match.
     Unknown,
-    /// Is left to the operator of the clean room.
+    /// The choice is left to the clean room's operator.
     Open,
-    /// Fits the contract.
+    /// The deployment matches the contract.
     Fits,
 }
 
 impl Level {
-    /// Returns the words for people.
+    /// Returns the level's display name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -44,7 +43,7 @@ impl Level {
     }
 }
 
-/// Findings in the order in which they were made.
+/// Collects findings in the order in which they are reported.
 #[derive(Debug, Default)]
 pub(crate) struct Findings(Vec<Finding>);
 
@@ -73,12 +72,12 @@ impl Findings {
         self.add(Level::Fits, place, text);
     }
 
-    /// Number of findings that are [`Level::Wrong`] or [`Level::Unknown`].
+    /// Returns the number of findings at [`Level::Wrong`] or [`Level::Unknown`].
     pub(crate) fn doubts(&self) -> usize {
         self.0.iter().filter(|finding| finding.level <= Level::Unknown).count()
     }
 
-    /// Sorts by urgency, and removes repetitions.
+    /// Returns the findings sorted by urgency, with consecutive duplicates removed.
     pub(crate) fn finish(mut self) -> Vec<Finding> {
         let mut sorted = Vec::with_capacity(self.0.len());
         self.0.sort_by_key(|finding| finding.level);
@@ -91,7 +90,7 @@ impl Findings {
     }
 }
 
-/// Quotes a foreign text for a sentence: on one line, escaped, and truncated.
+/// Quotes untrusted text for use in a message. The result is escaped, truncated and on a single line.
 pub(crate) fn quote(text: &str) -> String {
     let mut short: String = text.chars().take(MAX_SHOWN_CHARS).collect();
     if short.len() < text.len() {
@@ -100,7 +99,7 @@ pub(crate) fn quote(text: &str) -> String {
     format!("{short:?}")
 }
 
-/// Quotes the names of things, such as containers.
+/// Formats a list of quoted names, such as container names, abbreviating long lists.
 pub(crate) fn quote_all<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     const MAX_NAMES: usize = 8;
     let names: Vec<_> = names.into_iter().collect();
@@ -116,7 +115,7 @@ pub(crate) fn quote_all<'a>(names: impl IntoIterator<Item = &'a str>) -> String 
     text
 }
 
-/// Writes a value for a sentence: a text in quotation marks, anything else as JSON.
+/// Formats a value for use in a message. Strings are quoted, and other values are shown as JSON.
 pub(crate) fn show(value: Option<&Value>) -> String {
     match value {
         None | Some(Value::Null) => "nothing".into(),
@@ -125,7 +124,8 @@ pub(crate) fn show(value: Option<&Value>) -> String {
             let text = other.to_string();
             let short: String = text.chars().take(MAX_SHOWN_CHARS).collect();
             let more = if short.len() < text.len() { "…" } else { "" };
-            // The text of JSON has no control characters outside of its strings, where they are escaped.
+            // No further escaping is needed, because serialised JSON has control characters only inside strings, where
+            // they are escaped.
             format!("{short}{more}")
         }
     }

@@ -1,4 +1,4 @@
-//! Generates the template and the policies of a clean room from a contract and the files of a release.
+//! Generates a clean room's template and policies from a contract and an Azure Clean Room release.
 
 use serde_json::{Value, json};
 
@@ -13,10 +13,10 @@ use crate::{
     text::{indented, to_base64},
 };
 
-/// Generates a deployment for Azure Container Instances, with the same bytes as Azure's tools.
+/// Generates a deployment for Azure Container Instances that is byte-for-byte identical to the output of Azure's tools.
 ///
 /// # Errors
-/// A text that names the field of the contract, or the part of the release.
+/// Returns a message that identifies the invalid contract field or release component.
 pub fn generate(order: &Order<'_>, release: &Release) -> Result<Generated, String> {
     let specification = Specification::read(order.data).map_err(Unusable::explain)?;
     let certificate = to_base64(order.certificate);
@@ -31,7 +31,7 @@ pub fn generate(order: &Order<'_>, release: &Release) -> Result<Generated, Strin
     Ok(generated)
 }
 
-/// As [`generate`], with values as they stand in a template.
+/// Like [`generate`], but takes the settings in the form in which they appear in a template.
 pub(crate) fn compose(
     specification: &Specification,
     setting: &Setting<'_>,
@@ -72,7 +72,7 @@ pub(crate) fn compose(
     })
 }
 
-/// A part as each of the documents needs it.
+/// One container rendered for each output document: the template, the policy input and the container policy.
 struct Filled {
     container: Value,
     input: Value,

@@ -8,7 +8,8 @@ use crate::{
     template::Group,
 };
 
-/// Returns the references of the sidecar and of the agent for evidence in a template; `None` if it is of another kind.
+/// Returns the sidecar and attestation agent image references in a template, or `None` if the template is not for a
+/// small clean room.
 #[must_use]
 pub fn references_in(template: &Value) -> Option<[String; 2]> {
     let group = Group::find(template).filter(|group| !is_room(group))?;

@@ -1,5 +1,6 @@
-//! Limits of confidential container groups in Azure that no support request raises (Microsoft's "Resource availability & quota
-//! limits for ACI"). A template beyond them is refused only when it is deployed, after the vote.
+//! Azure's hard limits for confidential container groups, which a support request cannot raise (see Microsoft's
+//! "Resource availability & quota limits for ACI"). Azure only rejects a template that exceeds them at deployment time,
+//! which is after the vote.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,7 @@ const MAX_PORTS: usize = 5;
 const MAX_PROCESSORS: f64 = 31.0;
 const MAX_MEMORY_IN_GB: f64 = 180.0;
 
-/// Resources that a container group requests.
+/// The resources that a container group requests.
 #[derive(Debug, Default)]
 pub(crate) struct Needs {
     containers: usize,
@@ -28,7 +29,7 @@ pub(crate) struct Needs {
 }
 
 impl Needs {
-    /// Adds up a template. Values that are only known when it is deployed count as nothing.
+    /// Totals the resources that a template requests. Values that are not known until deployment count as zero.
     pub(crate) fn of_group(group: &Group<'_>) -> Self {
         let list = |value: Option<&Value>| value.and_then(Value::as_array).cloned().unwrap_or_default();
         let address = group
@@ -56,8 +57,9 @@ impl Needs {
         needs
     }
 
-    /// Adds up what is known from a contract. `azure_containers` is the number of containers in one of Azure's own clean rooms;
-    /// `None` for a small one, which has only the programs of the contract.
+    /// Totals the resource requests that can be determined from a contract. `azure_containers` is the container count
+    /// for an Azure Clean Room deployment, or `None` for a small clean room, where only the contract's workloads are
+    /// counted.
     pub(crate) fn of_contract(specification: &Specification, azure_containers: Option<usize>) -> Self {
         let launcher = azure_containers.map(|_| LAUNCHER_PORT);
         let mut needs = Self {
@@ -71,11 +73,11 @@ impl Needs {
         needs
     }
 
-    /// Adds the processors and the memory of a container.
+    /// Adds a container's CPU and memory requests.
     fn add(&mut self, requests: Option<&Value>) {
         for (name, value) in requests.and_then(Value::as_object).into_iter().flatten() {
             let value = number(value).unwrap_or_default();
-            // Azure ignores case in names.
+            // Azure treats field names as case-insensitive.
             match name.to_ascii_lowercase().as_str() {
                 "cpu" => self.processors += value,
                 "memoryingb" => self.memory += value,
@@ -84,7 +86,7 @@ impl Needs {
         }
     }
 
-    /// Names each limit that is exceeded.
+    /// Returns a message for each limit that is exceeded.
     pub(crate) fn exceeded(&self) -> Vec<String> {
         let count = |number: usize| number as f64;
         let limits = [
@@ -108,7 +110,7 @@ impl Needs {
     }
 }
 
-/// Refuses a template that Azure would refuse.
+/// Rejects a template that exceeds Azure's limits.
 pub(crate) fn check(template: &Value) -> Result<(), String> {
     let exceeded = Group::find(template)
         .map(|group| Needs::of_group(&group).exceeded())
@@ -120,7 +122,7 @@ pub(crate) fn check(template: &Value) -> Result<(), String> {
     }
 }
 
-/// Templates write numbers also as texts.
+/// Reads a number, which templates can also write as a string.
 fn number(value: &Value) -> Option<f64> {
     value.as_f64().or_else(|| value.as_str()?.trim().parse().ok())
 }

@@ -1,4 +1,4 @@
-//! Mistakes in a contract that would keep it from being deployed.
+//! Detects mistakes that would prevent a contract from being deployed.
 
 use serde_json::Value;
 
@@ -9,8 +9,8 @@ use crate::{
     standalone,
 };
 
-/// Returns what keeps a contract from being deployed; `None` if nothing does, and for a text that describes no clean room. Once a
-/// contract is accepted, its text never changes.
+/// Returns the reason why a contract cannot be deployed, or `None` if it can be deployed or does not describe a clean
+/// room. Mistakes must be found before the vote, because an accepted contract cannot change.
 #[must_use]
 pub fn mistake(data: &Value) -> Option<String> {
     let specification = match Specification::read(data) {

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use crate::finding::quote;
 
-/// Values by the name of their placeholder.
+/// Placeholder values, keyed by placeholder name.
 pub(crate) type Values = BTreeMap<&'static str, String>;
 
-/// Replaces the placeholders of a text.
+/// Substitutes `values` for the placeholders in `text`.
 pub(crate) fn fill(text: &str, values: &Values) -> Result<String, String> {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;
@@ -28,7 +28,7 @@ pub(crate) fn fill(text: &str, values: &Values) -> Result<String, String> {
     Ok(filled + rest)
 }
 
-/// Splits a name, with or without braces, from the text after it.
+/// Splits a leading placeholder name, optionally in braces, from the rest of `text`.
 fn placeholder(text: &str) -> Option<(&str, &str)> {
     let (braced, text) = text.strip_prefix('{').map_or((false, text), |text| (true, text));
     let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
@@ -37,7 +37,7 @@ fn placeholder(text: &str) -> Option<(&str, &str)> {
     (!name.is_empty() && !name.starts_with(|c: char| c.is_ascii_digit())).then_some((name, rest))
 }
 
-/// Replaces the placeholders in all texts of a document, except in the names of members.
+/// Substitutes the placeholders in every string value of a JSON document. Object keys are left unchanged.
 pub(crate) fn fill_all(document: &Value, values: &Values) -> Result<Value, String> {
     Ok(match document {
         Value::String(text) => fill(text, values)?.into(),
@@ -54,7 +54,8 @@ pub(crate) fn fill_all(document: &Value, values: &Values) -> Result<Value, Strin
     })
 }
 
-/// Fills in a template of this crate: its placeholders, and parts of the group of containers, by their paths below its properties.
+/// Renders one of this crate's built-in templates. Substitutes its placeholders, then inserts each of `parts` at its
+/// path under the container group's `properties`.
 pub(crate) fn filled<const N: usize>(text: &str, values: &Values, parts: [(&str, Value); N]) -> Result<Value, String> {
     let template: Value = serde_json::from_str(text).map_err(|why| why.to_string())?;
     let mut template = fill_all(&template, values)?;

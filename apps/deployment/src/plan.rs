@@ -1,4 +1,4 @@
-//! Deployments of a contract at a service: the accepted one, and those that open proposals would make.
+//! Loads a contract's deployments from a service: the accepted deployment, and any that open proposals would produce.
 
 use std::collections::BTreeSet;
 
@@ -14,36 +14,36 @@ use crate::{
     template::Group,
 };
 
-/// Most open proposals that are combined.
+/// Maximum number of open proposals to combine.
 const MAX_PROPOSALS: usize = 16;
 const TEMPLATE: &str = "set_deployment_spec";
 const POLICY: &str = "set_clean_room_policy";
 
-/// A deployment as it is, or as open proposals would make it.
+/// A contract's deployment, either as currently accepted or as it would be if open proposals passed.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Plan {
-    /// Id of the contract.
+    /// The contract ID.
     pub contract: String,
-    /// Ids of the open proposals that would make it; none for the accepted deployment.
+    /// IDs of the open proposals that would produce this deployment. Empty for the accepted deployment.
     pub proposals: Vec<String>,
-    /// Data of the contract.
+    /// The contract's `data` field.
     pub data: Value,
-    /// Data of the deployment spec; an empty object if there is none.
+    /// The deployment spec's `data` field, or an empty object if no spec is set.
     pub template: Value,
-    /// Attestation policy.
+    /// The attestation policy.
     pub policy: Map<String, Value>,
-    /// The attestation policy before the proposals.
+    /// The attestation policy currently in force, before the proposals are applied.
     accepted_policy: Map<String, Value>,
     urls: Vec<String>,
     certificate: Certificate,
 }
 
-/// An open proposal with its actions.
+/// An open proposal's ID and actions.
 type Open = (String, Vec<Action>);
 
-/// Returns the deployments of a contract: the accepted one if there is any, and one for each proposed template, with all
-/// proposed policies.
+/// Returns a contract's deployments: the accepted deployment, if any, and one for each proposed template combined with
+/// all proposed attestation policies.
 ///
 /// # Errors
 /// See [`ClientError`].
@@ -52,9 +52,11 @@ pub async fn plans(service: &Service, contract: &str) -> client::Result<Vec<Plan
     Ok(accepted.alternatives(&open))
 }
 
-/// Returns the deployments that a proposal would make, by contract; none if it is not about deployments.
+/// Returns the deployments that a proposal would produce for each contract it affects. The result is empty if the
+/// proposal changes no deployment.
 ///
-/// Azure's tools propose template and policy separately, so other open proposals of the contract are taken into account.
+/// Azure's tools propose the template and the attestation policy separately, so other open proposals for the same
+/// contract are taken into account.
 ///
 /// # Errors
 /// See [`ClientError`].
@@ -67,7 +69,7 @@ pub async fn plans_of(service: &Service, proposal: &str, actions: &[Action]) -> 
     Ok(plans)
 }
 
-/// The contracts whose template or policy some actions change.
+/// Returns the IDs of the contracts whose template or attestation policy `actions` would change.
 fn contracts(actions: &[Action]) -> BTreeSet<&str> {
     let changes = actions
         .iter()
@@ -77,11 +79,11 @@ fn contracts(actions: &[Action]) -> BTreeSet<&str> {
         .collect()
 }
 
-/// Reads the accepted deployment, and the open proposals for it except one.
+/// Reads a contract's accepted deployment and the open proposals that affect it, excluding the proposal `except`.
 async fn read(service: &Service, contract: &str, except: Option<&str>) -> client::Result<(Plan, Vec<Open>)> {
     let data = match service.contract(contract).await {
         Ok(contract) => contract.data,
-        // A proposal may be about a contract that there is not.
+        // A proposal can refer to a contract that does not exist.
         Err(ClientError::Refused { status: 404, .. }) => Value::Null,
         Err(error) => return Err(error),
     };
@@ -111,14 +113,14 @@ async fn read(service: &Service, contract: &str, except: Option<&str>) -> client
 }
 
 impl Plan {
-    /// Judges the deployment; see [`check()`].
+    /// Checks the deployment against its contract. See [`check()`].
     #[must_use]
     pub fn check(&self, release: Option<&Release>) -> Vec<Finding> {
         check(&self.input(release))
     }
 
-    /// As [`Self::check`]. The clean room that answers questions should have the images of this release of `cgs`, in place of those of the
-    /// installed one.
+    /// Like [`Self::check`], but expects the query engine to use `images` instead of the installed cgs version's
+    /// images.
     #[must_use]
     pub fn check_release(&self, release: Option<&Release>, images: &ReleaseImages) -> Vec<Finding> {
         check_with(&self.input(release), None, Some(images))
@@ -139,19 +141,19 @@ impl Plan {
         }
     }
 
-    /// As [`Self::check`], for a small clean room that these images should give.
+    /// Like [`Self::check`], but expects a small clean room generated from `images`.
     #[must_use]
     pub fn check_images(&self, images: &Images<'_>) -> Vec<Finding> {
         check_with(&self.input(None), Some(images), None)
     }
 
-    /// Whether the template has the clean room that answers questions.
+    /// Returns whether the template deploys the query engine.
     #[must_use]
     pub fn answers_questions(&self) -> bool {
         Group::find(&self.template).is_some_and(|group| is_room(&group))
     }
 
-    /// Whether there is neither a template nor a policy.
+    /// Returns whether the deployment has neither a template nor an attestation policy.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.template.as_object().is_none_or(Map::is_empty) && self.policy.is_empty()
@@ -176,7 +178,8 @@ impl Plan {
         plans
     }
 
-    /// A template is judged with all proposed policies, and a policy with each proposed template.
+    /// Returns the deployments that a proposal would produce. A proposed template is combined with all proposed
+    /// attestation policies, and a proposed attestation policy with each proposed template in turn.
     fn with_proposal(self, id: &str, actions: &[Action], open: &[Open]) -> Vec<Self> {
         let (templates, policies): (Vec<_>, Vec<_>) =
             open.iter().partition(|(_, actions)| self.changes_template(actions));
@@ -206,7 +209,7 @@ impl Plan {
         contract.is_some_and(|contract| *contract == self.contract)
     }
 
-    /// Applies a proposal, as the constitution would.
+    /// Applies a proposal's actions to the deployment, as the constitution would.
     fn with(mut self, id: &str, actions: &[Action]) -> Self {
         self.proposals.push(id.to_owned());
         for action in actions {
@@ -230,8 +233,9 @@ impl Plan {
     }
 }
 
-/// Changes the accepted values of a policy, as the constitution does: `add`, `remove` or `replace`. A list that begins with a boolean
-/// replaces or removes the whole claim (`withValues` and `withoutValues` in `constitution/claims.js`).
+/// Applies an `add`, `remove` or `replace` change to an attestation policy, as the constitution does. A value list that
+/// starts with a boolean replaces or removes the whole claim (see `withValues` and `withoutValues` in
+/// `constitution/claims.js`).
 pub fn change_policy(policy: &mut Map<String, Value>, change: &str, claims: &Map<String, Value>) {
     if change == "replace" {
         policy.clear();

@@ -1,4 +1,4 @@
-//! The files of a release of Azure's clean rooms: for each sidecar its container, and its entry for container policies.
+//! Reads the files of an Azure Clean Room release, which define each sidecar's container and container policy entry.
 
 use std::collections::BTreeMap;
 
@@ -7,39 +7,39 @@ use serde_json::Value;
 
 use crate::{finding::quote, standalone::EVIDENCE, yaml};
 
-/// Files by their path in a directory.
+/// File contents, keyed by their path relative to the release directory.
 pub type Files = BTreeMap<String, Vec<u8>>;
 
-/// The registry of Microsoft.
+/// Microsoft's registry for Azure Clean Room.
 pub const REGISTRY: &str = "mcr.microsoft.com/azurecleanroom";
 const INDEX: &str = "sidecar-digests.yaml";
-/// The file that lists the artifacts of an OCI image layout.
+/// The file that lists the artefacts in an OCI image layout.
 const LAYOUT: &str = "index.json";
-/// The bundle with the rules for requests to the service.
+/// The policy bundle that governs requests to the service.
 const GOVERNANCE_BUNDLE: &str = "policies/ccr-governance-opa-policy";
 
-/// Why a release cannot be used.
+/// An error from reading an Azure Clean Room release.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReleaseError {
-    /// Artifacts are not there. They can be copied from the registry.
+    /// The listed artefacts are missing. They can be copied from the registry.
     Missing(Vec<Artifact>),
-    /// A file is not what the release says; the text names it.
+    /// A file is malformed or does not match the release. The message identifies the file.
     Invalid(String),
 }
 
-/// An artifact of a release in the registry.
+/// A release artefact in the registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Artifact {
-    /// Repository with tag or digest, such as `sidecar-digests:8.0.0`.
+    /// The repository with a tag or digest, such as `sidecar-digests:8.0.0`.
     pub reference: String,
-    /// Tag for a copy in an OCI image layout.
+    /// The tag to give the artefact's copy in an OCI image layout.
     pub tag: String,
 }
 
 impl Artifact {
-    /// Returns the command that copies it to an OCI image layout in a directory.
+    /// Returns the `oras` command that copies the artefact to an OCI image layout in `directory`.
     #[must_use]
     pub fn copy_command(&self, directory: &str) -> String {
         let Self { reference, tag } = self;
@@ -53,20 +53,20 @@ impl From<String> for ReleaseError {
     }
 }
 
-/// A release, whose files were verified by their digests.
+/// An Azure Clean Room release whose files have been verified against their digests.
 #[derive(Debug)]
 pub struct Release {
-    /// Name of the release, such as `8.0.0`.
+    /// The release version, such as `8.0.0`.
     pub version: String,
-    /// Registry from which the containers are pulled, without a slash at its end.
+    /// The registry from which the containers are pulled, without a trailing slash.
     pub registry: String,
-    /// SHA-256 of `sidecar-digests.yaml`, which names all others by digest.
+    /// The SHA-256 hash of `sidecar-digests.yaml`, which pins all other release files by digest.
     pub digest: String,
     sidecars: BTreeMap<String, Sidecar>,
     governance_digest: String,
 }
 
-/// A sidecar with the digest of its image.
+/// A sidecar's release document and image digest.
 #[derive(Debug)]
 pub(crate) struct Sidecar {
     pub(crate) digest: String,
@@ -74,17 +74,17 @@ pub(crate) struct Sidecar {
 }
 
 impl Sidecar {
-    /// The container of the template, with placeholders.
+    /// Returns the sidecar's container definition for the template, with unfilled placeholders.
     pub(crate) fn container(&self) -> Result<&Value, String> {
         self.part("/templateJson")
     }
 
-    /// The input of Azure's policy generator, with placeholders.
+    /// Returns the sidecar's input for Azure's policy generator, with unfilled placeholders.
     pub(crate) fn input(&self) -> Result<&Value, String> {
         self.part("/policy/json")
     }
 
-    /// The entry of the container policy, with placeholders.
+    /// Returns the sidecar's container policy entry, with unfilled placeholders.
     pub(crate) fn entry(&self) -> Result<&Value, String> {
         self.part("/policy/rego")
     }
@@ -96,18 +96,18 @@ impl Sidecar {
 }
 
 impl Release {
-    /// Reads a release: as an OCI image layout with all its artifacts, or as the files in them.
+    /// Reads a release, either from an OCI image layout that contains all its artefacts or from the extracted files.
     ///
     /// # Errors
-    /// [`ReleaseError`]
+    /// Returns a [`ReleaseError`] if an artefact is missing or invalid.
     pub fn read(files: &Files, version: Option<&str>) -> Result<Self, ReleaseError> {
         Self::read_parts(files, version, |_| true)
     }
 
-    /// Reads the part of a release that the clean room for answers needs: the agent for evidence.
+    /// Reads only the attestation agent from a release, which is all that the query engine needs.
     ///
     /// # Errors
-    /// [`ReleaseError`]
+    /// Returns a [`ReleaseError`] if an artefact is missing or invalid.
     pub fn read_agent(files: &Files, version: Option<&str>) -> Result<Self, ReleaseError> {
         Self::read_parts(files, version, |image| image == EVIDENCE)
     }
@@ -193,14 +193,14 @@ fn document(name: &str, bytes: &[u8]) -> Result<Value, String> {
     yaml::read(text).map_err(|why| format!("{name}: {why}"))
 }
 
-/// Returns the hexadecimal digits of a digest.
+/// Validates a `sha256:…` digest and returns its hexadecimal part.
 fn check_digest(digest: &str) -> Result<&str, String> {
     let digits = digest.strip_prefix("sha256:").filter(|digits| digits.len() == 64);
     let digits = digits.filter(|digits| digits.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')));
     digits.ok_or_else(|| format!("{} is not a digest (sha256:…)", quote(digest)))
 }
 
-/// Reads a blob of an image layout, and verifies its digest. `None` if it is not there.
+/// Reads a blob from an OCI image layout and verifies its digest. Returns `None` if the blob is missing.
 fn blob<'a>(files: &'a Files, digest: &str) -> Result<Option<&'a [u8]>, String> {
     let digits = check_digest(digest)?;
     let path = format!("blobs/sha256/{digits}");
@@ -210,8 +210,8 @@ fn blob<'a>(files: &'a Files, digest: &str) -> Result<Option<&'a [u8]>, String> 
     }
 }
 
-/// Reads the file of an artifact. Its digest is that of the manifest, which names the file, or that of the file. `None` if it
-/// is not there.
+/// Reads and verifies an artefact's file, or returns `None` if it is missing. `digest` identifies the artefact's
+/// manifest in an OCI image layout, and the file itself otherwise.
 fn artifact<'a>(files: &'a Files, name: &str, digest: &str) -> Result<Option<&'a [u8]>, String> {
     if files.contains_key(LAYOUT) {
         return content(files, digest).map_err(|why| format!("{name}: {why}"));
@@ -229,7 +229,7 @@ fn artifact<'a>(files: &'a Files, name: &str, digest: &str) -> Result<Option<&'a
     ))
 }
 
-/// The only file of the artifact with this manifest.
+/// Reads the single file in the artefact whose manifest has the digest `manifest`.
 fn content<'a>(files: &'a Files, manifest: &str) -> Result<Option<&'a [u8]>, String> {
     let Some(bytes) = blob(files, manifest)? else {
         return Ok(None);
@@ -242,10 +242,10 @@ fn content<'a>(files: &'a Files, manifest: &str) -> Result<Option<&'a [u8]>, Str
     blob(files, layer.get("digest").and_then(Value::as_str).unwrap_or_default())
 }
 
-/// The list of sidecars, with its tag in an image layout.
+/// The contents of `sidecar-digests.yaml`, preceded by its tag if it came from an OCI image layout.
 type Index<'a> = (Option<String>, &'a [u8]);
 
-/// Finds the list of sidecars. An image layout can have those of several releases.
+/// Finds the release's `sidecar-digests.yaml`. An OCI image layout can contain this file for several releases.
 fn find_index<'a>(files: &'a Files, version: Option<&str>) -> Result<Option<Index<'a>>, String> {
     let Some(layout) = files.get(LAYOUT) else {
         return Ok(files.get(INDEX).map(|bytes| (None, bytes.as_slice())));
@@ -256,7 +256,7 @@ fn find_index<'a>(files: &'a Files, version: Option<&str>) -> Result<Option<Inde
         let tag = manifest
             .pointer("/annotations/org.opencontainers.image.ref.name")
             .and_then(Value::as_str);
-        // Other artifacts in the layout are of no interest.
+        // Ignore unrelated artefacts in the layout.
         let content = content(
             files,
             manifest.get("digest").and_then(Value::as_str).unwrap_or_default(),
@@ -283,7 +283,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::synthetic;
 
-    /// Returns a release with the agent for evidence alone, whose digests are made up.
+    /// Returns a release that contains only the attestation agent, with synthetic digests.
     pub(crate) fn with_agent() -> Release {
         let digest = |text: &str| hex::encode(sha256(text.as_bytes()));
         let rule = |pattern: &str| json!({"pattern": pattern, "strategy": "string", "required": false});
@@ -305,7 +305,7 @@ pub(crate) mod tests {
         Release::read(&Files::from(files), None).unwrap()
     }
 
-    /// Puts the files into an image layout, as `oras cp --to-oci-layout` does.
+    /// Packs the files into an OCI image layout, as `oras cp --to-oci-layout` does.
     fn layout(files: &Files) -> Files {
         let mut layout = Files::new();
         let mut add = |bytes: Vec<u8>| {

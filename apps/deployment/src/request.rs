@@ -1,40 +1,40 @@
-//! Input and output of the two generators: for Azure's own clean rooms, and for small ones.
+//! Input and output types shared by the generators for Azure Clean Room deployments and small clean rooms.
 
 use serde_json::{Value, json};
 
 use crate::text::indented;
 
-/// A contract and the service that has it.
+/// The contract to generate a deployment for, and the service that holds it.
 #[derive(Debug, Clone, Copy)]
 pub struct Order<'a> {
-    /// Id of the contract.
+    /// The contract ID.
     pub contract: &'a str,
-    /// Data of the contract.
+    /// The contract's `data` field.
     pub data: &'a Value,
-    /// Address of the service for clean rooms. A slash more at its end is another container policy.
+    /// The service URL for clean rooms. Even an extra trailing slash results in a different container policy.
     pub endpoint: &'a str,
-    /// Certificate of the service as PEM. A line break more at its end is another container policy.
+    /// The service certificate as PEM. Even an extra trailing newline results in a different container policy.
     pub certificate: &'a str,
 }
 
-/// The deployment of a clean room.
+/// The generated files for deploying a clean room.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Generated {
-    /// Template of Azure Resource Manager, JSON.
+    /// The Azure Resource Manager template, as JSON.
     pub template: String,
-    /// Container policy.
     pub container_policy: String,
-    /// Input from which `az confcom` makes a container policy, JSON.
+    /// The JSON input from which `az confcom` generates a container policy.
     pub policy_input: String,
-    /// Change of the attestation policy as Azure's tools write it, JSON.
+    /// The attestation policy update, in the JSON format that Azure's tools write.
     pub attestation_policy: String,
-    /// SHA-256 of the container policy, which clean rooms prove.
+    /// The container policy's SHA-256 hash, which clean rooms present in their attestation evidence.
     pub host_data: String,
 }
 
 impl Generated {
-    /// Adds the attestation policy that admits the clean room of a template. There is no input for `az confcom`.
+    /// Creates the deployment, deriving an attestation policy that admits the template's clean room. The `az confcom`
+    /// input is left empty.
     pub(crate) fn new(template: &Value, container_policy: String) -> Self {
         let host_data = hex::encode(crypto::sha256(container_policy.as_bytes()));
         Self {

@@ -1,4 +1,4 @@
-//! Samples of the Azure tools, which are kept outside of the repository.
+//! Sample output from Azure's tools, which is stored outside the repository.
 
 use std::{
     fs::DirEntry,

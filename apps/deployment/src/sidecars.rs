@@ -1,4 +1,5 @@
-//! The containers of release 8.0.0 of Azure's clean rooms: commands, variables and mounts, with placeholders.
+//! The container definitions from Azure Clean Room 8.0.0: commands, environment variables and mounts, with
+//! placeholders.
 
 use std::sync::LazyLock;
 
@@ -6,23 +7,23 @@ use serde::Deserialize;
 
 use crate::composition::{TELEMETRY, VOLUME_STATUS};
 
-/// The release whose containers these are.
+/// The Azure Clean Room version that these definitions come from.
 pub(crate) const RELEASE: &str = "8.0.0";
 
-/// A container as a template starts it.
+/// A sidecar container's definition in a deployment template.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Sidecar {
-    /// Name of the image, and of its document in a release.
+    /// The name of the sidecar's image and of its document in the release.
     pub(crate) name: &'static str,
     pub(crate) container: &'static str,
     pub(crate) command: Vec<&'static str>,
     pub(crate) variables: Vec<(&'static str, &'static str)>,
-    /// Names of the volumes.
+    /// Names of the mounted volumes.
     pub(crate) volumes: Vec<&'static str>,
     pub(crate) is_privileged: bool,
 }
 
-/// The path at which a volume is mounted everywhere.
+/// Returns a volume's mount path, which is the same in every container.
 pub(crate) fn mount_path(volume: &str) -> Option<&'static str> {
     Some(match volume {
         "remotemounts" => "/mnt/remote",
@@ -32,7 +33,7 @@ pub(crate) fn mount_path(volume: &str) -> Option<&'static str> {
     })
 }
 
-/// All containers of the release. `SkrSideCarArgs` says where Azure caches certificates of processors.
+/// All sidecar definitions in the release. The `SkrSideCarArgs` variable points to Azure's cache of CPU certificates.
 pub(crate) static SIDECARS: LazyLock<Vec<Sidecar>> =
     LazyLock::new(|| serde_json::from_str(include_str!("sidecars.json")).unwrap_or_default());
 

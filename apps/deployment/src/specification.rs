@@ -1,7 +1,7 @@
-//! The specification of a clean room: the data of a contract that Azure's tools can deploy.
+//! Parses a clean room specification, which is contract data in the format that Azure's tools can deploy.
 //!
-//! Fields are checked and completed in the order in which the launcher of the clean room writes them, since their text
-//! is part of what is measured.
+//! Fields are validated, given defaults and put in the order that the clean room's launcher writes them, because their
+//! serialised form is part of the measurement.
 
 mod shapes;
 
@@ -10,31 +10,31 @@ use serde_json::{Map, Value};
 
 use crate::yaml;
 
-/// The members by which a specification is recognised.
+/// The top-level fields that identify a document as a clean room specification.
 const LISTS: [&str; 4] = ["identities", "datasources", "datasinks", "applications"];
 
-/// A specification with all optional fields filled in.
+/// A clean room specification with defaults applied to all optional fields.
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Specification {
     pub(crate) identities: Vec<Value>,
     pub(crate) datasources: Vec<Value>,
     pub(crate) datasinks: Vec<Value>,
     pub(crate) applications: Vec<Value>,
-    /// Network access; null without any.
+    /// The network access rules, or null if there are none.
     pub(crate) network: Value,
 }
 
-/// Why the data of a contract are no specification.
+/// The reason why a contract's data cannot be used as a clean room specification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Unusable {
-    /// The data are something else: prose, or terms of another kind.
+    /// The data is not a specification, for example because it is prose or another kind of terms.
     Other,
-    /// The data are meant as a specification, and have a mistake.
+    /// The data is intended as a specification but is invalid.
     Mistake(String),
 }
 
 impl Unusable {
-    /// Returns the error for a caller that needs a specification.
+    /// Returns the error message for a caller that requires a specification.
     pub(crate) fn explain(self) -> String {
         match self {
             Self::Other => {
@@ -47,7 +47,7 @@ impl Unusable {
 }
 
 impl Specification {
-    /// Reads the data of a contract: a YAML document as text, or the same as JSON.
+    /// Parses a contract's data, which is either a string containing YAML or the equivalent JSON value.
     pub(crate) fn read(data: &Value) -> Result<Self, Unusable> {
         let parsed;
         let document = match data {
@@ -80,12 +80,13 @@ impl Specification {
         Ok(specification)
     }
 
-    /// All places with data, those that are read first.
+    /// Returns all data sources, followed by all data sinks.
     pub(crate) fn access_points(&self) -> impl Iterator<Item = &Value> {
         self.datasources.iter().chain(&self.datasinks)
     }
 
-    /// Returns an error if an application uses data that the specification lacks, or if a name occurs twice.
+    /// Returns an error if an application refers to data that the specification does not define, or if a name is
+    /// duplicated.
     fn check_references(&self) -> Result<(), String> {
         for (number, application) in self.applications.iter().enumerate() {
             for (kind, points) in [("datasources", &self.datasources), ("datasinks", &self.datasinks)] {
@@ -116,7 +117,7 @@ impl Specification {
     }
 }
 
-/// The name of an access point, application or identity.
+/// Returns the `name` field of an access point, application or identity.
 pub(crate) fn name_of(value: &Value) -> &str {
     value.get("name").and_then(Value::as_str).unwrap_or_default()
 }

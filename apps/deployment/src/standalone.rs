@@ -1,7 +1,8 @@
-//! A small clean room of one's own: the programs of the contract as containers with measured layers, `cgs sidecar`, and the
-//! agent that obtains evidence. Nothing is loaded at run time, so the container policy names every program.
+//! Generates a small, self-contained clean room. It consists of the contract's workloads as containers with measured
+//! layers, `cgs sidecar` and the attestation agent. Nothing is loaded at run time, so the container policy lists every
+//! program.
 //!
-//! Nothing in it restricts the network or mounts data. Contracts that need this are refused.
+//! This kind of clean room does not restrict network access or mount data. Contracts that require either are rejected.
 
 mod containers;
 mod entry;
@@ -21,43 +22,43 @@ use crate::{
 };
 use entry::entry;
 
-/// An image with its measured layers.
+/// A container image with its measured layers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Image {
-    /// Reference by which Azure loads it, with a digest.
+    /// The digest-pinned reference that Azure uses to pull the image.
     pub reference: String,
-    /// Root hashes of the layers in hexadecimal, the lowest first.
+    /// The hex-encoded root hash of each layer, starting with the base layer.
     pub layers: Vec<String>,
-    /// Command of the image, used where the contract gives none.
+    /// The image's default command, used if the contract does not specify a command.
     pub command: Vec<String>,
-    /// Variables of the image, as `NAME=value`.
+    /// The image's environment variables, as `NAME=value`.
     pub variables: Vec<String>,
-    /// Working directory; empty for the root.
+    /// The working directory. Empty means the root directory.
     pub working_dir: String,
-    /// User of the image; empty for root.
+    /// The user that the image runs as. Empty means root.
     pub user: String,
-    /// Signal that asks the program to end, by its name or number; empty for SIGTERM.
+    /// The name or number of the signal that stops the container. Empty means SIGTERM.
     pub stop_signal: String,
 }
 
-/// The images of a small clean room.
+/// The images that make up a small clean room.
 #[derive(Debug, Clone, Copy)]
 pub struct Images<'a> {
-    /// Image with `cgs`, for `cgs sidecar`.
+    /// The `cgs` image, which runs `cgs sidecar`.
     pub sidecar: &'a Image,
-    /// Image of the agent that obtains evidence, `skr`.
+    /// The attestation agent image, `skr`.
     pub evidence: &'a Image,
-    /// Images of the programs, found by their references.
+    /// The workload images, looked up by reference.
     pub programs: &'a [Image],
-    /// First version of Azure's own containers that the host may add to the group; by default
+    /// The minimum version of the Azure infrastructure containers that the host can add to the group. The default is
     /// [`INFRASTRUCTURE_VERSION`](crate::INFRASTRUCTURE_VERSION).
     pub infrastructure: u32,
 }
 
-/// Returns the references of the programs in a contract.
+/// Returns the image references of a contract's workloads.
 ///
 /// # Errors
-/// A text that names the field of the contract.
+/// Returns a message that identifies the invalid contract field.
 pub fn references(data: &Value) -> Result<Vec<String>, String> {
     let specification = Specification::read(data).map_err(Unusable::explain)?;
     Ok(specification
@@ -67,10 +68,10 @@ pub fn references(data: &Value) -> Result<Vec<String>, String> {
         .collect())
 }
 
-/// Generates a small clean room for Azure Container Instances. [`Generated::policy_input`] is empty.
+/// Generates a small clean room for Azure Container Instances. [`Generated::policy_input`] is left empty.
 ///
 /// # Errors
-/// A text that names the field of the contract which this clean room cannot fulfil, or the image that is missing.
+/// Returns a message that identifies the unsupported contract field or the missing image.
 pub fn generate(order: &Order<'_>, images: &Images<'_>) -> Result<Generated, String> {
     let specification = Specification::read(order.data).map_err(Unusable::explain)?;
     let certificate = to_base64(order.certificate);
@@ -87,7 +88,7 @@ pub fn generate(order: &Order<'_>, images: &Images<'_>) -> Result<Generated, Str
     Ok(Generated::new(&template, container_policy))
 }
 
-/// Returns the container policy that admits these containers, and no others.
+/// Returns a container policy that allows exactly these containers.
 pub(crate) fn policy_of(containers: &[Container], images: &Images<'_>) -> Result<String, String> {
     let image = |reference: &str| {
         let known = images.programs.iter().chain([images.sidecar, images.evidence]);
@@ -101,13 +102,14 @@ pub(crate) fn policy_of(containers: &[Container], images: &Images<'_>) -> Result
     Ok(container_policy::write(&entries, images.infrastructure))
 }
 
-/// Whether a contract asks for nothing that only Azure's own clean rooms do.
+/// Returns whether a small clean room can implement the contract, meaning that it needs no features specific to Azure
+/// Clean Room.
 pub(crate) fn is_possible(specification: &Specification) -> bool {
     containers::check(specification).is_ok()
 }
 
-/// Returns what this clean room would refuse in the programs of a contract. Contracts that only Azure's own clean rooms can
-/// fulfil are not judged.
+/// Returns the reason why a small clean room would reject the contract's workloads, if any. Contracts that require an
+/// Azure Clean Room deployment are not checked.
 pub(crate) fn mistake(specification: &Specification) -> Option<String> {
     const ANY: &str = "any@sha256:0000000000000000000000000000000000000000000000000000000000000000";
     containers::check(specification).ok()?;

@@ -1,24 +1,24 @@
-//! Templates of Azure Resource Manager with one group of confidential containers.
+//! Reads and fills Azure Resource Manager templates that contain one confidential container group.
 
 use serde_json::{Map, Value};
 
-/// The type of the resource, which is compared without regard to case.
+/// The resource type of a container group. Compared case-insensitively.
 const GROUP: &str = "Microsoft.ContainerInstance/containerGroups";
 
-/// The group of containers in a template.
+/// The container group in a template.
 #[derive(Debug)]
 pub(crate) struct Group<'a> {
     pub(crate) template: &'a Map<String, Value>,
-    /// The resource, with its name and tags.
+    /// The container group's resource object, which includes its name and tags.
     pub(crate) resource: &'a Map<String, Value>,
     pub(crate) properties: &'a Map<String, Value>,
-    /// All containers, those that run first at the end, as in container policies.
+    /// All containers, with init containers last to match the order in container policies.
     pub(crate) containers: Vec<Container<'a>>,
-    /// Types of the other resources in the template.
+    /// The types of the template's other resources.
     pub(crate) others: Vec<&'a str>,
 }
 
-/// A container of a group.
+/// A container in a template's container group.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Container<'a> {
     pub(crate) name: &'a str,
@@ -27,7 +27,8 @@ pub(crate) struct Container<'a> {
 }
 
 impl<'a> Group<'a> {
-    /// Finds the group. `None` if the document is something else, or has several groups.
+    /// Finds the container group in a template. Returns `None` unless the document is a template with exactly one
+    /// group.
     pub(crate) fn find(document: &'a Value) -> Option<Self> {
         let template = document.as_object()?;
         let resources = template.get("resources")?.as_array()?;
@@ -51,12 +52,12 @@ impl<'a> Group<'a> {
         })
     }
 
-    /// Returns the container with a name.
     pub(crate) fn container(&self, name: &str) -> Option<&Container<'a>> {
         self.containers.iter().find(|container| container.name == name)
     }
 
-    /// The container policy in base64. Azure ignores case in the names of members, so there may be several.
+    /// Returns the base64-encoded container policy. There can be several, because Azure treats field names as
+    /// case-insensitive.
     pub(crate) fn policies(&self) -> Vec<&'a str> {
         let parts = members(self.properties, "confidentialComputeProperties").filter_map(Value::as_object);
         parts
@@ -66,7 +67,7 @@ impl<'a> Group<'a> {
     }
 }
 
-/// The members of an object with a name in any case.
+/// Returns the values of all fields that match `name` case-insensitively.
 fn members<'a>(object: &'a Map<String, Value>, name: &'static str) -> impl Iterator<Item = &'a Value> {
     object
         .iter()
@@ -94,12 +95,12 @@ impl<'a> Container<'a> {
         self.properties.get("image").and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// The command; empty for that of the image.
+    /// Returns the container's command. Empty means the image's default command.
     pub(crate) fn command(&self) -> Vec<&'a str> {
         self.words().map(unescape).collect()
     }
 
-    /// The words of the command as they stand in the template.
+    /// Returns the command's arguments as written in the template, without unescaping.
     pub(crate) fn words(&self) -> impl Iterator<Item = &'a str> {
         let words = self.properties.get("command").and_then(Value::as_array);
         words
@@ -108,7 +109,7 @@ impl<'a> Container<'a> {
             .map(|word| word.as_str().unwrap_or_default())
     }
 
-    /// Names of the environment variables, and their values as they stand in the template.
+    /// Returns the environment variables' names and values as written in the template, without unescaping.
     pub(crate) fn variables(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
         let variables = self.properties.get("environmentVariables").and_then(Value::as_array);
         variables.into_iter().flatten().map(|variable| {
@@ -123,7 +124,7 @@ impl<'a> Container<'a> {
             .map(|(_, value)| unescape(value))
     }
 
-    /// Paths of the mounted volumes, with the name of the volume, and whether they are read-only.
+    /// Returns each volume mount's path, volume name and read-only flag.
     pub(crate) fn mounts(&self) -> impl Iterator<Item = (&'a str, &'a str, bool)> {
         let mounts = self.properties.get("volumeMounts").and_then(Value::as_array);
         mounts.into_iter().flatten().map(|mount| {
@@ -144,33 +145,33 @@ impl<'a> Container<'a> {
     }
 }
 
-/// Templates write truth values also as texts.
+/// Reads a boolean, which templates can also write as a string.
 fn is_true(value: &Value) -> bool {
     value
         .as_bool()
         .unwrap_or_else(|| value.as_str().is_some_and(|text| text.eq_ignore_ascii_case("true")))
 }
 
-/// Removes the bracket that keeps Azure from reading a text in brackets as an expression.
+/// Removes the extra `[` that stops Azure from evaluating a bracketed string as a template expression.
 pub(crate) fn unescape(text: &str) -> &str {
     text.strip_prefix('[')
         .filter(|rest| rest.starts_with('[') && rest.ends_with(']'))
         .unwrap_or(text)
 }
 
-/// Whether Azure replaces a text by its value when the template is deployed.
+/// Returns whether `text` is a template expression, which Azure evaluates at deployment time.
 pub(crate) fn is_expression(text: &str) -> bool {
     text.starts_with('[') && !text.starts_with("[[") && text.ends_with(']')
 }
 
-/// The digest that an image reference names.
+/// Returns the hexadecimal SHA-256 digest in an image reference, if it has a valid digest.
 pub(crate) fn digest(image: &str) -> Option<&str> {
     let (_, digest) = image.rsplit_once("@sha256:")?;
     let is_digest = digest.len() == 64 && digest.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     is_digest.then_some(digest)
 }
 
-/// The name of an image without registry, tag and digest.
+/// Returns an image's name without its registry, tag and digest.
 pub(crate) fn image_name(image: &str) -> &str {
     let image = image.split_once('@').map_or(image, |(image, _)| image);
     let name = image.rsplit_once('/').map_or(image, |(_, name)| name);

@@ -1,4 +1,5 @@
-//! Texts whose exact bytes count, since their digests are compared: JSON and base64 as the Azure tools write them.
+//! JSON and base64 formatting that matches Azure's tools byte for byte, which matters because the output's digests are
+//! compared.
 
 use std::{
     fmt::Write as _,
@@ -15,7 +16,6 @@ use serde_json::{
     ser::{Formatter, Serializer},
 };
 
-/// Encodes a text in base64.
 pub(crate) fn to_base64(text: &str) -> String {
     STANDARD.encode(text)
 }
@@ -26,13 +26,14 @@ const LENIENT: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// Decodes a text in base64, with or without line breaks, which `base64` writes and the decoders of Azure skip.
+/// Decodes base64 to a UTF-8 string, ignoring line breaks. The `base64` command inserts them, and Azure's decoders skip
+/// them.
 pub(crate) fn from_base64(digits: &str) -> Option<String> {
     let digits: String = digits.split_ascii_whitespace().collect();
     String::from_utf8(LENIENT.decode(digits).ok()?).ok()
 }
 
-/// Writes JSON on one line, with a blank after each comma and colon.
+/// Serialises JSON on one line, with a space after each comma and colon.
 pub(crate) fn spaced(value: &Value) -> String {
     let mut bytes = Vec::new();
     // Writing a value to memory cannot fail.
@@ -40,19 +41,19 @@ pub(crate) fn spaced(value: &Value) -> String {
     ascii(&String::from_utf8(bytes).unwrap_or_default())
 }
 
-/// Writes JSON with an indent of two blanks.
+/// Serialises JSON with two-space indentation.
 pub(crate) fn indented(value: &Value) -> String {
     ascii(&serde_json::to_string_pretty(value).unwrap_or_default())
 }
 
-/// Writes JSON without blanks, with the members of all objects in alphabetical order.
+/// Serialises JSON without whitespace, with all object keys in alphabetical order.
 pub(crate) fn sorted(value: &Value) -> String {
     let mut value = value.clone();
     value.sort_all_objects();
     ascii(&value.to_string())
 }
 
-/// Escapes the characters of JSON beyond printable ASCII. They only occur in its strings.
+/// Escapes characters outside printable ASCII in serialised JSON. Such characters only occur inside strings.
 fn ascii(json: &str) -> String {
     let mut text = String::with_capacity(json.len());
     for character in json.chars() {

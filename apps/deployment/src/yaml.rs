@@ -1,8 +1,12 @@
-//! YAML documents: as JSON values, as the Azure tools read them (YAML 1.1), with each scalar as the text that stands there, or checked
-//! and kept as text with their comments.
+//! Reads YAML documents in one of three modes:
 //!
-//! In values, a plain text that YAML 1.1 and 1.2 read differently, such as `017` or `22:30`, is an error: people would sign something
-//! else than they see. `NO` and `on` are truth values, and are refused where a text is needed.
+//! - As JSON values, typed as Azure's tools read them (YAML 1.1).
+//! - As JSON values in which every scalar is a string, exactly as written.
+//! - For validation only, so that the document can be stored as text with its comments.
+//!
+//! In typed mode, a plain scalar that YAML 1.1 and 1.2 read differently, such as `017` or `22:30`, is an error, because
+//! members would otherwise sign something different from what they see. `NO` and `on` are booleans, and are rejected
+//! where a string is required.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -12,41 +16,45 @@ use serde_json::{Map, Number, Value};
 
 use crate::finding::quote;
 
-/// Deepest nesting, as of JSON.
+/// Maximum nesting depth, the same as for JSON.
 const MAX_NESTING: usize = 128;
-/// Largest document with all aliases replaced by their content, in bytes: one that becomes a value, and one that is kept as
-/// text. Programs that read the latter build all of it.
+/// Maximum document sizes in bytes after expanding aliases: the first for a document converted to a value, the second
+/// for a document stored as text. The second limit is needed because other programs that read the text expand all of
+/// it.
 const MAX_VALUE_BYTES: usize = 4 << 20;
 const MAX_TEXT_BYTES: usize = 16 << 20;
-/// Most scalars and collections in a document that becomes a value, with aliases replaced. A value that takes two bytes of text can
-/// take hundreds of bytes of memory, so the byte limit alone is not enough.
+/// Maximum number of scalars and collections, after expanding aliases, in a document that is converted to a value. The
+/// byte limit alone is not enough, because two bytes of YAML can take hundreds of bytes of memory.
 const MAX_VALUES: usize = 250_000;
-/// The key that adds the members of other mappings.
+/// The YAML merge key, which includes the entries of other mappings.
 const MERGE: &str = "<<";
 
-/// Parses one document.
+/// Parses a single YAML document into a JSON value.
 ///
 /// # Errors
-/// A sentence that gives the line and column.
+/// Returns a message that includes the line and column.
 pub fn read(text: &str) -> Result<Value, String> {
     let document = Reader::new(text, Reading::Values).document()?;
     document.ok_or_else(|| "the YAML document is empty".into())
 }
 
-/// Parses one document in which every scalar is a text, as the values on a command line are: `no`, `1.20` and dates stay what they are.
+/// Parses a single YAML document, treating every scalar as a string, like a command-line value. `no`, `1.20` and dates
+/// are left exactly as written.
 ///
 /// # Errors
-/// A sentence that names line and column.
+/// Returns a message that includes the line and column.
 pub fn texts(text: &str) -> Result<Value, String> {
     let document = Reader::new(text, Reading::Texts).document()?;
     document.ok_or_else(|| "the YAML document is empty".into())
 }
 
-/// Checks that a text is one document that all readers interpret alike: with content, without duplicate keys, and of limited
-/// size once its aliases are replaced. Returns whether it has members or items; any plain text is YAML, too.
+/// Checks that `text` is a single YAML document that all parsers interpret the same way. It must be non-empty, have no
+/// duplicate keys, and stay within the size limit after expanding aliases.
+///
+/// Returns whether the document is a mapping or a sequence, since any plain text is also valid YAML.
 ///
 /// # Errors
-/// A sentence that names line and column.
+/// Returns a message that includes the line and column.
 pub fn check(text: &str) -> Result<bool, String> {
     let document = Reader::new(text, Reading::Check).document()?;
     let content = document.filter(|content| content != "");
@@ -55,18 +63,18 @@ pub fn check(text: &str) -> Result<bool, String> {
         .ok_or_else(|| "the document has no content".into())
 }
 
-/// What becomes of a document.
+/// Controls how a YAML document is converted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reading {
-    /// Scalars become numbers, truth values or texts.
+    /// Scalars are converted to numbers, booleans or strings.
     Values,
-    /// Scalars stay texts.
+    /// All scalars remain strings.
     Texts,
-    /// Scalars stay texts, and nothing is kept of collections.
+    /// The document is only validated. Scalars remain strings, and the contents of collections are discarded.
     Check,
 }
 
-/// The size of a node or a document, with aliases replaced by their content.
+/// The size of a node or document after expanding aliases.
 #[derive(Debug, Clone, Copy, Default)]
 struct Size {
     bytes: usize,
@@ -74,7 +82,7 @@ struct Size {
 }
 
 impl Size {
-    /// Returns the size of one scalar with this much text, or of an empty collection.
+    /// Returns the size of a single scalar with `text_bytes` bytes of text, or of an empty collection.
     fn of_value(text_bytes: usize) -> Self {
         Self {
             bytes: 1 + text_bytes,
@@ -96,7 +104,7 @@ impl Size {
         }
     }
 
-    /// Returns the limit that this size exceeds, as the end of a sentence.
+    /// Describes the limit that this size exceeds, if any, as a fragment for an error message.
     fn excess(self, reading: Reading) -> Option<String> {
         let (max_bytes, max_values) = match reading {
             Reading::Check => (MAX_TEXT_BYTES, usize::MAX),
@@ -109,11 +117,11 @@ impl Size {
     }
 }
 
-/// A copy of a node with an anchor, for later aliases.
+/// A copy of an anchored node, stored so that later aliases can refer to it.
 struct AnchoredNode {
     value: Value,
     size: Size,
-    /// Levels of collections in the node; 0 for a scalar.
+    /// The node's nesting depth, which is 0 for a scalar.
     height: usize,
 }
 
@@ -121,13 +129,14 @@ struct Reader<'a> {
     parser: Parser<'a, StrInput<'a>>,
     reading: Reading,
     anchors: BTreeMap<usize, AnchoredNode>,
-    /// Total size of the copies in `anchors`. Nested anchors copy the same content once each, even if no alias refers to them.
+    /// Total size of the copies in `anchors`. Each nested anchor stores its own copy of the same content, even if no
+    /// alias refers to it.
     anchored_size: Size,
     /// Size of the document so far.
     size: Size,
-    /// Deepest nesting within the current node, counted from the root and with aliases replaced.
+    /// The maximum depth reached within the current node, measured from the root and after expanding aliases.
     deepest: usize,
-    /// Line and column of the present event.
+    /// Line and column of the current parser event.
     at: (usize, usize),
 }
 
@@ -191,7 +200,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Records that the document nests this many collections at the current position.
+    /// Records the nesting depth at the current position, and fails if it exceeds the limit.
     fn nest(&mut self, levels: usize) -> Result<(), String> {
         self.deepest = self.deepest.max(levels);
         if levels > MAX_NESTING {
@@ -216,7 +225,7 @@ impl<'a> Reader<'a> {
 
     /// Stores a copy of a node for later aliases. The limits are checked before the copy is made.
     fn anchor(&mut self, anchor: usize, value: &Value, size: Size, height: usize) -> Result<(), String> {
-        // A check keeps only scalars, and each scalar has at most one anchor.
+        // Validation mode needs no limit here, because it stores only scalars and each scalar has at most one anchor.
         if !self.is_check() {
             self.anchored_size = self.anchored_size.plus(size);
         }
@@ -239,7 +248,7 @@ impl<'a> Reader<'a> {
                 self.grow(Size::of_value(text.len()))?;
                 let value = match self.reading {
                     Reading::Check => Ok(text.into()),
-                    // As in quotation marks.
+                    // Treat the scalar as if it were quoted.
                     Reading::Texts => scalar(&text, ScalarStyle::DoubleQuoted, tag.as_deref()),
                     Reading::Values => scalar(&text, style, tag.as_deref()),
                 };
@@ -267,7 +276,7 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    /// Begins a list or a mapping.
+    /// Checks the limits and the tag at the start of a sequence or mapping.
     fn begin(&mut self, depth: usize, tag: Option<&Tag>) -> Result<(), String> {
         self.nest(depth + 1)?;
         match tag {
@@ -288,7 +297,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Members of merged mappings come first, and are replaced by the mapping's own.
+    /// Parses a mapping. Merged entries come first, and the mapping's own entries override them.
     fn mapping(&mut self, depth: usize) -> Result<Value, String> {
         let mut merged = Map::new();
         let mut own = Map::new();
@@ -326,7 +335,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Combines mappings. Earlier ones replace the members of later ones.
+    /// Combines the mappings under a merge key. For duplicate keys, the first mapping wins.
     fn merge(&self, from: Value) -> Result<Map<String, Value>, String> {
         let list = if let Value::Array(list) = from {
             list
@@ -344,7 +353,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Converts a scalar. Only plain ones can be anything else than a text.
+/// Converts a scalar to JSON. Only plain (unquoted) scalars can become anything other than a string.
 fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Result<Value, String> {
     match tag {
         Some(tag) if tag.is_yaml_core_schema() && tag.suffix == "str" => return Ok(text.into()),
@@ -369,7 +378,7 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Result<Value, St
     })
 }
 
-/// Reads a decimal number that all versions of YAML read alike.
+/// Parses a decimal number that all YAML versions interpret the same way.
 fn number(text: &str) -> Option<Number> {
     let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
     let (whole, fraction) = digits
@@ -392,7 +401,8 @@ fn number(text: &str) -> Option<Number> {
     }
 }
 
-/// Whether some programs read a text as a number or date, and others as another number or a text.
+/// Returns whether YAML parsers disagree on a plain scalar, with some reading it as a number or date and others as a
+/// different number or a string.
 fn is_ambiguous(text: &str) -> bool {
     static FORMS: LazyLock<Option<Regex>> = LazyLock::new(|| {
         let numbers = [
@@ -522,7 +532,7 @@ mod tests {
 
     #[test]
     fn aliases_count_towards_the_nesting_limit() {
-        // With the outer mapping, the last entry nests one more level than there are entries.
+        // The outer mapping adds a level, so the last entry's depth is `entries + 1`.
         let chain = |entries: usize| {
             let links: String = (1..entries).map(|n| format!("a{n}: &a{n} [*a{}]\n", n - 1)).collect();
             format!("a0: &a0 []\n{links}")

@@ -1,5 +1,5 @@
-//! Images whose digests and layers are known without having them: those of a release of `cgs`, and the agent for evidence of a release
-//! of Azure's clean rooms.
+//! Images whose digests and layers are known without pulling them: the images published with each cgs version, and the
+//! attestation agent from an Azure Clean Room release.
 
 use std::{fs::File, io::Read as _, path::Path, sync::LazyLock};
 
@@ -13,18 +13,19 @@ use crate::{
     template::digest,
 };
 
-/// The file of the installed release, from the directory of its programs.
+/// Path to the installed `images.json`, relative to the directory that contains the cgs binaries.
 const INSTALLED: &str = "../share/cgs/images.json";
 
 const MAX_BYTES: u64 = 1 << 20;
 
-/// The images of a release of `cgs`, as `cargo xtask dist` measures them. No image has this file, since it has their digests.
+/// The images published with a cgs version, as measured by `cargo xtask dist`. The file that lists them cannot be part
+/// of any image, because it contains their digests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReleaseImages {
-    /// Version of the release.
+    /// The cgs version.
     pub version: String,
-    /// The image of the program that answers questions.
+    /// The query engine image.
     pub(super) program: Measured,
     /// The image that runs `cgs sidecar`.
     pub(super) sidecar: Measured,
@@ -32,7 +33,7 @@ pub struct ReleaseImages {
     pub(super) sidecar_name: &'static str,
 }
 
-/// An image in the form of `cgs deployment layers --output json`.
+/// An image description in the format of `cgs deployment layers --output json`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Measured {
@@ -45,7 +46,7 @@ pub(super) struct Measured {
 }
 
 impl Measured {
-    /// Returns the image as it is in a registry.
+    /// Returns the image with a digest-pinned reference to `name` in `registry`.
     pub(super) fn at(&self, registry: &str, name: &str) -> Image {
         let digest = self.digests.first().map(String::as_str).unwrap_or_default();
         self.called(&format!("{}/{name}@{digest}", registry.trim_end_matches('/')))
@@ -70,10 +71,10 @@ impl Measured {
 }
 
 impl ReleaseImages {
-    /// Reads the file of a release.
+    /// Parses the contents of `images.json`.
     ///
     /// # Errors
-    /// A text that says what is missing in it.
+    /// Returns a message that says what is missing or invalid.
     pub fn read(text: &str) -> Result<Self, String> {
         let document: Value = strict_input::json::from_unique_json(text.as_bytes()).map_err(|why| why.to_string())?;
         let version = document.get("version").and_then(Value::as_str);
@@ -99,7 +100,8 @@ impl ReleaseImages {
         })
     }
 
-    /// Returns the images of the release that this program was installed with. Packages have them, development builds do not.
+    /// Returns the images for the installed cgs version. Packaged builds include this information, but development
+    /// builds do not.
     #[must_use]
     pub fn installed() -> Option<&'static Self> {
         static IMAGES: LazyLock<Option<ReleaseImages>> = LazyLock::new(|| {
@@ -116,22 +118,22 @@ impl ReleaseImages {
         Self::read(&text)
     }
 
-    /// Returns the images by the names that a template gives them: the program, then the sidecar. `None` if one of them is not of this
-    /// release.
+    /// Returns the query engine and sidecar images under the references that a template uses. Returns `None` if either
+    /// reference does not belong to this cgs version.
     pub(crate) fn called(&self, program: &str, sidecar: &str) -> Option<[Image; 2]> {
         let is_same = self.program.is_called(program) && self.sidecar.is_called(sidecar);
         is_same.then(|| [self.program.called(program), self.sidecar.called(sidecar)])
     }
 }
 
-/// Returns the agent for evidence of a release of Azure's clean rooms, whose files name its layers.
+/// Returns the attestation agent image from an Azure Clean Room release, whose files list the image's layers.
 pub(crate) fn evidence(release: &Release) -> Result<Image, String> {
     let sidecar = release.sidecar(EVIDENCE)?;
     let reference = format!("{}/{EVIDENCE}@{}", release.registry, sidecar.digest);
     Ok(in_entry(sidecar.entry()?, reference))
 }
 
-/// Returns the image that an entry of a container policy describes.
+/// Builds an image description from a container policy entry.
 pub(crate) fn in_entry(entry: &Value, reference: String) -> Image {
     let texts = |name: &str| -> Vec<String> {
         let values = entry.get(name).and_then(Value::as_array).into_iter().flatten();
@@ -151,7 +153,7 @@ pub(crate) fn in_entry(entry: &Value, reference: String) -> Image {
         reference,
         layers: texts("layers"),
         command: texts("command"),
-        // Every container gets this one.
+        // `TERM` is set for every container, so it is not part of the image.
         variables: variables
             .filter(|variable| !variable.starts_with("TERM="))
             .map(str::to_owned)

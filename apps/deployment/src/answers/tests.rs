@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 use crate::{CheckInput, Finding, Level, check::check_with, release::tests::with_agent};
 
-/// Set to a directory, it gets the files that this version generates.
+/// If this environment variable is set to a directory, the test writes the newly generated files there.
 const RECORD: &str = "CGS_RECORD";
 
 fn images(version: &str) -> ReleaseImages {
@@ -98,7 +98,7 @@ fn a_policy_for_one_release_does_not_admit_another() {
             .any(|text| text.starts_with("attestation policy: ")),
         "{wrong:#?}"
     );
-    // A later release does not know the images of an earlier one, and says so.
+    // A newer cgs version does not recognise an older version's images, and reports them as unknown.
     let unknown = judged(&first.template, &other, &first.host_data, Some(&agent));
     assert!(
         texts(&unknown, Level::Unknown)

@@ -1,4 +1,4 @@
-//! Whether the attestation policy admits the clean room of the template, and no other.
+//! Checks that the attestation policy admits the template's clean room and no other.
 
 use std::collections::BTreeSet;
 
@@ -13,11 +13,11 @@ use crate::{
 
 const PLACE: &str = "attestation policy";
 const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
-/// Host data that no machine has. It stands in for removed values.
+/// A placeholder that replaces removed host data values. No real machine reports it.
 const NO_HOST_DATA: &str = "none";
 
-/// Compares the host data of the container policies in the template with those that are accepted. `before` is the policy
-/// before a proposal.
+/// Compares the host data of the template's container policies with the values that the attestation policy accepts.
+/// When checking a proposal, `before` is the attestation policy currently in force.
 pub(super) fn judge(
     policies: &[String],
     claims: &Map<String, Value>,
@@ -134,7 +134,8 @@ fn digest_of(text: &str) -> String {
     hex::encode(sha256(text.as_bytes()))
 }
 
-/// Digests that people take for the host data of a container policy: of its base64, and of its text with other line breaks.
+/// Returns digests that are commonly mistaken for a container policy's host data: the hash of its base64 encoding, and
+/// hashes of the policy with different line breaks.
 fn other_forms(policy: &str) -> Vec<String> {
     const MAX_LINE_BREAKS: usize = 3;
     let text = policy.replace("\r\n", "\n");
@@ -148,7 +149,8 @@ fn other_forms(policy: &str) -> Vec<String> {
     forms.iter().map(|form| digest_of(form)).collect()
 }
 
-/// Evidence of another kind is an alternative, which no container policy describes.
+/// Reports other kinds of evidence that the attestation policy admits. They are alternatives to the container evidence,
+/// so no container policy constrains them.
 fn judge_other_kinds(claims: &Map<String, Value>, before: Option<&Map<String, Value>>, findings: &mut Findings) {
     let containers: &EvidenceKind = Kind::Caci.into();
     for kind in EvidenceKind::of_policies().filter(|kind| *kind != containers) {
@@ -170,7 +172,7 @@ fn judge_other_kinds(claims: &Map<String, Value>, before: Option<&Map<String, Va
     }
 }
 
-/// Judges what the policy asks of the machine below the containers.
+/// Checks the attestation policy's requirements for the machine that runs the containers.
 fn judge_machine(claims: &Map<String, Value>, findings: &mut Findings) {
     let is_false = |values: Vec<&Value>| !values.is_empty() && values.iter().all(|value| **value == Value::Bool(false));
     if !claims
@@ -185,7 +187,7 @@ fn judge_machine(claims: &Map<String, Value>, findings: &mut Findings) {
     }
 }
 
-/// The accepted values of a claim, which may stand alone.
+/// Returns a claim's accepted values. The claim can be an array or a single value.
 fn values(claim: &Value) -> Vec<&Value> {
     claim
         .as_array()

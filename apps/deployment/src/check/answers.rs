@@ -1,4 +1,4 @@
-//! Whether a template is that of the clean room that answers questions, and has the images of a release.
+//! Checks that a template deploys the query engine with published images.
 
 use serde_json::Value;
 
@@ -14,8 +14,8 @@ use crate::{
     template::{Group, digest},
 };
 
-/// Makes the template again, with the images, the address and the certificate in it. Returns whether the container policy is the one that
-/// known images give.
+/// Regenerates the query engine's template from the images, service URL and certificate that the given template uses,
+/// and compares the two. Returns whether the container policy matches the policy generated from known images.
 pub(super) fn judge(
     input: &CheckInput<'_>,
     group: &Group<'_>,
@@ -53,7 +53,8 @@ pub(super) fn judge(
     judge_images(input, &containers, policy, release, findings)
 }
 
-/// Compares the images with those of the releases, and the container policy with the one that they give.
+/// Compares the template's images with the published images, and the container policy with the policy generated from
+/// those images.
 fn judge_images(
     input: &CheckInput<'_>,
     containers: &[Container],

@@ -1,4 +1,4 @@
-//! Whether the template says what the contract says.
+//! Checks that a template's containers match the contract.
 
 use serde_json::Value;
 
@@ -15,10 +15,10 @@ use crate::{
     template::{Container, Group, digest, image_name, is_expression, unescape},
 };
 
-/// Where Microsoft publishes the images.
+/// The registry where Microsoft publishes the Azure Clean Room images.
 const REGISTRY: &str = "mcr.microsoft.com/azurecleanroom/";
 
-/// Composes the containers that the contract gives, and compares them with those of the template.
+/// Builds the containers that the contract specifies and compares them with the template's containers.
 pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, findings: &mut Findings) {
     let setting = Setting::of_group(input.contract, group);
     if let Some(container) = group
@@ -65,7 +65,8 @@ pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, findings: &mut Fi
     }
 }
 
-/// Names what people may not expect of a specification.
+/// Reports potentially surprising properties of the contract's clean room specification, such as images that are not
+/// pinned by digest.
 fn judge_specification(specification: &Specification, findings: &mut Findings) {
     let place = "contract";
     for application in &specification.applications {
@@ -179,13 +180,13 @@ fn compare(specification: &Specification, parts: &[Part], contract: &str, group:
     }
 }
 
-/// The sidecar of a part, and the name of its container.
+/// Returns the sidecar definition and the expected container name for `part`.
 fn expected(part: &Part) -> Option<(&'static Sidecar, String)> {
     let sidecar = SIDECARS.iter().find(|sidecar| sidecar.name == part.sidecar)?;
     Some((sidecar, fill(sidecar.container, &part.values).ok()?))
 }
 
-/// A container of the template, and the part of the contract that it is for.
+/// A template container paired with the part of the contract that it implements.
 struct Comparison<'a> {
     container: Container<'a>,
     part: &'a Part,
@@ -290,7 +291,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// Compares mounts, ports and privileges.
+    /// Compares the container's mounts, ports and privileges with the contract.
     fn judge_surroundings(&self, findings: &mut Findings) {
         let mut volumes = self.sidecar.volumes.clone();
         for (path, volume, _) in self.container.mounts() {

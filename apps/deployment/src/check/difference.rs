@@ -7,16 +7,16 @@ use crate::{
     text::from_base64,
 };
 
-/// Most characters of a member's name.
+/// Maximum number of characters of a JSON field name to show in a message.
 const MAX_NAME_CHARS: usize = 40;
 
-/// Most differences that are named.
+/// Maximum number of differences to report.
 const MAX_DIFFERENCES: usize = 5;
 
-/// Says how a value differs from that of the contract. Values that are JSON in base64 are compared as JSON; `None` if they
-/// are the same.
+/// Describes how `found` differs from the value that the contract specifies, or returns `None` if they match.
+/// Base64-encoded JSON values are compared as JSON.
 pub(super) fn explain_difference(name: &str, wanted: Option<&str>, found: Option<&str>) -> Option<String> {
-    // Of members that are there twice, programs may read either.
+    // Reject duplicate keys, because programs may disagree on which value to use.
     let json = |text: Option<&str>| strict_input::json::from_unique_json(from_base64(text?)?.as_bytes()).ok();
     let json = |text: Option<&str>| json(text).filter(Value::is_object);
     if let (Some(wanted), Some(found)) = (json(wanted), json(found)) {
@@ -30,7 +30,7 @@ pub(super) fn explain_difference(name: &str, wanted: Option<&str>, found: Option
     ))
 }
 
-/// Returns the first differences between two documents, each with its path.
+/// Describes the first few differences between two JSON documents, each with its path.
 pub(super) fn differences(path: &str, wanted: &Value, found: &Value) -> Vec<String> {
     let mut all = Vec::new();
     collect(path, Some(wanted), Some(found), &mut all);
@@ -58,7 +58,7 @@ fn collect(path: &str, wanted: Option<&Value>, found: Option<&Value>, all: &mut 
         }
         (Some(Value::Number(wanted)), Some(Value::Number(found))) if wanted.as_f64() == found.as_f64() => {}
         (wanted, found) if wanted == found => {}
-        // Documents leave out what is null.
+        // Documents omit null fields, so treat missing and null as equal.
         (None | Some(Value::Null), None | Some(Value::Null)) => {}
         (wanted, found) => {
             all.push(format!(

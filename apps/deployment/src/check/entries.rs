@@ -1,4 +1,4 @@
-//! Whether the containers of the template and the entries of the container policy are the same.
+//! Checks that the template's containers match the container policy's entries.
 
 use std::path::Path;
 
@@ -9,7 +9,8 @@ use crate::{
     template::{Container, Group, digest, is_expression, unescape},
 };
 
-/// Variables that make a program load other code or trust others. No image needs them from a policy.
+/// Environment variables that can make a program load other code or trust other parties. No image needs a policy to
+/// allow them.
 const HARMFUL: [&str; 18] = [
     "BASH_ENV",
     "CORECLR_ENABLE_PROFILING",
@@ -31,15 +32,17 @@ const HARMFUL: [&str; 18] = [
     "SSL_CERT_FILE",
 ];
 
-/// Variables of nearly all images.
+/// Environment variables that nearly all images set.
 const USUAL: [&str; 2] = [
     "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
     "TERM=xterm",
 ];
 
-/// An entry whose container is not in the template is a program that the operator may start and nobody sees.
+/// Matches the container policy's entries against the template's containers. An entry without a container is a program
+/// that the operator can start without it appearing in the template.
 ///
-/// With `is_generated` the whole policy is known to be made from the release, so its layers are known.
+/// `is_generated` means that the whole policy is known to have been generated from the release, so its layers are
+/// known.
 pub(super) fn judge(group: &Group<'_>, policy: &ContainerPolicy, is_generated: bool, findings: &mut Findings) {
     let doubts = findings.doubts();
     let expressions = Expressions::default();
@@ -126,7 +129,7 @@ pub(super) fn judge(group: &Group<'_>, policy: &ContainerPolicy, is_generated: b
     );
 }
 
-/// A container with its entry.
+/// A template container paired with its container policy entry.
 struct Pair<'a> {
     container: &'a Container<'a>,
     entry: &'a ContainerEntry,
@@ -139,7 +142,8 @@ impl Pair<'_> {
         findings.wrong(self.place.clone(), text);
     }
 
-    /// `images` receives what only images explain.
+    /// Checks the container against its policy entry. Settings that can only be verified against the image are appended
+    /// to `images`.
     fn judge(&self, images: &mut Vec<String>, findings: &mut Findings) {
         let container = self.container;
         let entry = self.entry;
@@ -170,7 +174,7 @@ impl Pair<'_> {
                 findings,
             );
         }
-        // A script with a relative name is looked for there.
+        // Scripts with relative paths are resolved against the working directory, so it must not be inside a mount.
         let directory = &entry.working_dir;
         if entry
             .mounts
@@ -206,13 +210,14 @@ impl Pair<'_> {
         self.judge_privileges(findings);
     }
 
-    /// The guest drops variables that no rule admits, and starts the container without them.
+    /// Checks that the policy allows each of the container's variables. The guest drops variables that match no rule,
+    /// and starts the container without them.
     fn judge_variables(&self, findings: &mut Findings) {
         for (name, value) in self.container.variables() {
-            // The value of an expression is only known when the template is deployed.
+            // A template expression's value is not known until deployment, so use a placeholder.
             let value = if is_expression(value) { "x" } else { unescape(value) };
             let variable = format!("{name}={value}");
-            // Expressions are tried last, since they take longest.
+            // Try fixed rules first, because regular expressions are slower.
             let (fixed, others): (Vec<_>, Vec<_>) =
                 self.entry.env_rules.iter().partition(|rule| rule.fixed().is_some());
             let mut is_unknown = false;
@@ -242,14 +247,14 @@ impl Pair<'_> {
         }
     }
 
-    /// Looks for rules that admit more than the template has.
+    /// Reports environment rules that allow more than the template sets.
     fn judge_rules(&self, images: &mut Vec<String>, findings: &mut Findings) {
         for rule in self.entry.env_rules.iter().filter(|rule| !rule.is_of_azure()) {
             if let Some((name, value)) = rule.fixed() {
                 if self.container.variable(name) == Some(value) {
                     continue;
                 }
-                // Some programs read names without regard to case.
+                // Some programs treat variable names as case-insensitive.
                 let is_other = self
                     .container
                     .variables()

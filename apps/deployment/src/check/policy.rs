@@ -1,4 +1,4 @@
-//! Whether a container policy protects anything, and what it leaves to the operator.
+//! Checks whether a container policy restricts the workload, and reports the choices that it leaves to the operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +13,8 @@ use crate::{
 
 const PLACE: &str = "container policy";
 
-/// Returns the container policy of a group of containers. Anything else in its place is named: a placeholder says nothing about
-/// the programs that will run.
+/// Extracts a container group's policy. Any other value in the `ccePolicy` field is reported, because a placeholder
+/// says nothing about which programs will run.
 pub(super) fn of_group(group: &Group<'_>, template: &Value, findings: &mut Findings) -> Vec<String> {
     let value = match group.policies().as_slice() {
         [] => return Vec::new(),
@@ -51,7 +51,7 @@ pub(super) fn of_group(group: &Group<'_>, template: &Value, findings: &mut Findi
              template that contains the policy itself",
             quote(value)
         ));
-        // The default value of a parameter is elsewhere in the template.
+        // The policy may be a parameter's default value, so search the rest of the template.
         return find(template);
     }
     findings.wrong(PLACE, format!(
@@ -62,7 +62,7 @@ pub(super) fn of_group(group: &Group<'_>, template: &Value, findings: &mut Findi
     Vec::new()
 }
 
-/// Finds container policies in a document of another form, as text or in base64.
+/// Searches an arbitrary JSON document for container policies, either in plain text or base64-encoded.
 pub(super) fn find(document: &Value) -> Vec<String> {
     let mut found = Vec::new();
     collect(document, &mut found);
@@ -81,7 +81,8 @@ fn collect(value: &Value, found: &mut Vec<String>) {
     }
 }
 
-/// Judges a policy by its frame. Returns it if its entries can be compared with containers.
+/// Checks a container policy's top-level rules. Returns the parsed policy if its entries can be compared with the
+/// template's containers.
 pub(super) fn judge(text: &str, findings: &mut Findings) -> Option<ContainerPolicy> {
     let policy = match ContainerPolicy::read(text) {
         Ok(policy) => policy,
@@ -152,9 +153,9 @@ fn add_open(findings: &mut Findings) {
     );
 }
 
-// The freedom of the operator who deploys the group.
+// Choices left to the operator who deploys the container group.
 
-/// Variables that may have any value, as Azure's tools generate it, with their meaning.
+/// Environment variables that Azure's tools leave unconstrained in generated policies, grouped by what they control.
 const FREE: [(&str, &[&str]); 5] = [
     (
         "which Azure identities the clean room uses",
@@ -178,7 +179,7 @@ const FREE: [(&str, &[&str]); 5] = [
     ("where the encrypted data is stored", &["ccrgovDataUrl"]),
 ];
 
-/// Whether Azure's tools leave the value of a variable open.
+/// Returns whether Azure's tools leave this variable's value unconstrained.
 pub(super) fn is_usual(variable: &str) -> bool {
     FREE.iter().any(|(_, names)| names.contains(&variable))
 }
@@ -225,7 +226,7 @@ pub(super) fn judge_freedom(group: &Group<'_>, policy: &ContainerPolicy, finding
     );
 }
 
-/// Names the versions of Azure's own containers that may run beside the programs.
+/// Reports which versions of Azure's infrastructure containers can run alongside the workload.
 fn judge_infrastructure(policy: &ContainerPolicy, findings: &mut Findings) {
     for version in &policy.infrastructure {
         let number: Option<u32> = version.split('.').next().and_then(|number| number.parse().ok());
@@ -244,16 +245,16 @@ fn judge_infrastructure(policy: &ContainerPolicy, findings: &mut Findings) {
     }
 }
 
-// Comparison with the policy that another tool has made for the same template.
+// Comparison with a policy that another tool generated for the same template.
 
-/// Compares the container policy of a template with another one for the same template: as `az confcom acipolicygen` prints it, as
-/// text or in base64, or in the template that this command has changed.
+/// Compares a template's container policy with another policy for the same template. `other` can be the output of
+/// `az confcom acipolicygen`, in plain text or base64, or the template that this command updated.
 ///
-/// More than the other policy allows is wrong. Less is what [`own::generate`](crate::standalone::generate) intends: it leaves out the
-/// variables that only Azure sets.
+/// Allowing more than the other policy is reported as wrong. Allowing less is expected, because
+/// [`own::generate`](crate::standalone::generate) omits the variables that only Azure sets.
 ///
 /// # Errors
-/// A text that says which policy is missing, or cannot be read.
+/// Returns a message that says which policy is missing or cannot be parsed.
 pub fn compare(template: &Value, other: &str) -> Result<Vec<Finding>, String> {
     let document = serde_json::from_str(other).unwrap_or_else(|_| Value::from(other));
     let own = read(template).map_err(|why| format!("invalid template: {why}"))?;
@@ -306,7 +307,7 @@ pub fn compare(template: &Value, other: &str) -> Result<Vec<Finding>, String> {
     Ok(findings.finish())
 }
 
-/// Reads the only policy of a document.
+/// Parses the container policy in a document, which must contain exactly one.
 fn read(document: &Value) -> Result<ContainerPolicy, String> {
     match find(document).as_slice() {
         [policy] => ContainerPolicy::read(policy)
@@ -324,7 +325,7 @@ fn is_for_same(entry: &ContainerEntry, other: &ContainerEntry) -> bool {
     }
 }
 
-/// The entries of both policies for a container.
+/// The two policies' entries for the same container.
 struct Pair<'a> {
     entry: &'a ContainerEntry,
     other: &'a ContainerEntry,
@@ -368,7 +369,7 @@ impl Pair<'_> {
         }
     }
 
-    /// Names what only the first entry allows.
+    /// Lists, by category, the permissions that `entry` grants and `other` does not.
     fn more(&self) -> [(&'static str, BTreeSet<&str>); 5] {
         let difference = |all: fn(&ContainerEntry) -> BTreeSet<&str>| &all(self.entry) - &all(self.other);
         [
@@ -409,7 +410,8 @@ fn privileges(entry: &ContainerEntry) -> BTreeSet<&str> {
         .collect()
 }
 
-/// The user, without groups: `az confcom` admits only that of the image, which programs with further groups do not have alone.
+/// Returns the entry's user, ignoring groups. `az confcom` allows only the image's own group, which is insufficient for
+/// programs that have supplementary groups.
 fn user(entry: &ContainerEntry) -> Option<&Value> {
     entry.user.get("user_idname")
 }

@@ -1,4 +1,5 @@
-//! Whether a deployment is what a release, or the images of a small clean room, give for the contract.
+//! Checks that a deployment matches what is generated for its contract, either from an Azure Clean Room release or from
+//! a small clean room's images.
 
 use serde_json::Value;
 
@@ -15,13 +16,13 @@ use crate::{
     text::from_base64,
 };
 
-/// Generates the deployment again, with the address and certificate of the template, which are judged elsewhere. Returns
-/// whether the container policy is the generated one.
+/// Regenerates the deployment from the release and compares it with the template. The service URL and certificate are
+/// taken from the template and checked elsewhere. Returns whether the container policy matches the generated policy.
 pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, policies: &[String], findings: &mut Findings) -> bool {
     let (Some(release), [policy]) = (input.release, policies) else {
         return false;
     };
-    // The comparison of the contract reports its faults.
+    // An invalid specification is already reported when the template is compared with the contract.
     let Ok(specification) = Specification::read(input.data) else {
         return false;
     };
@@ -48,7 +49,8 @@ pub(super) fn judge(input: &CheckInput<'_>, group: &Group<'_>, policies: &[Strin
     is_same
 }
 
-/// Compares a container policy with the generated one, and returns whether they mean the same. `source` says what gives that one.
+/// Compares a container policy with the generated policy and returns whether they are equivalent. `source` describes
+/// what the policy was generated from, for use in messages.
 pub(super) fn judge_policy(generated: &str, found: &str, source: &str, findings: &mut Findings) -> bool {
     let place = "container policy";
     if let Some(same) = sameness(generated, found) {
@@ -68,8 +70,8 @@ pub(super) fn judge_policy(generated: &str, found: &str, source: &str, findings:
     false
 }
 
-/// Says how far two policies that mean the same are equal; `None` for others. Tools print line breaks after a policy, and spread
-/// its containers over many lines.
+/// Describes how closely two equivalent policies match, or returns `None` if they are not equivalent. Line breaks are
+/// ignored, because tools append them to a policy and spread its containers over several lines.
 fn sameness(generated: &str, found: &str) -> Option<&'static str> {
     if generated == found {
         return Some("byte for byte");
@@ -81,7 +83,7 @@ pub(super) fn add(place: &str, different: Vec<String>, findings: &mut Findings) 
     different.into_iter().for_each(|text| findings.wrong(place, text));
 }
 
-/// The entries of a container policy.
+/// Extracts the `containers` list from a container policy.
 pub(super) fn entries(policy: &str) -> Option<Value> {
     let (_, list) = policy.split_once("\ncontainers := ")?;
     serde_json::Deserializer::from_str(list).into_iter().next()?.ok()
@@ -91,7 +93,7 @@ fn comparable(generated: &Generated) -> Value {
     without_policy(&serde_json::from_str(&generated.template).unwrap_or_default())
 }
 
-/// Leaves the container policy out, which is compared by itself.
+/// Returns the template without its container policy, which is compared separately.
 pub(super) fn without_policy(template: &Value) -> Value {
     let mut template = template.clone();
     for resource in template
@@ -107,7 +109,7 @@ pub(super) fn without_policy(template: &Value) -> Value {
     unescape_all(&template)
 }
 
-/// Removes brackets that only Azure needs.
+/// Recursively removes the extra brackets that escape literal strings in Azure templates.
 fn unescape_all(value: &Value) -> Value {
     match value {
         Value::String(text) => unescape(text).into(),
@@ -120,7 +122,7 @@ fn unescape_all(value: &Value) -> Value {
     }
 }
 
-// Small clean rooms of measured images.
+// Checks for small clean rooms, which are generated from measured images.
 
 pub(super) fn judge_own(specification: &Specification, contract: &str, group: &Group<'_>, findings: &mut Findings) {
     let references = References::in_group(group);
@@ -169,7 +171,7 @@ pub(super) fn judge_own(specification: &Specification, contract: &str, group: &G
             "the template contains the contract's workloads, the sidecar and the attestation agent",
         );
     }
-    // Whole digests, since people compare them.
+    // Show digests in full, because users compare them.
     let known = |image: &str| {
         format!(
             "{} sha256:{}",
@@ -186,13 +188,13 @@ pub(super) fn judge_own(specification: &Specification, contract: &str, group: &G
     findings.open(TEMPLATE_PLACE, "the workloads can send data to any address");
 }
 
-/// Returns the first version of Azure's own containers that a policy admits.
+/// Returns the minimum version of Azure's infrastructure containers that a policy allows.
 pub(super) fn infrastructure(policy: &str) -> Option<u32> {
     ContainerPolicy::read(policy).ok()?.infrastructure.first()?.parse().ok()
 }
 
-/// Generates the clean room again from images, with the address and certificate of the template, which are judged elsewhere.
-/// Returns whether the container policy is the generated one.
+/// Regenerates a small clean room from `images` and compares it with the template. The service URL and certificate are
+/// taken from the template and checked elsewhere. Returns whether the container policy matches the generated policy.
 pub(super) fn judge_images(
     input: &CheckInput<'_>,
     group: &Group<'_>,
@@ -214,7 +216,7 @@ pub(super) fn judge_images(
         endpoint: told("ccrgovEndpoint"),
         certificate: &certificate,
     };
-    // Which versions of Azure's own containers it admits is judged elsewhere.
+    // Reuse the policy's minimum version of Azure's infrastructure containers, which is checked elsewhere.
     let images = Images {
         infrastructure: infrastructure(policy).unwrap_or(images.infrastructure),
         ..*images

@@ -14,15 +14,15 @@ use crate::{
     synthetic::{self, FULL_CONTRACT, SMALL_CONTRACT},
 };
 
-/// A proposed deployment of a sample, whose parts can be changed.
+/// A sample deployment proposal that tests can modify.
 #[derive(Debug, Clone)]
 struct Proposal {
     contract: String,
-    /// Without its container policy.
+    /// The template, without its container policy.
     template: Value,
     container_policy: String,
     claims: Value,
-    /// The attestation policy before.
+    /// The attestation policy in force before the proposal.
     accepted: Option<Value>,
     certificate: Certificate,
 }
@@ -79,7 +79,7 @@ impl Proposal {
         }
     }
 
-    /// The proposer makes the host data fit.
+    /// Updates the attestation policy's host data to match the container policy, as a proposer would.
     fn admit(&mut self) {
         self.claims["x-ms-sevsnpvm-hostdata"] = json!([hex::encode(sha256(self.container_policy.as_bytes()))]);
     }
@@ -128,7 +128,8 @@ fn count(findings: &[Finding], level: Level) -> usize {
 #[test]
 #[ignore = "needs ../shared/testdata/deployment/generated"]
 fn what_the_azure_tools_generate_fits() {
-    // The layers and variables of images take the files of the release. Azure may not read a list in brackets as a text.
+    // Some findings are unknown: image layers and variables cannot be checked without the release files, and Azure may
+    // not treat a bracketed list as a literal string.
     for (name, unknown) in [("small", 2), ("full", 3)] {
         let proposal = Proposal::sample(name);
         let findings = proposal.findings();
@@ -164,7 +165,7 @@ fn the_files_of_a_release_tell_whether_programs_are_the_right_ones() {
         0,
         "{findings:#?}"
     );
-    // A layer is only a number without the release.
+    // Without the release files, a layer digest is opaque, so the change goes undetected.
     let layer = synthetic::hash_layer("code-launcher");
     proposal.container_policy = proposal.container_policy.replace(&layer, &"ab".repeat(32));
     proposal.admit();
@@ -195,7 +196,7 @@ fn a_policy_with_the_line_breaks_of_az_confcom_is_the_same_one() {
     let mut proposal = Proposal::from_contract(SMALL_CONTRACT);
     let proper = proposal.container_policy.clone();
     proposal.container_policy += "\n\n\n";
-    // People take the digest of what is printed, and of the base64.
+    // Users mistakenly hash the printed policy, or its base64 encoding.
     let findings = proposal.findings_with(Some(&release));
     assert!(
         findings[0].text.contains("which no machine will report as host data"),

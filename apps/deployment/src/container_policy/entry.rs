@@ -1,4 +1,4 @@
-//! Containers that a policy allows.
+//! Container policy entries, each describing a container that is allowed to run.
 
 use std::{
     cell::RefCell,
@@ -9,7 +9,7 @@ use regex::{Regex, RegexBuilder};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Capabilities of a container without privileges.
+/// The capabilities of an unprivileged container.
 pub(crate) const USUAL_CAPABILITIES: [&str; 14] = [
     "CAP_CHOWN",
     "CAP_DAC_OVERRIDE",
@@ -26,7 +26,7 @@ pub(crate) const USUAL_CAPABILITIES: [&str; 14] = [
     "CAP_KILL",
     "CAP_AUDIT_WRITE",
 ];
-/// Expressions for variables that Azure sets in every container.
+/// Regular expressions for the environment variables that Azure sets in every container.
 const AZURE_VARIABLES: [&str; 10] = [
     "(?i)(FABRIC)_.+=.+",
     "((?i)FABRIC)_.+=.+",
@@ -39,18 +39,19 @@ const AZURE_VARIABLES: [&str; 10] = [
     "IDENTITY_SERVER_THUMBPRINT=.+",
     "azurecontainerinstance_restarted_by=.+",
 ];
-/// Largest compiled expression, in bytes.
+/// Maximum size of a compiled regular expression, in bytes.
 const MAX_EXPRESSION_BYTES: usize = 1 << 16;
-/// Most different expressions that are tried for a policy.
+/// Maximum number of distinct regular expressions to evaluate per policy.
 const MAX_EXPRESSIONS: usize = 256;
 
-/// A container that may run. Members that are not known are errors, since they may allow more.
+/// A container that the policy allows to run. Unknown fields are rejected, because they might grant additional
+/// permissions.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ContainerEntry {
     #[serde(default)]
     pub(crate) name: String,
-    /// The image that the layers are from, by the word of the author of the policy.
+    /// The image that the layers come from, according to the policy's author. This is not verified.
     #[serde(default)]
     pub(crate) id: String,
     pub(crate) layers: Vec<String>,
@@ -63,7 +64,7 @@ pub(crate) struct ContainerEntry {
     pub(crate) exec_processes: Vec<Process>,
     #[serde(rename = "allow_stdio_access")]
     pub(crate) is_readable: bool,
-    /// Numbers of the signals for the first process.
+    /// The signal numbers that can be sent to the container's first process.
     #[serde(default)]
     pub(crate) signals: Option<BTreeSet<u64>>,
     #[serde(default)]
@@ -75,7 +76,7 @@ pub(crate) struct ContainerEntry {
     pub(crate) working_dir: String,
 }
 
-/// A rule for environment variables, over `NAME=value` as a whole.
+/// An environment variable rule, matched against the whole `NAME=value` string.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Rule {
@@ -93,7 +94,7 @@ enum Strategy {
     Re2,
 }
 
-/// A directory from outside that a container may have.
+/// An external directory that a container is allowed to mount.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Mount {
@@ -104,7 +105,7 @@ pub(crate) struct Mount {
     _kind: String,
 }
 
-/// A program that may be started later in a container.
+/// A program that can be started inside a running container.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Process {
     pub(crate) command: Vec<String>,
@@ -115,7 +116,7 @@ impl ContainerEntry {
         Self::deserialize(value).map_err(|why| why.to_string())
     }
 
-    /// Returns the capabilities of all sets.
+    /// Returns the union of all capability sets.
     pub(crate) fn capabilities(&self) -> BTreeSet<&str> {
         self.capabilities
             .iter()
@@ -125,7 +126,7 @@ impl ContainerEntry {
             .collect()
     }
 
-    /// Capabilities beyond those of a container without privileges.
+    /// Returns the capabilities that an unprivileged container would not have.
     pub(crate) fn more_capabilities(&self) -> BTreeSet<&str> {
         self.capabilities()
             .into_iter()
@@ -133,7 +134,7 @@ impl ContainerEntry {
             .collect()
     }
 
-    /// Whether a mount needs nothing from outside of the machine.
+    /// Returns whether a mount's source is entirely inside the guest.
     pub(crate) fn is_inner(mount: &Mount) -> bool {
         let inner = ["sandbox:///tmp/atlas/emptydir/.+", "sandbox:///tmp/atlas/resolvconf/.+"];
         inner.contains(&mount.source.as_str())
@@ -141,14 +142,14 @@ impl ContainerEntry {
 }
 
 impl Rule {
-    /// The name and value of the only variable that the rule admits.
+    /// Returns the variable's name and value if the rule allows exactly one value.
     pub(crate) fn fixed(&self) -> Option<(&str, &str)> {
         self.pattern
             .split_once('=')
             .filter(|_| self.strategy == Strategy::String)
     }
 
-    /// The name of the variable that may have any value.
+    /// Returns the variable's name if the rule allows it to have any value.
     pub(crate) fn free(&self) -> Option<&str> {
         let (name, value) = self
             .without_anchors()
@@ -158,27 +159,29 @@ impl Rule {
         (is_name && matches!(value, ".*" | ".+")).then_some(name)
     }
 
-    /// The expression without the anchors that newer guests add.
+    /// Returns the pattern without the `^` and `$` anchors that newer guests add.
     fn without_anchors(&self) -> &str {
         let text = self.pattern.strip_prefix('^').unwrap_or(&self.pattern);
         text.strip_suffix('$').unwrap_or(text)
     }
 
-    /// Whether Azure needs the rule in every container.
+    /// Returns whether this is one of the rules that Azure needs in every container.
     pub(crate) fn is_of_azure(&self) -> bool {
         self.strategy == Strategy::Re2 && AZURE_VARIABLES.contains(&self.pattern.as_str())
     }
 }
 
-/// Expressions of a policy, compiled once. Their number and size are limited, since anybody can propose them.
+/// A cache of a policy's compiled regular expressions. Their number and size are limited, because proposals are
+/// untrusted input.
 #[derive(Debug, Default)]
 pub(crate) struct Expressions(RefCell<BTreeMap<String, Option<Regex>>>);
 
 impl Expressions {
-    /// Whether a rule admits `NAME=value` in every guest; `None` for expressions that are too large to try.
+    /// Returns whether `rule` allows the `NAME=value` string in every guest version, or `None` if the expression is too
+    /// large to evaluate.
     ///
-    /// Since version 0.14 of hcsshim, guests compare an expression with the whole text. Earlier ones look for it anywhere in the
-    /// text, so they admit all of these and more.
+    /// Since hcsshim 0.14, guests match an expression against the whole string. Older guests search for it anywhere in
+    /// the string, so they allow a superset.
     pub(crate) fn admits(&self, rule: &Rule, variable: &str) -> Option<bool> {
         if rule.strategy == Strategy::String {
             return Some(rule.pattern == variable);
@@ -217,7 +220,8 @@ impl Expressions {
     }
 }
 
-/// Adds `^` and `$` where an expression lacks them, as guests do. Of alternatives, the first and the last get one each.
+/// Adds `^` and `$` to a pattern that lacks them, as guests do. In a pattern with alternatives, this anchors only the
+/// start of the first and the end of the last.
 fn anchored(pattern: &str) -> String {
     let start = if pattern.starts_with('^') { "" } else { "^" };
     let end = if pattern.ends_with('$') { "" } else { "$" };
@@ -249,7 +253,7 @@ mod tests {
             ("MODE=.*", "MODE=a\nb", false),
             ("[A-Z]+=x", "MODE=xy", false),
             ("^[A-Z]+=x$", "MODE=x", true),
-            // A guest anchors the text of an expression, not its alternatives.
+            // Guests anchor the pattern as a whole, not each alternative.
             ("A=1|B=2", "A=1, and more", true),
         ] {
             assert_eq!(admits(pattern, variable), Some(is_admitted), "{pattern} {variable:?}");

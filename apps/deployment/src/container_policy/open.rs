@@ -1,25 +1,26 @@
-//! Recognises policies that allow every container, however they are written: with comments, default rules, other names of the
-//! versions, or as the JSON of early guests.
+//! Detects policies that allow every container, even if they use comments, default rules, different version field
+//! names, or the JSON format of early guests.
 //!
-//! Only rules without a condition are recognised. What else a policy of an unknown form allows cannot be judged.
+//! Only unconditional rules are recognised. Anything else that a policy in an unknown format allows cannot be
+//! determined.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
-/// Rules by which a guest starts containers: that of Azure's guests, and those of Kata guests, whose host can also be allowed to
-/// replace the policy, or to break it.
+/// Rules that let a guest start containers. The first is for Azure guests. The others are for Kata guests, and include
+/// the rules that let the host replace or bypass the policy.
 const DECISIVE: [&str; 4] = [
     "create_container",
     "CreateContainerRequest",
     "SetPolicyRequest",
     "AllowRequestsFailingPolicy",
 ];
-/// Packages in which guests look for these rules.
+/// The Rego packages in which guests look for policy rules.
 const PACKAGES: [&str; 2] = ["policy", "agent_policy"];
 
-/// Whether a container policy allows every program: one of Azure, or of Kata Containers.
+/// Returns whether an Azure or Kata Containers policy allows every workload.
 #[must_use]
 pub fn allows_all(policy: &str) -> bool {
     let policy = policy.trim_start_matches(BYTE_ORDER_MARK).trim();
@@ -29,7 +30,8 @@ pub fn allows_all(policy: &str) -> bool {
     Module::read(policy).allows_all()
 }
 
-/// Whether a text is a container policy: a Rego module, which may begin with comments, or the JSON of early guests.
+/// Returns whether `text` is a container policy: either a Rego module, optionally preceded by comments, or the JSON
+/// format of early guests.
 pub(crate) fn is_policy(text: &str) -> bool {
     let text = text.trim_start_matches(BYTE_ORDER_MARK).trim();
     if text.starts_with('{') {
@@ -40,12 +42,12 @@ pub(crate) fn is_policy(text: &str) -> bool {
     matches!(package, (Some(Token::Word("package")), Some(Token::Word(name))) if PACKAGES.contains(&name))
 }
 
-/// Whether two policies differ in comments, line breaks and blanks only.
+/// Returns whether two policies are identical apart from comments and whitespace.
 pub(crate) fn is_same(policy: &str, other: &str) -> bool {
     Tokens { rest: policy }.eq(Tokens { rest: other })
 }
 
-/// Guests read the names of members without regard to case.
+/// Returns whether a JSON policy enables `allow_all`. Guests treat field names as case-insensitive.
 fn allows_all_in_json(text: &str) -> bool {
     let Ok(Value::Object(members)) = serde_json::from_str(text) else {
         return false;
@@ -55,23 +57,23 @@ fn allows_all_in_json(text: &str) -> bool {
         .any(|(name, value)| name.eq_ignore_ascii_case("allow_all") && *value == Value::Bool(true))
 }
 
-/// A piece of a Rego module.
+/// A lexical token in a Rego module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Token<'a> {
     /// A name, keyword or number.
     Word(&'a str),
-    /// The content of a string.
+    /// The contents of a string literal.
     Text(String),
     Sign(char),
 }
 
-/// Reads tokens, without comments.
+/// An iterator over Rego tokens that skips comments.
 struct Tokens<'a> {
     rest: &'a str,
 }
 
 impl<'a> Tokens<'a> {
-    /// Takes the text before a position.
+    /// Consumes and returns the next `length` bytes.
     fn take(&mut self, length: usize) -> &'a str {
         let (taken, rest) = self.rest.split_at_checked(length).unwrap_or((self.rest, ""));
         self.rest = rest;
@@ -115,7 +117,7 @@ impl<'a> Iterator for Tokens<'a> {
     }
 }
 
-/// The length of the string at the beginning of a text, with its quotation marks.
+/// Returns the length of the string literal at the start of `text`, including its quotes.
 fn quoted_length(text: &str) -> usize {
     let mut is_escaped = false;
     for (at, character) in text.char_indices().skip(1) {
@@ -128,17 +130,17 @@ fn quoted_length(text: &str) -> usize {
     text.len()
 }
 
-/// The rules of a Rego module, by their names.
+/// A tokenised Rego module, with its rules indexed by name.
 struct Module<'a> {
     tokens: Vec<Token<'a>>,
-    /// Positions after the names at the beginning of rules.
+    /// For each rule name, the token position just after the name in each definition.
     rules: BTreeMap<&'a str, Vec<usize>>,
 }
 
-/// The result of a rule.
+/// The value that a rule evaluates to.
 enum Outcome<'a> {
     Allowed,
-    /// That of another rule.
+    /// The rule has the same value as the named rule.
     As(&'a str),
     Other,
 }
@@ -153,7 +155,7 @@ impl<'a> Module<'a> {
             match token {
                 Token::Sign('{' | '[' | '(') => depth += 1,
                 Token::Sign('}' | ']' | ')') => depth = depth.saturating_sub(1),
-                // A name after a point or an operator is part of a value.
+                // A name that follows `.` or `=` is part of a value, not the start of a rule.
                 Token::Word(name) if depth == 0 && !matches!(before, Some(Token::Sign('.' | '='))) => {
                     rules.entry(name).or_default().push(at + 1);
                 }
@@ -164,7 +166,7 @@ impl<'a> Module<'a> {
         Self { tokens, rules }
     }
 
-    /// Follows the decisive rules to the values that they have.
+    /// Returns whether any rule that starts containers is unconditionally allowed, following references to other rules.
     fn allows_all(&self) -> bool {
         let mut waiting = DECISIVE.to_vec();
         let mut seen = BTreeSet::new();
@@ -191,7 +193,7 @@ impl<'a> Module<'a> {
         self.tokens.get(at) == Some(&Token::Word(word))
     }
 
-    /// Reads a rule from the position after its name.
+    /// Evaluates the rule whose name ends just before token position `at`.
     fn outcome(&self, mut at: usize) -> Outcome<'a> {
         let is_allowed = |at| {
             matches!(self.tokens.get(at), Some(Token::Word("allowed")))
@@ -207,7 +209,7 @@ impl<'a> Module<'a> {
             at += 1;
         }
         if !self.is_sign(at, '=') {
-            // Without a value, a rule is true.
+            // A rule without an explicit value evaluates to true.
             let has_body = self.is_sign(at, '{') || self.is_word(at, "if");
             return if has_body && self.is_unconditional(at) {
                 Outcome::Allowed
@@ -232,7 +234,7 @@ impl<'a> Module<'a> {
         }
     }
 
-    /// Returns the position after a value: an object, or a name with its path.
+    /// Returns the token position after the value at `start`, which is either an object or a dotted name.
     fn end_of_value(&self, start: usize) -> usize {
         let mut depth = 0_usize;
         for (at, token) in self.tokens.iter().enumerate().skip(start) {
@@ -248,7 +250,7 @@ impl<'a> Module<'a> {
         self.tokens.len()
     }
 
-    /// Whether an object has the member `"allowed": true`.
+    /// Returns whether the object between `start` and `end` contains `"allowed": true`.
     fn has_allowed(&self, start: usize, end: usize) -> bool {
         let mut is_allowed = false;
         let mut depth = 0_usize;
@@ -265,7 +267,7 @@ impl<'a> Module<'a> {
         is_allowed
     }
 
-    /// Whether no condition follows, or one that always holds: `{ true }`.
+    /// Returns whether the rule at `at` has no condition, or only the trivial condition `{ true }`.
     fn is_unconditional(&self, mut at: usize) -> bool {
         let has_if = self.is_word(at, "if");
         if has_if {

@@ -1,8 +1,14 @@
-//! The fields of a specification: a table, by which they are checked, completed, and written in a fixed order.
+//! The schema table used to validate a specification's fields, apply defaults and put the fields in a fixed order.
 //!
-//! The table has an object for each kind of object; fields that it lacks are ignored, as by the Azure tools. A field with a
-//! question mark is null if it is absent, and one of the shape `""` is a text that is empty then. `["Identity"]` is a list, and
-//! `=Secure|Open` one of these words. The other shapes are in [`read()`].
+//! The table has an entry for each object type. Fields that are not in the table are ignored, as in Azure's tools. The
+//! notation is:
+//!
+//! - A field marked with a question mark defaults to null.
+//! - `""` is a string that defaults to empty.
+//! - `["Identity"]` is a list.
+//! - `=Secure|Open` is one of the listed words.
+//!
+//! The remaining shapes are defined in [`read()`].
 
 use std::sync::LazyLock;
 
@@ -13,7 +19,8 @@ use crate::finding::show;
 static SHAPES: LazyLock<Map<String, Value>> =
     LazyLock::new(|| serde_json::from_str(include_str!("shapes.json")).unwrap_or_default());
 
-/// Checks a value by the name of its shape, and completes it. `at` is its path, empty for the document itself.
+/// Validates `value` against the named shape and applies defaults. `at` is the value's path, which is empty for the
+/// document root.
 pub(super) fn read(shape: &str, at: &str, value: &Value) -> Result<Value, String> {
     let text = |name: &str| value.get(name).and_then(Value::as_str);
     let shape = match shape {
@@ -33,7 +40,7 @@ pub(super) fn read(shape: &str, at: &str, value: &Value) -> Result<Value, String
     }
     let (found, what) = match shape {
         "truth" => (value.is_boolean().then(|| value.clone()), "true or false"),
-        // Numbers can be texts. This one is written with a fraction.
+        // A number can be given as a string. It is always written back with a fractional part.
         "number" => {
             let number = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok());
             let number = number.filter(|number| *number > 0.0).and_then(Number::from_f64);
@@ -50,7 +57,7 @@ pub(super) fn read(shape: &str, at: &str, value: &Value) -> Result<Value, String
             }
             (value.is_object().then(|| value.clone()), "an object")
         }
-        // A text that becomes part of other texts.
+        // A name is interpolated into other strings, so its characters are restricted.
         "name" => return name(at, value),
         _ if value.is_string() => return Ok(value.clone()),
         _ => return Err(expected_string(at, value)),

@@ -1,4 +1,4 @@
-//! The containers of a small clean room, as a contract gives them.
+//! Derives a small clean room's containers from a contract.
 
 use serde_json::{Map, Value, json};
 
@@ -11,29 +11,29 @@ use crate::{
     template::{Group, digest},
 };
 
-/// Name of the container that asks the service.
+/// Name of the sidecar container, which calls the service.
 pub(crate) const SIDECAR: &str = "cgs-sidecar";
-/// Name of the container that obtains evidence.
+/// Name of the attestation agent container.
 pub(crate) const EVIDENCE: &str = "skr";
-/// Maximum length of names of containers in Azure.
+/// Azure's maximum length for a container name.
 const MAX_NAME_BYTES: usize = 63;
-/// Maximum length of names of environment variables in Azure.
+/// Azure's maximum length for an environment variable name.
 const MAX_VARIABLE_BYTES: usize = 63;
 
-/// Settings of a clean room besides the contract.
+/// Clean room settings that do not come from the contract.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct References<'a> {
-    /// Images of the two containers that every clean room has.
+    /// Image references for the sidecar and the attestation agent, which every clean room includes.
     pub(crate) sidecar: &'a str,
     pub(crate) evidence: &'a str,
-    /// Address of the service.
+    /// The service URL.
     pub(crate) endpoint: &'a str,
-    /// Certificate of the service: base64 of its PEM.
+    /// The service certificate, as base64-encoded PEM.
     pub(crate) certificate: &'a str,
 }
 
 impl<'a> References<'a> {
-    /// Returns the settings that a template has; empty texts for those that are missing.
+    /// Reads the settings from a template's container group. Missing settings are empty strings.
     pub(crate) fn in_group(group: &Group<'a>) -> Self {
         let image = |name: &str| {
             group
@@ -52,30 +52,30 @@ impl<'a> References<'a> {
     }
 }
 
-/// A container.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Container {
     pub(crate) name: String,
     pub(crate) image: String,
-    /// Empty for the command of the image.
+    /// The command to run. Empty means the image's default command.
     pub(crate) command: Vec<String>,
     pub(crate) variables: Vec<(String, String)>,
-    /// Variables that may have any value, with the expressions from which Azure makes it.
+    /// Variables that the policy leaves unconstrained, each with the template expression from which Azure computes its
+    /// value.
     pub(crate) chosen: Vec<(String, String)>,
-    /// Ports that are open to everybody.
+    /// Ports that are open to the public.
     pub(crate) ports: Vec<u64>,
     pub(crate) resources: Value,
     pub(crate) is_privileged: bool,
-    /// Whether the operator may read what the container prints.
+    /// Whether the operator can read the container's output.
     pub(crate) is_readable: bool,
 }
 
-/// Whether a template is that of a small clean room.
+/// Returns whether a container group belongs to a small clean room.
 pub(crate) fn is_own(group: &Group<'_>) -> bool {
     group.containers.iter().any(|container| container.name == SIDECAR)
 }
 
-/// Returns the programs of a contract, and then the containers that every clean room has.
+/// Returns the contract's workload containers, followed by the sidecar and the attestation agent.
 pub(crate) fn containers(
     specification: &Specification,
     contract: &str,
@@ -99,12 +99,12 @@ pub(crate) fn containers(
     Ok(containers)
 }
 
-/// What the containers need that every clean room has.
+/// Returns the resource requests for the sidecar and the attestation agent.
 fn small() -> Value {
     json!({"requests": {"cpu": 0.2, "memoryInGB": 0.5}})
 }
 
-/// The container that asks the service.
+/// Builds the sidecar container, which calls the service.
 pub(crate) fn sidecar(contract: &str, references: &References<'_>) -> Result<Container, String> {
     let told = [
         ("ccrgovEndpoint", references.endpoint.to_owned()),
@@ -122,7 +122,7 @@ pub(crate) fn sidecar(contract: &str, references: &References<'_>) -> Result<Con
     })
 }
 
-/// The agent for evidence, as in Azure's clean rooms.
+/// Builds the attestation agent container, configured as in Azure Clean Room.
 pub(crate) fn evidence(image: &str) -> Result<Container, String> {
     let sidecar = SIDECARS
         .iter()
@@ -145,7 +145,7 @@ pub(crate) fn evidence(image: &str) -> Result<Container, String> {
     })
 }
 
-/// Refuses what this clean room would not do.
+/// Rejects a specification that needs features a small clean room does not provide.
 pub(crate) fn check(specification: &Specification) -> Result<(), String> {
     if let Some(point) = specification.access_points().next() {
         return Err(format!(
@@ -178,7 +178,7 @@ pub(crate) fn check(specification: &Specification) -> Result<(), String> {
     }
 }
 
-/// The reference of a program's image.
+/// Returns a workload's image reference.
 pub(super) fn reference(application: &Value) -> &str {
     application
         .pointer("/image/executable/backingResource/id")
@@ -241,7 +241,7 @@ fn program(application: &Value) -> Result<Container, String> {
     })
 }
 
-/// Whether Azure takes the name of an environment variable.
+/// Returns whether Azure accepts `name` as an environment variable name.
 fn is_variable(name: &str) -> bool {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
     (1..=MAX_VARIABLE_BYTES).contains(&name.len())
@@ -261,12 +261,12 @@ pub(crate) fn by_digest(what: &str, reference: &str) -> Result<String, String> {
 }
 
 impl Container {
-    /// The ports that are open to everybody.
+    /// Returns the container's public ports in template format.
     pub(crate) fn ports(&self) -> impl Iterator<Item = Value> {
         self.ports.iter().map(|port| json!({"port": port, "protocol": "TCP"}))
     }
 
-    /// Writes the container as it stands in a template.
+    /// Serialises the container for a deployment template.
     pub(crate) fn to_template(&self) -> Value {
         let variable = |(name, value): &(String, String)| json!({"name": name, "value": escape(value)});
         let mut properties = Map::new();
@@ -291,7 +291,7 @@ impl Container {
     }
 }
 
-/// Keeps Azure from reading a text in brackets as an expression.
+/// Escapes a bracketed string so that Azure does not evaluate it as a template expression.
 fn escape(text: &str) -> String {
     if text.starts_with('[') && text.ends_with(']') {
         format!("[{text}")

@@ -1,4 +1,4 @@
-//! Entries of the container policy, made from images.
+//! Builds container policy entries from images.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 use super::{Image, containers::Container};
 use crate::{container_policy::USUAL_CAPABILITIES, finding::quote};
 
-/// Capabilities that only privileged containers have.
 const MORE_CAPABILITIES: [&str; 27] = [
     "CAP_AUDIT_CONTROL",
     "CAP_AUDIT_READ",
@@ -37,19 +36,19 @@ const MORE_CAPABILITIES: [&str; 27] = [
     "CAP_SYS_TTY_CONFIG",
     "CAP_WAKE_ALARM",
 ];
-/// Signals that stop every container: SIGKILL and SIGTERM.
+/// The signals that can be sent to stop any container: SIGKILL and SIGTERM.
 const SIGNALS: [u8; 2] = [9, 15];
-/// Names of the signals of Linux, from number 1 on.
+/// Linux signal names in numerical order, starting at 1.
 const SIGNAL_NAMES: [&str; 31] = [
     "HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL", "USR1", "SEGV", "USR2", "PIPE", "ALRM", "TERM",
     "STKFLT", "CHLD", "CONT", "STOP", "TSTP", "TTIN", "TTOU", "URG", "XCPU", "XFSZ", "VTALRM", "PROF", "WINCH", "IO",
     "PWR", "SYS",
 ];
-/// First and last real-time signal, as container engines number them.
+/// The first and last real-time signal numbers, as container engines number them.
 const REAL_TIME: (u8, u8) = (34, 64);
 
-/// Returns the entry of a container. It admits the variables of the template and of the image, and no others: the guest
-/// leaves out what Azure or the operator adds.
+/// Builds a container's policy entry. The entry allows only the environment variables from the template and the image,
+/// so the guest drops any that Azure or the operator adds.
 pub(super) fn entry(container: &Container, image: &Image) -> Result<Value, String> {
     let command = if container.command.is_empty() {
         &image.command
@@ -89,7 +88,7 @@ pub(super) fn entry(container: &Container, image: &Image) -> Result<Value, Strin
         .iter()
         .filter(|variable| !is_replaced(variable))
         .map(|text| rule(text, false));
-    // Anchored, since older guests look for an expression anywhere in a variable.
+    // Anchor the pattern, because older guests match an expression anywhere in a variable.
     let chosen = container
         .chosen
         .iter()
@@ -152,7 +151,8 @@ fn rule(variable: &str, is_required: bool) -> Value {
     json!({"pattern": variable, "required": is_required, "strategy": "string"})
 }
 
-/// The number of a signal, which images name in the ways of container engines: `SIGQUIT`, `quit`, `3`, `SIGRTMIN+3`.
+/// Parses an image's stop signal in any form that container engines accept, such as `SIGQUIT`, `quit`, `3` or
+/// `SIGRTMIN+3`.
 fn signal(text: &str) -> Option<u8> {
     let name = text.trim().to_ascii_uppercase();
     let name = name.strip_prefix("SIG").unwrap_or(&name);
@@ -175,7 +175,7 @@ fn signal(text: &str) -> Option<u8> {
     (1..=last).contains(&number).then_some(number)
 }
 
-/// The user of an image, `USER[:GROUP]`, as a name or number.
+/// Converts an image's `USER[:GROUP]` setting to a policy rule that matches the user by name or numeric ID.
 fn user(user: &str) -> Value {
     let user = user.split(':').next().unwrap_or_default();
     let strategy = match user {

@@ -79,7 +79,7 @@ fn images<'a>(sidecar: &'a Image, evidence: &'a Image, programs: &'a [Image]) ->
     }
 }
 
-/// The entries of a container policy.
+/// Extracts the `containers` list from a container policy.
 fn entries(policy: &str) -> Value {
     let (_, list) = policy.split_once("\ncontainers := ").unwrap();
     serde_json::Deserializer::from_str(list)
@@ -365,7 +365,8 @@ fn all_parties_see_which_of_azure_s_own_containers_may_run() {
             .find(|finding| finding.text.contains("Azure-signed"))
             .unwrap();
         assert!(said.level == Level::Open && said.text.contains(says), "{said:?}");
-        // Others generate the clean room again with the chosen version, whatever theirs is.
+        // Other parties regenerate the clean room with the proposed infrastructure version, regardless of their own
+        // default.
         let usual = images(&sidecar, &evidence, &programs);
         let findings = judge_with(&template, &generated, &certificate, Some(&usual));
         assert!(
@@ -375,7 +376,7 @@ fn all_parties_see_which_of_azure_s_own_containers_may_run() {
     }
 }
 
-/// Writes a policy as `az confcom` would: with the variables of Azure, and the group of the image.
+/// Rewrites a policy as `az confcom` would write it, with Azure's variables and the image's group.
 fn of_azure(policy: &str, change: impl Fn(&mut Value)) -> String {
     let mut list = entries(policy);
     for entry in list.as_array_mut().unwrap() {
@@ -397,7 +398,7 @@ fn a_policy_is_compared_with_that_of_az_confcom() {
     let compared = |change: fn(&mut Value)| {
         let other = of_azure(&generated.container_policy, change);
         let findings = compare(&template, &other).unwrap();
-        // In base64 with line breaks, and in a template.
+        // The other policy can also be line-wrapped base64, or embedded in a template.
         let lines: Vec<String> = to_base64(&other)
             .as_bytes()
             .chunks(76)

@@ -1,4 +1,4 @@
-//! Changes of a proposer who wants more than the contract gives, each with the words that name it.
+//! Tests that tampering which grants more than the contract allows is reported with the expected message.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
@@ -7,19 +7,17 @@ use super::{FULL_CONTRACT, Finding, Level, Proposal, generate_service_certificat
 
 const GROUP: &str = "/resources/0/properties";
 
-/// Replaces a text in the template and in the container policy.
+/// Replaces `old` with `new` in both the template and the container policy.
 fn both(proposal: &mut Proposal, old: &str, new: &str) {
     template(proposal, old, new);
     policy(proposal, old, new);
 }
 
-/// Replaces a text in the container policy.
 fn policy(proposal: &mut Proposal, old: &str, new: &str) {
     assert!(proposal.container_policy.contains(old), "{old} is not in the policy");
     proposal.container_policy = proposal.container_policy.replace(old, new);
 }
 
-/// Replaces a text in the template.
 fn template(proposal: &mut Proposal, old: &str, new: &str) {
     let text = proposal.template.to_string();
     assert!(text.contains(old), "{old} is not in the template");
@@ -38,7 +36,7 @@ fn container<'a>(proposal: &'a mut Proposal, name: &str) -> &'a mut Value {
         .unwrap()["properties"]
 }
 
-/// Changes the description of the program, in the template and in the container policy.
+/// Edits the workload's base64-encoded description in both the template and the container policy.
 fn program(proposal: &mut Proposal, old: &str, new: &str) {
     let encoded = container(proposal, "tuner-code-launcher")["command"][4]
         .as_str()
@@ -49,7 +47,7 @@ fn program(proposal: &mut Proposal, old: &str, new: &str) {
     both(proposal, &encoded, &STANDARD.encode(text.replace(old, new)));
 }
 
-/// Changes the entry of a container in the container policy.
+/// Edits the container policy entry for the container `name`.
 fn entry(proposal: &mut Proposal, name: &str, change: impl Fn(&mut Value)) {
     entries(proposal, |entries| {
         change(entries.iter_mut().find(|entry| entry["name"] == name).unwrap());
@@ -76,7 +74,7 @@ fn rule(pattern: &str, strategy: &str) -> Value {
     json!({"pattern": pattern, "strategy": strategy, "required": false})
 }
 
-/// A deployment that fits, and what is found in it.
+/// An unmodified, valid deployment and its baseline findings.
 struct Original {
     proposal: Proposal,
     findings: Vec<Finding>,
@@ -91,7 +89,7 @@ impl Original {
         }
     }
 
-    /// Makes a change, and expects a new finding with these words.
+    /// Applies `change` and asserts that it produces a new finding at `level` whose message contains `says`.
     fn names(&self, level: Level, says: &str, change: impl FnOnce(&mut Proposal)) {
         let mut changed = self.proposal.clone();
         change(&mut changed);
@@ -122,7 +120,7 @@ impl Original {
     }
 }
 
-/// The digests of the program and of a sidecar.
+/// Digest-pinned image references for the workload and the `skr` sidecar.
 const PROGRAM: &str = "tuner@sha256:fc7a2965fb8ca464e96c1816374803096712abaec3f948e00fdef748d81c5b3d";
 const SKR: &str = "skr@sha256:a641bf1954b7b9afabca34a2e33369400c102268334980442ac3b1abcb7877f6";
 
@@ -392,7 +390,7 @@ fn variables_that_the_operator_could_set_are_named() {
         );
     });
     it.wrong("will not be set", |new| policy(new, "KID=ada-kek", "KID=other"));
-    // Guests before hcsshim 0.14 would set it, by the expression for TMP.
+    // Guests before hcsshim 0.14 would set `APP_TMP`, because it matches the unanchored expression for `TMP`.
     it.wrong("\"APP_TMP=x\", so it will not be set", |new| {
         push(
             &mut container(new, "skr")["environmentVariables"],
