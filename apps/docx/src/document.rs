@@ -1,4 +1,5 @@
-//! The text of a document, with its notes, and what else the document has. Nothing is left out without a word.
+//! Extracts the text, footnotes and endnotes of a Word document, and records what other content it has. Every omission
+//! is reported to the user.
 
 mod fields;
 mod tables;
@@ -20,16 +21,16 @@ use super::{
 };
 use fields::{Field, is_contents, is_page_number};
 
-/// Most headers and footers that are read.
+/// Maximum number of headers, and of footers, that are read.
 const MAX_HEADERS: usize = 20;
 
-/// Stands for the beginning of a new page within a run. No XML has this character.
+/// Placeholder for a page break within a run. This character cannot occur in XML.
 const PAGE: char = '\u{c}';
 
-/// Reads a document.
+/// Extracts the text from a `.docx` file.
 ///
 /// # Errors
-/// A sentence that says which file to choose instead.
+/// Returns a user-facing message that says which file to choose instead.
 pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
     let mut package = Package::open(content)?;
     let main = package.main()?;
@@ -67,7 +68,7 @@ pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
         for (kind, notes) in &notes {
             reader.read_notes(kind, notes);
         }
-        // Notes have no notes.
+        // Footnotes and endnotes cannot have notes of their own.
         reader.marked.clear();
         reader.follows_fields = follows_fields;
         let mut paragraphs = Vec::new();
@@ -76,7 +77,7 @@ pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
     };
     let (mut reader, mut paragraphs) = read(true);
     if !reader.fields.is_empty() {
-        // A table of contents without an end would leave out everything after it.
+        // An unterminated table of contents would hide everything after it, so read again without tracking fields.
         (reader, paragraphs) = read(false);
     }
     if reader.length > MAX_PART_BYTES {
@@ -101,40 +102,40 @@ pub(super) fn read(content: &[u8]) -> Result<FileText, String> {
     })
 }
 
-/// Kind and id of a note.
+/// The kind (footnote or endnote) and ID of a note.
 type NoteId = (&'static str, String);
 
-/// Reads paragraphs in their order.
+/// Extracts the text of paragraphs in document order.
 struct Reader<'d> {
     numbering: &'d Numbering<'d>,
     counters: Counters,
-    /// The style of the present paragraph.
+    /// Style of the current paragraph.
     style: Option<String>,
-    /// Texts of footnotes and endnotes.
+    /// The text of each footnote and endnote.
     notes: HashMap<NoteId, String>,
-    /// The note of each mark in the body, in their order.
+    /// The notes referenced in the body, in order of reference.
     marked: Vec<NoteId>,
-    /// Whether only the results of fields are read.
+    /// Whether Word fields are tracked, so that only their results are read.
     follows_fields: bool,
-    /// The fields around the present place.
+    /// Stack of the Word fields that enclose the current position.
     fields: Vec<Field>,
-    /// How many of the elements around the present place are left out.
+    /// Number of enclosing elements whose content is being omitted.
     left_out: usize,
-    /// Bytes of all paragraphs so far. Those beyond [`MAX_PART_BYTES`] are not kept: the numbers of a list can be much longer than
-    /// its part of the document.
+    /// Total size of all paragraphs so far, in bytes. Paragraphs beyond [`MAX_PART_BYTES`] are discarded, because
+    /// generated list numbers can be much longer than the XML that defines them.
     length: u64,
     found: FoundParts,
 }
 
-/// Paragraphs whose end is removed or hidden: the next one goes on with their text.
+/// Accumulates paragraphs whose paragraph mark is deleted or hidden, so that the next paragraph continues their text.
 #[derive(Default)]
 struct Begun<'a, 'input: 'a> {
-    /// Headings with a hidden end, each with its number.
+    /// Headings with a hidden paragraph mark, each including its number.
     headings: String,
     words: Words,
-    /// Boxes in these paragraphs.
+    /// Text boxes anchored in the accumulated paragraphs.
     boxes: Vec<Node<'a, 'input>>,
-    /// The latest of these paragraphs.
+    /// The most recently accumulated paragraph.
     latest: Option<Node<'a, 'input>>,
 }
 
@@ -157,7 +158,7 @@ impl<'d> Reader<'d> {
     fn read_notes(&mut self, kind: &'static str, xml: &str) {
         let Some(document) = parse(xml) else { return };
         for note in named(document.descendants(), kind) {
-            // Lines between the text and its notes have a type.
+            // The separator lines between the body and its notes are stored as notes with a special type.
             if attribute(note, "type").is_some_and(|kind| kind != "normal") {
                 continue;
             }
@@ -171,7 +172,7 @@ impl<'d> Reader<'d> {
         self.counters = Counters::default();
     }
 
-    /// Adds the paragraphs of a box, which has numbers and fields of its own.
+    /// Appends the paragraphs of a text box, which has its own list numbering and fields.
     fn boxed(&mut self, node: Node<'_, '_>, paragraphs: &mut Vec<String>) {
         let counters = std::mem::take(&mut self.counters);
         let fields = std::mem::take(&mut self.fields);
@@ -182,14 +183,14 @@ impl<'d> Reader<'d> {
         self.left_out = left_out;
     }
 
-    /// Adds the paragraphs of an element. A table is one, with a line for each row.
+    /// Appends the paragraphs of an element. A table becomes one paragraph with a line per row.
     fn blocks(&mut self, node: Node<'_, '_>, paragraphs: &mut Vec<String>) {
         let mut begun = Begun::default();
         self.go_on(node, &mut begun, paragraphs);
         self.end_without_next(&mut begun, paragraphs);
     }
 
-    /// Adds the paragraphs of an element, of which the first one goes on with what was begun before it.
+    /// Appends the paragraphs of an element. The first of them continues the pending text in `begun`.
     fn go_on<'a, 'b>(&mut self, node: Node<'a, 'b>, begun: &mut Begun<'a, 'b>, paragraphs: &mut Vec<String>) {
         for child in node.children().filter(Node::is_element) {
             match child.tag_name().name() {
@@ -212,7 +213,7 @@ impl<'d> Reader<'d> {
         }
     }
 
-    /// Returns whether a part that word processors fill is a table of contents, and notes what else there is to know of it.
+    /// Returns `true` if a content control is a table of contents. Also records whether it is an unfilled placeholder.
     fn is_contents(&mut self, part: Node<'_, '_>) -> bool {
         let Some(properties) = inner(part, "sdtPr") else {
             return false;
@@ -243,7 +244,7 @@ impl<'d> Reader<'d> {
         if has_end(paragraph, &["del", "moveFrom"]) {
             self.found.has_changes = true;
         } else if has_end(paragraph, &["vanish", "specVanish"]) {
-            // Word shows the heading and the words after it on one line, and nothing of a paragraph without words.
+            // Word shows the heading on the same line as the following text, and shows nothing for an empty paragraph.
             if !begun.words.is_empty() {
                 begun.headings = self.end_text(begun);
             }
@@ -253,7 +254,7 @@ impl<'d> Reader<'d> {
         }
     }
 
-    /// Returns what was begun as one text. It has the number of the latest paragraph, whose end it has.
+    /// Joins the pending text into one string. It takes the number of the last paragraph, whose paragraph mark ends it.
     fn end_text(&mut self, begun: &mut Begun<'_, '_>) -> String {
         let number = begun.latest.take().map(|paragraph| {
             let numbering = self.numbering;
@@ -265,7 +266,7 @@ impl<'d> Reader<'d> {
         std::mem::take(&mut begun.headings) + &number + &finished.text
     }
 
-    /// Adds what was begun as one paragraph.
+    /// Appends the pending text as one paragraph.
     fn end(&mut self, begun: &mut Begun<'_, '_>, paragraphs: &mut Vec<String>) {
         let styles = self.numbering.styles;
         let role = begun
@@ -286,7 +287,8 @@ impl<'d> Reader<'d> {
         }
     }
 
-    /// Adds what was begun where no paragraph goes on with it. Without words, it was removed as a whole, and has no number.
+    /// Appends the pending text when no paragraph follows to continue it. If the text is empty, the whole paragraph was
+    /// deleted and gets no number.
     fn end_without_next(&mut self, begun: &mut Begun<'_, '_>, paragraphs: &mut Vec<String>) {
         if begun.words.is_empty() {
             begun.latest = None;
@@ -294,7 +296,8 @@ impl<'d> Reader<'d> {
         self.end(begun, paragraphs);
     }
 
-    /// Adds the text of a paragraph. The paragraphs of boxes in it stand for themselves, after it.
+    /// Appends the inline text of a paragraph. Text boxes are collected in `boxes`, and become separate paragraphs
+    /// after it.
     fn inline<'a, 'b>(&mut self, node: Node<'a, 'b>, words: &mut Words, boxes: &mut Vec<Node<'a, 'b>>) {
         for child in node.children().filter(Node::is_element) {
             match child.tag_name().name() {
@@ -326,7 +329,7 @@ impl<'d> Reader<'d> {
         }
     }
 
-    /// Adds the words of a run, if a word processor shows them, and they are not struck out.
+    /// Appends the text of a run, unless it is hidden or struck through.
     fn run<'a, 'b>(&mut self, run: Node<'a, 'b>, words: &mut Words, boxes: &mut Vec<Node<'a, 'b>>) {
         let marked = self.marked.len();
         let mut text = String::new();
@@ -366,10 +369,10 @@ impl<'d> Reader<'d> {
                 "instrText" => self.instruct(child),
                 "txbxContent" => boxes.push(child),
                 "blip" | "imagedata" | "chart" | "relIds" => self.found.pictures += 1,
-                // The text beside small print is that of its base.
+                // For ruby annotations (`rt`), only the base text is imported.
                 "Fallback" | "rPr" | "delText" | "rt" => {}
                 _ if self.left_out > 0 => self.run_text(run, child, &mut String::new(), boxes),
-                // A comment within it divides its text.
+                // An XML comment can split the element's text into several nodes.
                 "t" => {
                     let parts = child.children().filter(Node::is_text).filter_map(|part| part.text());
                     for c in parts.flat_map(str::chars).filter(|c| *c != NOTE) {
@@ -403,14 +406,14 @@ impl<'d> Reader<'d> {
         }
     }
 
-    /// Returns what a character without a meaning of its own looks like in the font of its run.
+    /// Maps a private-use character to its Unicode equivalent, based on the run's font.
     fn sign(&mut self, run: Node<'_, '_>, c: char) -> char {
         let font =
             inner(run, "rPr/rFonts").and_then(|fonts| attribute(fonts, "ascii").or_else(|| attribute(fonts, "hAnsi")));
         self.symbol(font.unwrap_or_default(), u32::from(c))
     }
 
-    /// Returns the character of another font, where texts have one that looks like it.
+    /// Maps a symbol-font character to a similar Unicode character, or to `□` if there is none.
     fn symbol(&mut self, font: &str, code: u32) -> char {
         symbols::character(font, code).unwrap_or_else(|| {
             self.found.symbols += 1;
@@ -418,7 +421,8 @@ impl<'d> Reader<'d> {
         })
     }
 
-    /// Joins the paragraphs, and adds the marked notes at the end, each once. Their numbers follow those that the text has already.
+    /// Joins the paragraphs and appends each referenced note once. Note numbers continue after the highest `[n]`
+    /// already in the text.
     fn with_notes(&mut self, paragraphs: &[String]) -> String {
         let body = paragraphs.join("\n\n");
         if self.marked.is_empty() {
@@ -434,7 +438,7 @@ impl<'d> Reader<'d> {
         for id in &self.marked {
             if let (Some(note), Entry::Vacant(number)) = (self.notes.get(id), numbers.entry(id)) {
                 number.insert(next);
-                // The marks of notes within notes stand for nothing.
+                // Note references inside a note are dropped.
                 notes += &format!("\n\n[{next}] {}", note.replace(NOTE, ""));
                 next += 1;
             }
@@ -452,20 +456,21 @@ impl<'d> Reader<'d> {
     }
 }
 
-/// Returns whether a paragraph is the large first letter of the next one.
+/// Returns `true` if the paragraph is a drop cap for the next paragraph.
 fn is_large_letter(paragraph: Node<'_, '_>) -> bool {
     let frame = inner(paragraph, "pPr/framePr");
     frame.is_some_and(|frame| matches!(attribute(frame, "dropCap"), Some("drop" | "margin")))
 }
 
-/// Returns whether the end of a paragraph has one of these properties: a tracked change has removed it, or it is hidden.
+/// Returns `true` if the paragraph mark has any of the given properties, such as being hidden or deleted by a tracked
+/// change.
 fn has_end(paragraph: Node<'_, '_>, names: &[&str]) -> bool {
     let properties = named(paragraph.children(), "pPr");
     let mut marks = properties.flat_map(|properties| named(properties.children(), "rPr"));
     marks.any(|mark| names.iter().any(|name| switch(mark, name) == Some(true)))
 }
 
-/// Returns the comments with their authors.
+/// Returns the document's comments, each prefixed with its author.
 fn said_in(xml: &str, numbering: &Numbering<'_>) -> Vec<String> {
     let Some(document) = parse(xml) else {
         return Vec::new();
@@ -477,7 +482,7 @@ fn said_in(xml: &str, numbering: &Numbering<'_>) -> Vec<String> {
     comments.collect()
 }
 
-/// Returns the texts of headers and footers, each once. Page numbers alone are no text.
+/// Returns the distinct text of the headers and footers, ignoring those that contain only a page number.
 fn headers_of(parts: &[String], numbering: &Numbering<'_>) -> Vec<String> {
     let mut headers: Vec<String> = Vec::new();
     for document in parts.iter().filter_map(|part| parse(part)) {
@@ -489,7 +494,7 @@ fn headers_of(parts: &[String], numbering: &Numbering<'_>) -> Vec<String> {
     headers
 }
 
-/// Returns the words of an element on one line.
+/// Returns the text of an element as a single line.
 fn words(node: Node<'_, '_>, numbering: &Numbering<'_>) -> String {
     let mut reader = Reader::new(numbering);
     let mut paragraphs = Vec::new();

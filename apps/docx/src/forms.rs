@@ -1,11 +1,11 @@
-//! The forms in which word processors write the numbers of clauses (`ST_NumberFormat` in ISO/IEC 29500-1).
+//! The number formats that word processors use for clause numbers (`ST_NumberFormat` in ISO/IEC 29500-1).
 
-/// The form of the numbers of a level.
+/// The number format of a list level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Form {
-    /// Its name in the standard, such as `lowerRoman`.
+    /// The format's name in the standard, such as `lowerRoman`.
     pub(super) name: String,
-    /// The first numbers of a form of one's own, such as `001, 002, 003, ...`.
+    /// The example sequence that defines a custom format, such as `001, 002, 003, ...`.
     pub(super) pattern: String,
 }
 
@@ -23,12 +23,13 @@ impl Form {
         }
     }
 
-    /// Returns whether numbers of this form stay as they are where legal numbering writes the others in digits.
+    /// Returns `true` if this format is already decimal, so that legal numbering, which converts other formats to
+    /// digits, leaves it unchanged.
     pub(super) fn is_decimal(&self) -> bool {
         matches!(self.name.as_str(), "decimal" | "decimalZero")
     }
 
-    /// Writes a number in a document of a language; `None` if this form is not known.
+    /// Formats a number for a document in the given language. Returns `None` if the format is unsupported.
     pub(super) fn write(&self, number: u32, language: &str) -> Option<String> {
         let from = |first: char, most: u32| enclosed(number, first, most);
         Some(match self.name.as_str() {
@@ -72,7 +73,7 @@ impl Form {
 
 const LATIN: &str = "abcdefghijklmnopqrstuvwxyz";
 
-/// Without the letters that begin no word, or are rare.
+/// The Cyrillic alphabet, without the letters that are rare or never start a word.
 const CYRILLIC: &str = "абвгдежзиклмнопрстуфхцчшщыэюя";
 
 const HEBREW: &str = "אבגדהוזחטיכלמנסעפצקרשת";
@@ -81,7 +82,7 @@ const ARABIC: &str = "أبتثجحخدذرزسشصضطظعغفقكلمنهوي";
 
 const ABJAD: &str = "أبجدهوزحطيكلمنسعفصقرشتثخذضظغ";
 
-/// Returns a letter of an alphabet; after the last one they begin anew, each twice.
+/// Formats a number as a letter of `alphabet`. After the last letter, the sequence restarts with doubled letters.
 fn repeated(number: u32, alphabet: &str) -> String {
     let letters = alphabet.chars().count();
     let at = usize::try_from(number.saturating_sub(1)).unwrap_or_default();
@@ -122,7 +123,8 @@ fn roman(mut number: u32) -> String {
     text
 }
 
-/// Returns one of the characters from `first` on, which stand for 1 to `most`.
+/// Formats a number from 1 to `most` as one of the consecutive characters starting at `first`. Other numbers use plain
+/// digits.
 fn enclosed(number: u32, first: char, most: u32) -> Option<String> {
     if !(1..=most).contains(&number) {
         return Some(number.to_string());
@@ -130,7 +132,7 @@ fn enclosed(number: u32, first: char, most: u32) -> Option<String> {
     char::from_u32(u32::from(first) + number - 1).map(String::from)
 }
 
-/// Writes a number with the digits of another script.
+/// Formats a number using the digits of the script whose zero digit is `zero`.
 fn in_digits(number: u32, zero: char) -> Option<String> {
     let digits = number.to_string();
     let digits = digits
@@ -139,7 +141,7 @@ fn in_digits(number: u32, zero: char) -> Option<String> {
     digits.collect()
 }
 
-/// Counts in Chinese characters, up to 99: from 100 on, countries differ.
+/// Formats a number up to 99 in Chinese numerals. Conventions for larger numbers differ between countries.
 fn counted(number: u32) -> Option<String> {
     const DIGITS: [&str; 10] = ["", "一", "二", "三", "四", "五", "六", "七", "八", "九"];
     let digit = |digit: u32| DIGITS.get(usize::try_from(digit).ok()?).copied();
@@ -195,7 +197,7 @@ const TENS: [&str; 10] = [
     "", "", "twenty", "thirty", "forty", "fifty", "sixty", "seventy", "eighty", "ninety",
 ];
 
-/// Returns the tens and the ones of a number below 100 in English, and the ones as an ordinal.
+/// Returns the English words for a number below 100: the tens, the ones, and the ones as an ordinal.
 fn parts(number: u32) -> Option<(&'static str, &'static str, &'static str)> {
     let number = usize::try_from(number).ok()?;
     let (one, ordinal) = *ONES.get(number).or_else(|| ONES.get(number % 10))?;
@@ -229,7 +231,7 @@ fn capitalized(words: &str) -> String {
     first.into_iter().chain(letters).collect()
 }
 
-/// Fills a number with zeros up to the length of those in a pattern.
+/// Pads a number with zeros to the width of the numbers in `pattern`.
 fn padded(number: u32, pattern: &str) -> Option<String> {
     let first = pattern.split(',').next()?.trim();
     let is_padded = !first.is_empty() && first.len() < 10 && first.chars().all(|c| c.is_ascii_digit());

@@ -1,4 +1,4 @@
-//! Formulas on one line (Office Math, ISO/IEC 29500-1 section 22.1).
+//! Converts formulas to single-line text (Office Math, ISO/IEC 29500-1 section 22.1).
 
 use roxmltree::Node;
 
@@ -9,7 +9,7 @@ use super::{
     words::Words,
 };
 
-/// Returns a formula as a text: `x²`, `(a + b)/c`, `√(x)`.
+/// Converts a formula to plain text, such as `x²`, `(a + b)/c` or `√(x)`.
 pub(super) fn text(node: Node<'_, '_>) -> String {
     let mut words = Words::default();
     write(node, &mut words);
@@ -65,7 +65,7 @@ fn element(node: Node<'_, '_>, words: &mut Words) {
     }
 }
 
-/// Puts brackets around a part of several terms.
+/// Wraps a subexpression in parentheses if it has more than one term.
 fn grouped(part: String) -> String {
     let is_one = part.chars().all(|c| c.is_alphanumeric() || ".,".contains(c));
     let has_brackets = part.starts_with('(') && part.ends_with(')') && part.matches('(').count() == 1;

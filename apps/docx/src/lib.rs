@@ -1,5 +1,5 @@
-//! Texts in files of word processors (Office Open XML, ISO/IEC 29500) and in plain ones. A paragraph of a document becomes one of the
-//! text, with the number that a word processor counts itself.
+//! Imports text from Word documents (Office Open XML, ISO/IEC 29500) and plain-text files. Each document paragraph
+//! becomes a text paragraph, including the number that a word processor would generate for it.
 
 mod document;
 mod forms;
@@ -20,43 +20,44 @@ use text_diff::sentence;
 pub use write::write;
 pub use zip::result::ZipError;
 
-/// Deepest nesting of elements that is read.
+/// Maximum nesting depth of XML elements.
 const MAX_DEPTH: usize = 100;
 
-/// Most equals signs in the beginning of an element and the text after it. The time for attributes grows with the square of their
-/// number.
+/// Maximum number of equals signs in an XML start tag and the text that follows it. This bounds the number of
+/// attributes, which take quadratic time to parse.
 const MAX_EQUALS_SIGNS: usize = 1000;
 
-/// Longest attribute that is read, in bytes. Each paragraph of a list repeats those of its level.
+/// Maximum length of an XML attribute value, in bytes. Every paragraph in a list repeats the attributes of its list
+/// level.
 const MAX_ATTRIBUTE_BYTES: usize = 256;
 
-/// Most elements and texts in a part of a document, as memory is needed for each.
+/// Maximum number of XML nodes in one document part, to bound memory use.
 const MAX_NODES: u32 = 1_000_000;
 
-/// Name of a part that documents with a password have, as their files write it.
+/// Name of the stream that identifies a password-protected document.
 const ENCRYPTED: &str = "EncryptedPackage";
 
-/// Longest beginning of a text in which another format shows, in bytes.
+/// Length of the prefix that is inspected to detect markup in a text file, in bytes.
 const MAX_BEGINNING_BYTES: usize = 2000;
 
-/// Media type of a document.
+/// Media type of a `.docx` file.
 pub const DOCX: &str = "application/vnd.openxmlformats-officedocument.wordprocessingml.document";
 
-/// A text with the mark of the draft that it was made from.
+/// Text imported from a file, with a marker that identifies the draft it was exported from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileText {
     /// The content as plain text.
     pub text: String,
-    /// Empty for a document that was not made here.
+    /// Marker of the source draft. Empty if the web UI did not export the document.
     pub mark: String,
-    /// What has become of parts that are no plain words, a sentence each.
+    /// One sentence for each kind of content that was converted or omitted because it is not plain text.
     pub remarks: Vec<String>,
 }
 
-/// Reads a file.
+/// Extracts the text from a `.docx` or plain-text file.
 ///
 /// # Errors
-/// A sentence that says which file to choose instead.
+/// Returns a user-facing message that says which file to choose instead.
 pub fn read(content: &[u8]) -> Result<FileText, String> {
     if ExposedKey::find(content).is_some() {
         return Err(
@@ -78,18 +79,18 @@ pub fn read(content: &[u8]) -> Result<FileText, String> {
     }
 }
 
-/// Says what a file is, and how to save its text for this page.
+/// Appends advice to save the document as `.docx` or `.txt` to a description of an unsupported file.
 fn save_as_docx(what: &str) -> String {
     format!("{what} Save the document as .docx or .txt in your word processor, then choose that file.")
 }
 
-/// Returns whether a file is a newer document within an encrypted one.
+/// Returns `true` if the file is an encrypted container that wraps an Office Open XML document.
 fn has_password(content: &[u8]) -> bool {
     let name: Vec<u8> = ENCRYPTED.encode_utf16().flat_map(u16::to_le_bytes).collect();
     content.windows(name.len()).any(|part| part == name)
 }
 
-/// Reads a plain text.
+/// Decodes a plain-text file.
 fn plain(content: &[u8]) -> Result<FileText, String> {
     let text = strict_input::text::decode(content.to_vec());
     let text = text.map_err(|why| format!("This is not a text file. {}", sentence(&why.to_string())))?;
@@ -103,7 +104,7 @@ fn plain(content: &[u8]) -> Result<FileText, String> {
     })
 }
 
-/// Returns whether a text is a web page, or a document in one XML file.
+/// Returns `true` if the text is an HTML page or a single-file XML document from a word processor.
 fn is_markup(text: &str) -> bool {
     let end = text.floor_char_boundary(MAX_BEGINNING_BYTES);
     let beginning = text.get(..end).unwrap_or_default().trim_start().to_lowercase();
@@ -116,9 +117,9 @@ fn is_markup(text: &str) -> bool {
         || (beginning.starts_with("<?xml") && is_document)
 }
 
-// The XML of documents.
+// XML helpers for document parts.
 
-/// Parses a part; `None` if it is damaged, or made to take long.
+/// Parses an XML part. Returns `None` if the part is malformed or exceeds the limits that guard against slow parsing.
 fn parse(xml: &str) -> Option<Document<'_>> {
     let has_many_attributes = |element: &str| element.matches('=').count() > MAX_EQUALS_SIGNS;
     if xml.split('<').any(has_many_attributes) {
@@ -134,7 +135,8 @@ fn parse(xml: &str) -> Option<Document<'_>> {
     (!has_depth).then_some(document)
 }
 
-/// Returns whether a part can have more elements than are read. Most have a tag at their beginning and their end, and a text.
+/// Returns `true` if an XML part may exceed the node limit. The estimate assumes that most elements have a start tag,
+/// an end tag and a text node.
 fn is_long(xml: &str) -> bool {
     let tags = u32::try_from(xml.matches('<').count()).unwrap_or(u32::MAX);
     tags > MAX_NODES / 2
@@ -144,23 +146,23 @@ fn is(node: Node<'_, '_>, name: &str) -> bool {
     node.tag_name().name() == name
 }
 
-/// Returns the elements with a name.
+/// Filters `nodes` to the elements with the given name.
 fn named<'a, 'b: 'a>(nodes: impl Iterator<Item = Node<'a, 'b>>, name: &str) -> impl Iterator<Item = Node<'a, 'b>> {
     nodes.filter(move |node| is(*node, name))
 }
 
-/// Returns the element to which a path of names leads, such as `pPr/numPr`.
+/// Returns the descendant element at a path of element names, such as `pPr/numPr`.
 fn inner<'a, 'b>(node: Node<'a, 'b>, path: &str) -> Option<Node<'a, 'b>> {
     let mut names = path.split('/');
     names.try_fold(node, |node, name| node.children().find(|child| is(*child, name)))
 }
 
-/// Returns the value of the element to which a path leads.
+/// Returns the `val` attribute of the element at `path`.
 fn value<'a>(node: Node<'a, '_>, path: &str) -> Option<&'a str> {
     attribute(inner(node, path)?, "val")
 }
 
-/// Returns an attribute without its namespace.
+/// Looks up an attribute by its local name, ignoring the namespace.
 fn attribute<'a>(node: Node<'a, '_>, name: &str) -> Option<&'a str> {
     let value = node.attributes().find(|one| one.name() == name)?.value();
     (value.len() <= MAX_ATTRIBUTE_BYTES).then_some(value)

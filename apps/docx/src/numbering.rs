@@ -1,4 +1,5 @@
-//! The numbers of clauses that a word processor counts itself, which are no part of its text (ISO/IEC 29500-1 section 17.9).
+//! Computes the automatic clause numbers of a Word document, which are not stored in its text (ISO/IEC 29500-1 section
+//! 17.9).
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -15,24 +16,24 @@ use super::{
     value,
 };
 
-/// Levels of a list.
+/// Number of levels in a list.
 const LEVELS: usize = 9;
 
-/// A level of a list.
+/// The definition of one list level.
 #[derive(Debug, Clone)]
 struct Level {
-    /// The first number.
+    /// The number at which the level starts counting.
     start: u32,
     form: Form,
-    /// The text with places for numbers, such as `%1.%2`.
+    /// Template with placeholders for the numbers, such as `%1.%2`.
     text: String,
-    /// What stands between number and words.
+    /// Separator between the number and the paragraph text.
     gap: &'static str,
-    /// Whether the numbers of the levels above stand in digits here.
+    /// Whether the level uses legal numbering, which shows the numbers of parent levels as decimal digits.
     is_legal: bool,
-    /// The deepest level above at which this one begins anew, counted from 1; `None` for all of them.
+    /// The deepest parent level (1-based) that restarts this level's numbering, or `None` if every parent level does.
     restart: Option<usize>,
-    /// The style whose paragraphs have this level.
+    /// The paragraph style linked to this level.
     style: Option<String>,
 }
 
@@ -51,11 +52,11 @@ impl Default for Level {
 }
 
 impl Level {
-    /// Reads a level, which can change an earlier definition in some points.
+    /// Parses a level definition, which may override parts of a previous definition.
     fn read(node: Node<'_, '_>, earlier: Option<&Self>) -> Self {
         let number = |name: &str| value(node, name).and_then(|number| number.parse::<u32>().ok());
         let restart = number("lvlRestart").and_then(|at| usize::try_from(at).ok());
-        // Word takes where a level begins anew from its first definition ([MS-OI29500], `lvlRestart`).
+        // Word takes the restart setting from a level's first definition ([MS-OI29500], `lvlRestart`).
         let restart = earlier.map_or(restart, |earlier| earlier.restart);
         let earlier = earlier.cloned().unwrap_or_default();
         let gap = value(node, "suff").map(|gap| if gap == "nothing" { "" } else { " " });
@@ -70,13 +71,13 @@ impl Level {
         }
     }
 
-    /// Returns whether this level begins anew after a paragraph of a higher one.
+    /// Returns `true` if this level's numbering restarts after a paragraph at the parent level `higher`.
     fn restarts_after(&self, higher: usize) -> bool {
         self.restart.is_none_or(|deepest| higher < deepest)
     }
 }
 
-/// Returns the form of the numbers of a level. Newer forms have an older one beside them, for older word processors.
+/// Returns a level's number format, ignoring the fallback that accompanies newer formats for older word processors.
 fn form_of(level: Node<'_, '_>) -> Option<Form> {
     let is_old = |node: &Node<'_, '_>| node.ancestors().any(|node| is(node, "Fallback"));
     let mut forms = named(level.descendants(), "numFmt");
@@ -89,30 +90,30 @@ fn form_of(level: Node<'_, '_>) -> Option<Form> {
 
 type Levels = [Option<Rc<Level>>; LEVELS];
 
-/// A list that paragraphs name.
+/// A list instance that paragraphs refer to.
 #[derive(Debug, Default)]
 struct NumberedList {
-    /// Its definition. Lists with the same one are counted together.
+    /// ID of the list's abstract definition. Lists with the same definition share their counters.
     definition: String,
     levels: Levels,
-    /// Numbers with which levels begin anew at their first paragraph in this list.
+    /// Start overrides: the number at which each level restarts on its first paragraph in this list.
     restarts: [Option<u32>; LEVELS],
 }
 
-/// The lists of a document.
+/// The lists of a document, keyed by list ID.
 #[derive(Debug, Default)]
 pub(super) struct Lists(HashMap<String, NumberedList>);
 
-/// A definition of lists.
+/// An abstract list definition (`abstractNum`).
 #[derive(Default)]
 struct Definition {
     levels: Levels,
-    /// The style of lists whose definition this one repeats.
+    /// The list style whose definition this definition reuses.
     linked: Option<String>,
 }
 
 impl Lists {
-    /// Reads the definitions. Damaged ones leave paragraphs without numbers.
+    /// Parses the list definitions. Paragraphs whose definition is malformed are left unnumbered.
     pub(super) fn read(numbering: &str, styles: &Styles) -> Self {
         let Some(document) = parse(numbering) else {
             return Self::default();
@@ -159,7 +160,7 @@ impl Lists {
     }
 }
 
-/// Reads the levels in an element over those that are there.
+/// Parses the level definitions in `node` and applies them on top of `levels`.
 fn change_levels(node: Node<'_, '_>, levels: &mut Levels) {
     for level in named(node.children(), "lvl") {
         if let Some(known) = level_of(level).and_then(|at| levels.get_mut(at)) {
@@ -168,37 +169,38 @@ fn change_levels(node: Node<'_, '_>, levels: &mut Levels) {
     }
 }
 
-/// Returns the level that an element defines.
+/// Returns the index of the list level that an element defines.
 fn level_of(level: Node<'_, '_>) -> Option<usize> {
     attribute(level, "ilvl")?.parse().ok()
 }
 
-/// How far the lists are in one text. Each box, and the notes as a whole, are counted for themselves.
+/// List counters for one flow of text. Each text box has its own counters, and all notes share another set.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
-    /// The latest number of each level, by definition.
+    /// The latest number at each level, keyed by list definition.
     reached: HashMap<String, [Option<u32>; LEVELS]>,
-    /// Lists and levels that have begun anew.
+    /// The list levels whose start override has already been applied.
     restarted: HashSet<(String, usize)>,
 }
 
-/// What is not sure about the numbers of a document.
+/// Reasons why a document's computed numbering may be wrong.
 #[derive(Debug, Default)]
 pub(super) struct Doubts {
-    /// Forms that are not known, whose numbers are written in digits.
+    /// Unsupported number formats, whose numbers were written as decimal digits instead.
     pub(super) forms: BTreeSet<String>,
-    /// The first number that repeats the one above it in another form, after that one.
+    /// The first number that repeats its parent's number in a different format, followed by that parent number.
     pub(super) mixed: Option<(String, String)>,
 }
 
-/// The numbers of paragraphs.
+/// Computes paragraph numbers from a document's lists and styles.
 pub(super) struct Numbering<'a> {
     pub(super) lists: &'a Lists,
     pub(super) styles: &'a Styles,
 }
 
 impl Numbering<'_> {
-    /// Returns the number of the next paragraph with the gap after it; empty for one without a number.
+    /// Advances the counters and returns the paragraph's number, followed by its separator. Returns an empty string for
+    /// an unnumbered paragraph.
     pub(super) fn next(&self, paragraph: Node<'_, '_>, counters: &mut Counters, doubts: &mut Doubts) -> String {
         let Some((id, list, at)) = self.place(paragraph) else {
             return String::new();
@@ -228,12 +230,12 @@ impl Numbering<'_> {
         if text.is_empty() { text } else { text + level.gap }
     }
 
-    /// Returns the list of a paragraph with its id, and the level in it.
+    /// Returns a paragraph's list ID, list and level.
     fn place(&self, paragraph: Node<'_, '_>) -> Option<(&str, &NumberedList, usize)> {
         let style = self.styles.of_paragraph(paragraph);
         let own_list = value(paragraph, "pPr/numPr/numId");
         let own_level = value(paragraph, "pPr/numPr/ilvl").and_then(|level| level.parse().ok());
-        // List 0 takes away the number of a style.
+        // List ID 0 removes the numbering inherited from the style.
         let id = own_list.or_else(|| self.styles.list(style)).filter(|id| *id != "0")?;
         let (id, list) = self.lists.0.get_key_value(id)?;
         let is_named = |level: &Option<Rc<Level>>, style: &str| {
@@ -241,13 +243,14 @@ impl Numbering<'_> {
         };
         let named_by = |style: &str| list.levels.iter().position(|level| is_named(level, style));
         let at = own_level.or_else(|| self.styles.level(style, named_by)).unwrap_or(0);
-        // A level that belongs to another style numbers no paragraph that has its list from a style.
+        // If a paragraph inherits its list from a style, a level that is linked to a different style does not number
+        // it.
         let owner = list.levels.get(at)?.as_ref()?.style.as_deref();
         let is_of_other = owner.is_some_and(|owner| !self.styles.is_based_on(style, owner));
         (own_list.is_some() || own_level.is_some() || !is_of_other).then_some((id.as_str(), list, at))
     }
 
-    /// Writes the number of a level with those of the levels above it.
+    /// Formats the number of a level, including the numbers of its parent levels.
     fn written(&self, list: &NumberedList, at: usize, reached: &[Option<u32>; LEVELS], doubts: &mut Doubts) -> String {
         let known = |at: usize| list.levels.get(at).and_then(Option::as_deref);
         let Some(level) = known(at) else { return String::new() };

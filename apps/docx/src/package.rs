@@ -1,5 +1,5 @@
-//! The parts of a document, which are found by their relationships (Open Packaging Conventions, ISO/IEC 29500-2). Their names are free:
-//! Word for the web calls the main one `word/document2.xml`.
+//! Locates the parts of a Word document through their relationships (Open Packaging Conventions, ISO/IEC 29500-2). Part
+//! names are not fixed: Word for the web calls the main part `word/document2.xml`.
 
 use std::{
     collections::HashMap,
@@ -11,10 +11,10 @@ use zip::{ZipArchive, result::ZipError};
 
 use super::{attribute, named, parse};
 
-/// Longest part of a document that is read, in bytes: more than the longest text of a contract.
+/// Maximum size of one document part, in bytes. This exceeds the maximum size of a contract's text.
 pub(super) const MAX_PART_BYTES: u64 = 16 << 20;
 
-/// Most bytes of all parts that are read.
+/// Maximum total size of all parts that are read, in bytes.
 const MAX_BYTES: u64 = 2 * MAX_PART_BYTES;
 
 pub(super) const TOO_LONG: &str = "This document is too large to import.";
@@ -22,24 +22,25 @@ pub(super) const TOO_LONG: &str = "This document is too large to import.";
 pub(super) const DAMAGED: &str = "This file is damaged or is not a word processor document. If your word processor \
      can open it, save it as .docx and choose that file.";
 
-/// The parts of a document by name.
+/// The ZIP archive of a Word document, with its parts accessible by name.
 pub(super) struct Package<'a> {
     archive: ZipArchive<Cursor<&'a [u8]>>,
-    /// Names in the archive, by those in lower case: the names of parts do not depend on it.
+    /// Maps lower-case part names to archive entry names, because part names are case-insensitive.
     names: HashMap<String, String>,
-    /// Bytes that can still be read.
+    /// Number of bytes that may still be read from the archive.
     left: u64,
 }
 
-/// Where a part names another one.
+/// A reference from one part to another.
 #[derive(Debug, PartialEq, Eq)]
 struct Relationship {
-    /// The last word of its type, such as `styles`: what comes before it differs between the two forms of the standard.
+    /// Last segment of the relationship type, such as `styles`. The prefix differs between the Strict and Transitional
+    /// forms of the standard.
     kind: String,
     target: String,
 }
 
-/// The main part of a document, and those that it names.
+/// The main document part and its relationships to other parts.
 #[derive(Debug)]
 pub(super) struct Main {
     name: String,
@@ -47,10 +48,10 @@ pub(super) struct Main {
 }
 
 impl<'a> Package<'a> {
-    /// Opens an archive.
+    /// Opens the ZIP archive of a Word document.
     ///
     /// # Errors
-    /// A sentence that says which file to choose instead.
+    /// Returns a user-facing message that says which file to choose instead.
     pub(super) fn open(content: &'a [u8]) -> Result<Self, String> {
         let archive = ZipArchive::new(Cursor::new(content)).map_err(|_| DAMAGED)?;
         let names = archive.file_names().filter_map(|name| Some(name.ok()?.into_owned()));
@@ -62,10 +63,10 @@ impl<'a> Package<'a> {
         })
     }
 
-    /// Finds the main part.
+    /// Locates the main document part.
     ///
     /// # Errors
-    /// A sentence about the file, if it is no document.
+    /// Returns a user-facing message if the file is not a Word document.
     pub(super) fn main(&mut self) -> Result<Main, String> {
         if let Some(kind) = self.text("mimetype")?.filter(|kind| !kind.contains("word")) {
             return Err(other_kind(kind.trim()));
@@ -80,7 +81,7 @@ impl<'a> Package<'a> {
         Ok(Main { name, relationships })
     }
 
-    /// Returns the part that has the type of a main one, for archives whose relationships are lost.
+    /// Locates the main part by its content type, for archives whose relationships are missing.
     fn typed_main(&mut self) -> Result<Option<String>, String> {
         let types = self.text("[content_types].xml")?.unwrap_or_default();
         let main = parse(&types).and_then(|types| {
@@ -93,7 +94,7 @@ impl<'a> Package<'a> {
         Ok(main)
     }
 
-    /// Returns the relationships of a part, or those of the package for an empty name.
+    /// Returns a part's relationships, or the package's own relationships if `part` is empty.
     fn relationships(&mut self, part: &str) -> Result<Vec<Relationship>, String> {
         let (folder, name) = part.rsplit_once('/').unwrap_or(("", part));
         let separator = if folder.is_empty() { "" } else { "/" };
@@ -114,23 +115,23 @@ impl<'a> Package<'a> {
         Ok(relationships.collect())
     }
 
-    /// Returns the text of the main part.
+    /// Returns the XML of the main part.
     ///
     /// # Errors
-    /// A sentence that says which file to choose instead.
+    /// Returns a user-facing message that says which file to choose instead.
     pub(super) fn body(&mut self, main: &Main) -> Result<String, String> {
         self.text(&main.name)?.ok_or_else(|| DAMAGED.into())
     }
 
-    /// Returns the parts of a kind that the main one names, at most `most`.
+    /// Reads up to `most` parts of the given kind that the main part refers to.
     ///
     /// # Errors
-    /// A sentence that says which file to choose instead.
+    /// Returns a user-facing message that says which file to choose instead.
     pub(super) fn named(&mut self, main: &Main, kind: &str, most: usize) -> Result<Vec<String>, String> {
         let of_kind = main.relationships.iter().filter(|named| named.kind == kind);
         let mut names: Vec<String> = of_kind.map(|named| named.target.clone()).collect();
         if main.relationships.is_empty() {
-            // Without relationships, parts are known by their usual names.
+            // If there are no relationships, fall back to the conventional part names.
             let is_usual = |name: &&String| {
                 let (_, name) = name.rsplit_once('/').unwrap_or(("", name));
                 let number = name.strip_prefix(kind).and_then(|rest| rest.strip_suffix(".xml"));
@@ -145,10 +146,10 @@ impl<'a> Package<'a> {
         Ok(texts.into_iter().flatten().collect())
     }
 
-    /// Returns the properties of the document: its title, and what else is known of it.
+    /// Returns the XML of the document's core properties, such as its title.
     ///
     /// # Errors
-    /// A sentence that says which file to choose instead.
+    /// Returns a user-facing message that says which file to choose instead.
     pub(super) fn properties(&mut self) -> Result<String, String> {
         let named = self.relationships("")?.into_iter();
         let mut named = named.filter(|relationship| relationship.kind == "core-properties");
@@ -158,7 +159,7 @@ impl<'a> Package<'a> {
         Ok(self.text(&name)?.unwrap_or_default())
     }
 
-    /// Reads a part; `None` if there is none of this name.
+    /// Reads a part, or returns `None` if no part has this name.
     fn text(&mut self, name: &str) -> Result<Option<String>, String> {
         let Some(name) = self.names.get(name) else {
             return Ok(None);
@@ -183,13 +184,13 @@ impl<'a> Package<'a> {
     }
 }
 
-/// Returns the name of a part as it is compared. Some programs write it with backslashes.
+/// Normalises a part name for comparison. Some programs write part names with backslashes.
 fn plain(name: &str) -> String {
     let name = name.replace('\\', "/");
     name.trim_start_matches('/').to_lowercase()
 }
 
-/// Returns the name of the part that a target means, seen from a folder.
+/// Resolves a relationship target against `folder` to give a part name.
 fn resolved(folder: &str, target: &str) -> String {
     let target = percent_decode_str(target).decode_utf8_lossy();
     let target = target.replace('\\', "/");
@@ -207,7 +208,7 @@ fn resolved(folder: &str, target: &str) -> String {
     segments.join("/").to_lowercase()
 }
 
-/// Says what to do with an archive that names its type, as those of LibreOffice do.
+/// Returns the error message for an archive that declares an unsupported media type, such as a LibreOffice file.
 fn other_kind(kind: &str) -> String {
     let what = match kind {
         kind if kind.starts_with("application/vnd.oasis.opendocument.text") => {

@@ -1,20 +1,20 @@
-//! What the page says of a file before its text is saved: what was left out, and what to check.
+//! Remarks shown before imported text is saved: what was omitted from the file, and what the user should check.
 
 use super::{numbering::Doubts, words::Finished};
 
-/// Most comments, headers or struck-out words that are repeated.
+/// Maximum number of comments, headers or struck-through passages quoted in a remark.
 const MAX_REPEATED: usize = 5;
 
-/// Longest beginning of them that is repeated, in characters.
+/// Maximum length of each quotation, in characters.
 const MAX_REPEATED_CHARS: usize = 200;
 
-/// Most of them that are kept.
+/// Maximum number of passages recorded for the remarks.
 const MAX_KEPT: usize = 10_000;
 
-/// Longest beginning of a clause that names it, in characters.
+/// Maximum length of the prefix that identifies an unnumbered clause in a remark, in characters.
 const MAX_PLACE_CHARS: usize = 30;
 
-/// What a document has beside its plain words.
+/// The content found in a document other than plain text.
 #[derive(Debug, Default)]
 pub(super) struct FoundParts {
     pub(super) notes: usize,
@@ -25,21 +25,21 @@ pub(super) struct FoundParts {
     pub(super) has_other_documents: bool,
     pub(super) has_contents: bool,
     pub(super) has_page_numbers: bool,
-    /// Fields that a word processor counts whenever it shows them.
+    /// Whether the document has fields that a word processor recalculates each time it displays them.
     pub(super) has_counted_fields: bool,
-    /// Fields of a form that nobody has filled in.
+    /// Whether the document has form fields that were not filled in.
     pub(super) has_empty_fields: bool,
     pub(super) pictures: usize,
     pub(super) symbols: usize,
-    /// Places where words were struck out, each with its clause.
+    /// Struck-through passages, each with the clause it occurs in.
     struck: Vec<String>,
-    /// Exponents and indices for which there are no characters.
+    /// Superscripts and subscripts that have no Unicode equivalent.
     marked: Vec<String>,
     pub(super) doubts: Doubts,
 }
 
 impl FoundParts {
-    /// Notes what a paragraph lacks. `number` is its own.
+    /// Records what was omitted from a paragraph. `number` is the paragraph's number.
     pub(super) fn add(&mut self, number: &str, paragraph: &mut Finished) {
         let number = number.trim();
         let place = match number {
@@ -62,7 +62,7 @@ impl FoundParts {
         self.marked.extend(paragraph.marked.drain(..).take(left));
     }
 
-    /// Says what has become of the parts that are no plain words.
+    /// Describes how the content other than plain text was converted or omitted.
     pub(super) fn remarks(&self, comments: &[String], headers: &[String]) -> Vec<String> {
         let mut remarks = Vec::new();
         if !self.struck.is_empty() {
@@ -149,7 +149,7 @@ impl FoundParts {
     }
 }
 
-/// Returns the first characters of a text.
+/// Truncates `text` to `most` characters, adding an ellipsis if it was longer.
 fn beginning(text: &str, most: usize) -> String {
     let beginning: String = text.chars().take(most).collect();
     if beginning.len() < text.len() {
@@ -159,14 +159,14 @@ fn beginning(text: &str, most: usize) -> String {
     }
 }
 
-/// Repeats the beginning of the first texts.
+/// Lists the first few strings, truncated and in quotation marks.
 fn quoted(texts: &[String]) -> String {
     let quote = |text: &String| format!("“{}”", beginning(text, MAX_REPEATED_CHARS));
     let quotes: Vec<String> = texts.iter().take(MAX_REPEATED).map(quote).collect();
     listed_of(quotes, texts.len())
 }
 
-/// Lists the first texts as they are.
+/// Lists the first few strings unchanged.
 fn listed(texts: &[String]) -> String {
     listed_of(texts.iter().take(MAX_REPEATED).cloned().collect(), texts.len())
 }

@@ -1,10 +1,11 @@
-//! The styles of the documents that the page writes. They give a text its looks, and tell how it was written when it comes back.
+//! The paragraph styles of the Word documents that the web UI exports. They control the formatting, and allow the
+//! original text to be reconstructed on import.
 
-/// What a paragraph of such a document is.
+/// The role of a paragraph in an exported Word document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Role {
     pub(super) kind: Kind,
-    /// Whether it stands on the next line, without an empty one before it.
+    /// Whether the paragraph directly follows the previous line, with no blank line between them.
     pub(super) is_next_line: bool,
 }
 
@@ -13,15 +14,15 @@ pub(super) enum Kind {
     Title,
     Heading,
     Text,
-    /// A clause whose number hangs beside it, such as `3.1`.
+    /// A clause with a hanging number, such as `3.1`.
     Clause,
-    /// A part of a clause, such as `(a)`.
+    /// A sub-clause, such as `(a)`.
     Part,
-    /// A part of that, such as `(ii)`.
+    /// An item within a sub-clause, such as `(ii)`.
     Detail,
 }
 
-/// All kinds with their ids and the names that word processors show.
+/// Every paragraph kind, with its style ID and the style name that word processors display.
 pub(super) const KINDS: [(Kind, &str, &str); 6] = [
     (Kind::Title, "ContractTitle", "Contract title"),
     (Kind::Heading, "ContractHeading", "Contract heading"),
@@ -31,14 +32,14 @@ pub(super) const KINDS: [(Kind, &str, &str); 6] = [
     (Kind::Detail, "ContractDetail", "Contract detail"),
 ];
 
-/// Ends the name of the style for paragraphs on the next line.
+/// Suffix of the style name for paragraphs that follow without a blank line.
 pub(super) const NEXT_LINE: &str = " next line";
 
-/// Longest number of a clause, in bytes.
+/// Maximum length of a clause number, in bytes.
 const MAX_MARK_BYTES: usize = 16;
 
 impl Role {
-    /// Returns the role of a style by its name. Word processors change ids, and keep names.
+    /// Looks up a role by style name. Word processors change style IDs but preserve names.
     pub(super) fn named(name: &str) -> Option<Self> {
         let kind = name.strip_suffix(NEXT_LINE).unwrap_or(name);
         let (found, ..) = KINDS.iter().find(|(_, _, known)| known.eq_ignore_ascii_case(kind))?;
@@ -48,12 +49,12 @@ impl Role {
         })
     }
 
-    /// Returns whether the number of such a paragraph hangs beside its words.
+    /// Returns `true` if paragraphs with this role have a hanging number.
     pub(super) fn has_mark(self) -> bool {
         !matches!(self.kind, Kind::Title | Kind::Text)
     }
 
-    /// Returns the text of a paragraph as it was before its number was hung beside it.
+    /// Restores a paragraph's original text by replacing the tab after its hanging number with a space.
     pub(super) fn text(self, text: String) -> String {
         let Some((mark, words)) = text.split_once('\t').filter(|_| self.has_mark()) else {
             return text;
@@ -64,16 +65,17 @@ impl Role {
     }
 }
 
-/// The number that begins a line.
+/// The number or marker at the start of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Mark {
     pub(super) kind: Kind,
-    /// Its length in bytes, without the blank after it.
+    /// Length of the marker in bytes, excluding the space after it.
     pub(super) length: usize,
 }
 
 impl Mark {
-    /// Finds the number of a line, which one blank divides from its words: `3.`, `3.1`, `§ 3`, `(a)`, `ii)` or a dash.
+    /// Parses the marker at the start of a line, which must be followed by exactly one space: `3.`, `3.1`, `§ 3`,
+    /// `(a)`, `ii)` or a dash.
     pub(super) fn of(line: &str) -> Option<Self> {
         let sign = if line.starts_with("§ ") { "§ ".len() } else { 0 };
         let length = sign + line.get(sign..)?.find(char::is_whitespace)?;

@@ -1,5 +1,5 @@
-//! What the styles of a document say of its words: which are struck out, hidden, raised or lowered, and which paragraphs belong to a
-//! list.
+//! Resolves the styles of a Word document: which text is struck through, hidden, superscript or subscript, and which
+//! paragraphs belong to a list.
 
 use std::collections::HashMap;
 
@@ -7,24 +7,24 @@ use roxmltree::Node;
 
 use super::{attribute, inner, named, parse, value};
 
-/// Most styles on which one is based, one after the other.
+/// Maximum length of a style inheritance chain.
 const MAX_BASES: usize = 30;
 
-/// Least distance from the line, in half points, at which words count as raised or lowered by hand.
+/// Minimum manual offset from the baseline, in half-points, for text to count as superscript or subscript.
 const MIN_SHIFT: i32 = 4;
 
-/// Where words stand.
+/// Vertical position of text relative to the baseline.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Position {
     #[default]
     Line,
-    /// As an exponent.
+    /// Superscript.
     Raised,
-    /// As an index.
+    /// Subscript.
     Lowered,
 }
 
-/// How words look.
+/// The effective formatting of a run of text.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Look {
     pub(super) is_struck: bool,
@@ -32,7 +32,7 @@ pub(super) struct Look {
     pub(super) position: Position,
 }
 
-/// What a style or a run says of its words; `None` where it says nothing.
+/// Run properties set by a style or a run. `None` means that the property is not specified.
 #[derive(Debug, Clone, Copy, Default)]
 struct Properties {
     strike: Option<bool>,
@@ -68,7 +68,7 @@ impl Properties {
         }
     }
 
-    /// Fills in what is not said, as a style does for those that are based on it.
+    /// Fills in unspecified properties from `base`, as in style inheritance.
     fn or(self, base: Self) -> Self {
         Self {
             strike: self.strike.or(base.strike),
@@ -79,41 +79,40 @@ impl Properties {
     }
 }
 
-/// Returns whether a property is on; `None` if it is not there.
+/// Reads an on/off property, or returns `None` if the property is absent.
 pub(super) fn switch(properties: Node<'_, '_>, name: &str) -> Option<bool> {
     let property = inner(properties, name)?;
     Some(!matches!(attribute(property, "val"), Some("0" | "false" | "off")))
 }
 
-/// A style, without what it takes over from others.
+/// A style's own settings, without inherited values.
 #[derive(Debug, Default)]
 struct Style {
-    /// Its name in lower case, which is English in all languages.
+    /// The style name in lower case. Built-in names are English regardless of the document's language.
     name: String,
     based_on: Option<String>,
     properties: Properties,
-    /// The list that its paragraphs belong to.
+    /// ID of the list that paragraphs with this style belong to.
     list: Option<String>,
-    /// The level in that list.
+    /// List level of paragraphs with this style.
     level: Option<usize>,
 }
 
-/// The styles of a document.
 #[derive(Debug, Default)]
 pub(super) struct Styles {
     by_id: HashMap<String, Style>,
-    /// What each says of its words, with what it takes over.
+    /// Run properties of each style, including inherited values.
     looks: HashMap<String, Properties>,
-    /// The style of paragraphs that name none.
+    /// The style of paragraphs that do not specify one.
     default: Option<String>,
-    /// What holds for all words.
+    /// Document-wide default run properties.
     everywhere: Properties,
     /// Language of the document, such as `en-GB`.
     pub(super) language: String,
 }
 
 impl Styles {
-    /// Reads the styles. Damaged ones say nothing.
+    /// Parses the styles part. Malformed styles are ignored.
     pub(super) fn read(xml: &str) -> Self {
         let mut all = Self::default();
         let Some(document) = parse(xml) else { return all };
@@ -147,7 +146,7 @@ impl Styles {
         all
     }
 
-    /// Returns the style of a paragraph, of which it can be the default one.
+    /// Returns a paragraph's style ID, falling back to the default paragraph style.
     pub(super) fn of_paragraph<'a>(&'a self, paragraph: Node<'a, '_>) -> Option<&'a str> {
         value(paragraph, "pPr/pStyle").or(self.default.as_deref())
     }
@@ -157,7 +156,7 @@ impl Styles {
         self.by_id.get(id?).map(|style| style.name.as_str())
     }
 
-    /// Returns a style and those that it is based on.
+    /// Iterates over a style and the styles that it inherits from.
     fn bases(&self, id: Option<&str>) -> impl Iterator<Item = (&str, &Style)> {
         let first = id.and_then(|id| self.by_id.get_key_value(id));
         let next = |(_, style): &(&String, &Style)| self.by_id.get_key_value(style.based_on.as_ref()?);
@@ -175,8 +174,9 @@ impl Styles {
         id.and_then(|id| self.looks.get(id)).copied().unwrap_or_default()
     }
 
-    /// Returns how a run looks in a paragraph of a style. The styles of paragraph and run can both strike words out: then they are not
-    /// (ISO/IEC 29500-1 section 17.7.3). Double lines are no such toggle.
+    /// Returns the effective formatting of a run within a paragraph of the given style. Strikethrough is a toggle
+    /// property, so it cancels out if both the paragraph style and the run style set it (ISO/IEC 29500-1 section
+    /// 17.7.3). Double strikethrough is not a toggle property.
     pub(super) fn look(&self, paragraph: Option<&str>, run: Node<'_, '_>) -> Look {
         let own = Properties::of(run);
         let of_run = self.properties(value(run, "rPr/rStyle"));
@@ -194,22 +194,23 @@ impl Styles {
         }
     }
 
-    /// Returns the list that a style names, of itself or of one that it is based on.
+    /// Returns the ID of the list that a style specifies or inherits.
     pub(super) fn list(&self, id: Option<&str>) -> Option<&str> {
         self.bases(id).find_map(|(_, style)| style.list.as_deref())
     }
 
-    /// Returns the level of a style in its list: the one that names the style, else the one that the style names.
+    /// Returns a style's list level. A level that links to the style takes precedence over the level that the style
+    /// specifies.
     pub(super) fn level(&self, id: Option<&str>, named_by: impl Fn(&str) -> Option<usize>) -> Option<usize> {
         self.bases(id).find_map(|(id, style)| named_by(id).or(style.level))
     }
 
-    /// Returns whether a style is another one, or based on it.
+    /// Returns `true` if the style is `base` or inherits from it.
     pub(super) fn is_based_on(&self, id: Option<&str>, base: &str) -> bool {
         self.bases(id).any(|(id, _)| id == base)
     }
 
-    /// Returns whether a paragraph of this style is a part of a table of contents.
+    /// Returns `true` if paragraphs with this style belong to a table of contents.
     pub(super) fn is_of_contents(&self, id: Option<&str>) -> bool {
         self.bases(id).any(|(_, style)| {
             let level = style.name.strip_prefix("toc ");

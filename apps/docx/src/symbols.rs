@@ -1,12 +1,12 @@
-//! Characters of fonts that have signs in the place of letters.
+//! Maps characters of symbol fonts, such as Symbol and Wingdings, to Unicode.
 
-/// The font Symbol from `A` on.
+/// Unicode equivalents of `A` to `Z` in the Symbol font.
 const CAPITALS: &str = "ΑΒΧΔΕΦΓΗΙϑΚΛΜΝΟΠΘΡΣΤΥςΩΞΨΖ";
 
-/// The font Symbol from `a` on.
+/// Unicode equivalents of `a` to `z` in the Symbol font.
 const SMALL: &str = "αβχδεφγηιϕκλμνοπθρστυϖωξψζ";
 
-/// Returns the character that looks like one of another font; `None` if texts have none.
+/// Returns the Unicode character that resembles a symbol-font character, or `None` if there is no equivalent.
 pub(super) fn character(font: &str, code: u32) -> Option<char> {
     let place = code & 0xff;
     let letter = |letters: &str, first: u32| letters.chars().nth(usize::try_from(place.checked_sub(first)?).ok()?);

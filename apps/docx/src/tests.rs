@@ -1,4 +1,4 @@
-//! Documents as word processors write them, each with the text that the page takes from it.
+//! Tests the text imported from documents that mimic the output of word processors.
 
 mod numbers;
 
@@ -26,12 +26,12 @@ fn a_text_comes_back_word_for_word() {
     }
 }
 
-/// Creates a document with these elements in its body, and these lists.
+/// Builds a `.docx` file with the given body XML and list definitions.
 fn document(body: &str, numbering: &str) -> Vec<u8> {
     archive(&[("document".into(), body.into()), ("numbering".into(), numbering.into())])
 }
 
-/// Creates a document with these parts.
+/// Builds a `.docx` file from the given parts.
 fn archive(parts: &[(String, String)]) -> Vec<u8> {
     let parts = parts.iter().map(|(name, content)| {
         let xml = format!(r#"<w:{name} xmlns:w="w">{content}</w:{name}>"#);
@@ -42,7 +42,7 @@ fn archive(parts: &[(String, String)]) -> Vec<u8> {
     package(&parts)
 }
 
-/// Creates an archive with these files.
+/// Builds a ZIP archive from the given files.
 fn package(files: &[(&str, &str)]) -> Vec<u8> {
     let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
     for (name, content) in files {
@@ -88,19 +88,19 @@ fn run(text: &str) -> String {
     format!("<w:r><w:t>{text}</w:t></w:r>")
 }
 
-/// Creates a paragraph of a list. `end` is what has changed its end.
+/// Builds a list paragraph. `end` holds the properties of its paragraph mark, such as a tracked deletion.
 fn item(list: u8, end: &str, content: &str) -> String {
     format!(r#"<w:p><w:pPr><w:numPr><w:numId w:val="{list}"/></w:numPr><w:rPr>{end}</w:rPr></w:pPr>{content}</w:p>"#)
 }
 
-/// Creates the definition of a list with one level.
+/// Builds a single-level list definition.
 fn definition(id: u8, start: u32, format: &str, text: &str) -> String {
     format!(
         r#"<w:abstractNum w:abstractNumId="{id}"><w:lvl w:ilvl="0"><w:start w:val="{start}"/><w:numFmt w:val="{format}"/><w:lvlText w:val="{text}"/></w:lvl></w:abstractNum>"#
     )
 }
 
-/// Creates a list with a definition.
+/// Builds a list that refers to the given definition.
 fn list(id: u8, definition: u8, change: &str) -> String {
     format!(r#"<w:num w:numId="{id}"><w:abstractNumId w:val="{definition}"/>{change}</w:num>"#)
 }
@@ -316,7 +316,7 @@ fn struck_out_words_are_left_out_and_named() {
     );
 }
 
-/// Creates a run with a mark of a field.
+/// Builds a run that contains a field character of the given type.
 fn field(kind: &str) -> String {
     format!(r#"<w:r><w:fldChar w:fldCharType="{kind}"/></w:r>"#)
 }
@@ -365,7 +365,7 @@ fn fields_show_their_result_and_contents_are_left_out() {
         said.contains("table of contents was omitted") && said.contains("LISTNUM"),
         "{said}"
     );
-    // Without an end, it would have everything.
+    // An unterminated table of contents is imported, because omitting it would drop the rest of the document.
     let open = within(&[begin, instruction("TOC"), separate, run("Contents")]) + &within(&[run("1. Purpose")]);
     assert_eq!(read(&document(&open, "")).unwrap().text, "Contents\n\n1. Purpose");
 }

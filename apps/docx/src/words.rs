@@ -1,14 +1,16 @@
-//! The words of a paragraph as a plain text has them: exponents and indices with characters of their own, and nothing that is struck out.
+//! Converts the runs of a paragraph to plain text. Superscripts and subscripts become Unicode characters, and
+//! struck-through text is omitted.
 
 use super::styles::Position;
 
-/// Stands for the mark of a note until all of them are numbered.
+/// Placeholder for a note reference, used until all notes are numbered.
 pub(super) const NOTE: char = '\u{fffc}';
 
-/// Longest raised or lowered words that count as an exponent or index, in characters. Longer ones are small print.
+/// Maximum length of a superscript or subscript that counts as an exponent or index, in characters. Anything longer is
+/// treated as small print.
 const MAX_RAISED_CHARS: usize = 24;
 
-/// Endings of numbers that people raise, such as in 1st, 2e or Art. 5bis. Nobody reads them as exponents.
+/// Number suffixes that are often written as superscripts but are not exponents, as in 1st, 2e or Art. 5bis.
 const ENDINGS: [&str; 17] = [
     "st",
     "nd",
@@ -29,23 +31,24 @@ const ENDINGS: [&str; 17] = [
     "septies",
 ];
 
-/// A paragraph that is being read.
+/// Accumulates the plain text of a paragraph.
 #[derive(Debug, Default)]
 pub(super) struct Words {
     text: String,
-    /// Raised or lowered words at the end of the text. A word processor divides them at will.
+    /// Superscript or subscript text that is not yet converted. It is buffered because a word processor can split it
+    /// into runs at any point.
     pending: (Position, String),
-    /// Words that were left out, since they are struck out.
+    /// Passages that were omitted because they are struck through.
     struck: Vec<String>,
-    /// Whether the latest words were struck out.
+    /// Whether the most recent run was struck through.
     is_after_struck: bool,
-    /// Whether a new page begins after the text.
+    /// Whether a page break follows the text so far.
     has_break: bool,
-    /// Exponents and indices for which there are no characters.
+    /// Superscripts and subscripts that have no Unicode equivalent.
     marked: Vec<String>,
 }
 
-/// What became of a paragraph.
+/// A converted paragraph, with its omitted passages and its approximated superscripts and subscripts.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Finished {
     pub(super) text: String,
@@ -58,12 +61,12 @@ impl Words {
         self.text.trim().is_empty() && self.pending.1.trim().is_empty()
     }
 
-    /// Adds words.
+    /// Appends a run of text at the given vertical position.
     pub(super) fn push(&mut self, words: &str, position: Position) {
         if words.is_empty() {
             return;
         }
-        // The marks of notes are raised, and have brackets.
+        // Note references are superscripts in Word, but are written in brackets on the baseline here.
         let position = if words.contains(NOTE) { Position::Line } else { position };
         if self.pending.0 != position {
             self.settle();
@@ -84,7 +87,7 @@ impl Words {
         }
     }
 
-    /// Leaves out words that are struck out.
+    /// Records struck-through text as omitted.
     pub(super) fn strike(&mut self, words: &str) {
         if words.is_empty() {
             return;
@@ -97,13 +100,13 @@ impl Words {
         self.is_after_struck = true;
     }
 
-    /// Begins a new page, which is a new line of the text if anything follows.
+    /// Records a page break, which becomes a line break if more text follows.
     pub(super) fn break_page(&mut self) {
         self.settle();
         self.has_break = !self.text.is_empty();
     }
 
-    /// Writes the raised or lowered words down.
+    /// Converts the pending superscript or subscript and appends it to the text.
     fn settle(&mut self) {
         let (position, words) = std::mem::take(&mut self.pending);
         let small = words.trim();
@@ -131,7 +134,7 @@ impl Words {
         self.text.extend([before, &written, after]);
     }
 
-    /// Returns the text, and what it lacks.
+    /// Returns the paragraph's text, along with a record of what was omitted or approximated.
     pub(super) fn finish(mut self) -> Finished {
         self.settle();
         let struck = self
@@ -146,7 +149,7 @@ impl Words {
     }
 }
 
-/// Returns whether small words belong to the word before them.
+/// Returns `true` if a superscript or subscript attaches to the preceding word.
 fn has_base(before: &str, small: &str) -> bool {
     let is_short = small.chars().count() <= MAX_RAISED_CHARS;
     is_short
@@ -156,7 +159,7 @@ fn has_base(before: &str, small: &str) -> bool {
             .is_some_and(|c| c.is_alphanumeric() || ")]}%°₀₁₂₃₄₅₆₇₈₉".contains(c))
 }
 
-/// Writes raised words after a text.
+/// Converts the superscript `small`, which follows `before`, to plain text.
 fn raised(before: &str, small: &str) -> String {
     let has_digit = before.ends_with(|c: char| c.is_ascii_digit());
     let characters = small.chars().map(superscript).collect::<Option<String>>();
@@ -173,7 +176,7 @@ fn raised(before: &str, small: &str) -> String {
     }
 }
 
-/// Writes lowered words after a text.
+/// Converts the subscript `small`, which follows `before`, to plain text.
 fn lowered(before: &str, small: &str) -> String {
     let characters = small.chars().map(subscript).collect::<Option<String>>();
     let mut letters = small.chars();
@@ -189,7 +192,8 @@ fn lowered(before: &str, small: &str) -> String {
     }
 }
 
-/// Writes words that belong to those before them, with brackets if there are several characters. Signs such as ® need neither.
+/// Prefixes a superscript or subscript with `sign` (`^` or `_`), adding parentheses if it has several characters.
+/// Symbols such as ® are left unchanged.
 fn with_sign(sign: char, small: &str) -> String {
     match small.chars().count() {
         _ if !small.contains(char::is_alphanumeric) => small.into(),

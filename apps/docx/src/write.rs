@@ -1,4 +1,4 @@
-//! Writes a text as a document with a title, headings and clauses. It comes back as the same text.
+//! Exports text as a Word document with a title, headings and clauses. Importing the document yields the same text.
 
 use std::{
     collections::HashMap,
@@ -22,13 +22,14 @@ const PARTS: &str = r#"<Relationships xmlns="http://schemas.openxmlformats.org/p
 
 const NAMESPACE: &str = r#"xmlns:w="http://schemas.openxmlformats.org/wordprocessingml/2006/main""#;
 
-/// The size of a sheet, and its margins.
+/// Page size and margins.
 const PAGE: &str = r#"<w:sectPr><w:pgSz w:w="11906" w:h="16838"/><w:pgMar w:top="1418" w:right="1418" w:bottom="1418" w:left="1418" w:header="709" w:footer="709" w:gutter="0"/></w:sectPr>"#;
 
-/// Writes a text as a document. `mark` tells [`read`](super::read) the draft that it was made from.
+/// Exports text as a `.docx` file. `mark` lets [`read`](super::read) identify the draft that the file was exported
+/// from.
 ///
 /// # Errors
-/// Those of the archive, which is in memory.
+/// Fails if the in-memory ZIP archive cannot be written.
 pub fn write(title: &str, text: &str, mark: &str) -> Result<Vec<u8>, ZipError> {
     let properties = format!(
         r#"{HEAD}<cp:coreProperties xmlns:cp="http://schemas.openxmlformats.org/package/2006/metadata/core-properties" xmlns:dc="http://purl.org/dc/elements/1.1/"><dc:title>{}</dc:title><dc:identifier>{}</dc:identifier></cp:coreProperties>"#,
@@ -40,7 +41,7 @@ pub fn write(title: &str, text: &str, mark: &str) -> Result<Vec<u8>, ZipError> {
     if comes_back {
         return Ok(styled);
     }
-    // Looks matter less than words.
+    // The styled document does not round-trip, so give up the formatting to preserve the exact text.
     let plain = text.split("\n\n").map(|block| paragraph(TEXT, block));
     archive(&properties, &plain.collect::<String>())
 }
@@ -67,10 +68,10 @@ fn archive(properties: &str, body: &str) -> Result<Vec<u8>, ZipError> {
     Ok(archive.finish()?.into_inner())
 }
 
-/// Returns the style of each kind, in the order of the kinds.
+/// Returns the XML style definition for each paragraph kind, in order.
 fn styles() -> String {
     let style = |(kind, id, name): &(Kind, &str, &str)| {
-        // Distances are in twentieths of a point, sizes in half points.
+        // Spacing is in twentieths of a point, and font sizes are in half-points.
         let (paragraph, run) = match kind {
             Kind::Title => (
                 r#"<w:keepNext/><w:spacing w:before="0" w:after="240"/>"#,
@@ -95,7 +96,7 @@ fn styles() -> String {
     )
 }
 
-/// Returns the paragraphs of a text, each with the style of its kind.
+/// Converts text to XML paragraphs, each with the style for its kind.
 fn styled(text: &str) -> String {
     let headlines = headlines(text);
     let mut xml = String::new();
@@ -107,7 +108,7 @@ fn styled(text: &str) -> String {
         let mut lines = Vec::new();
         let mut is_next_line = false;
         for line in block.split('\n') {
-            // Lines without a number go on with the clause before them.
+            // An unnumbered line continues the preceding clause.
             if Mark::of(line).is_some() && !lines.is_empty() {
                 xml += &paragraph(role(&lines, is_next_line, &headlines), &lines.join("\n"));
                 lines.clear();
@@ -120,7 +121,7 @@ fn styled(text: &str) -> String {
     xml
 }
 
-/// Returns the title and the headings of a text.
+/// Maps the title and heading lines of `text` to their paragraph kinds.
 fn headlines(text: &str) -> HashMap<&str, Kind> {
     let clauses = text_diff::clauses(text);
     let roles = text_diff::roles(&clauses);
@@ -135,7 +136,7 @@ fn headlines(text: &str) -> HashMap<&str, Kind> {
     headlines.collect()
 }
 
-/// Returns the role of a paragraph by its number, and as a headline.
+/// Determines a paragraph's role from its number and from whether it is a title or heading.
 fn role(lines: &[&str], is_next_line: bool, headlines: &HashMap<&str, Kind>) -> Role {
     let first = lines.first().copied().unwrap_or_default();
     let mark = Mark::of(first);
@@ -149,14 +150,14 @@ fn role(lines: &[&str], is_next_line: bool, headlines: &HashMap<&str, Kind>) -> 
     Role { kind, is_next_line }
 }
 
-/// Returns the cells of a block that is a table.
+/// Parses a block of text into table cells, or returns `None` if the block is not a table.
 fn rows(block: &str) -> Option<Vec<Vec<&str>>> {
     let rows: Vec<Vec<&str>> = block.split('\n').map(text_table::cells).collect::<Option<_>>()?;
     let columns = rows.first()?.len();
     rows.iter().all(|row| row.len() == columns).then_some(rows)
 }
 
-/// Writes a table. The paragraph after it divides it from the next one.
+/// Returns the XML for a table, followed by an empty paragraph that separates it from any next table.
 fn table_of(rows: &[Vec<&str>], is_rtl: bool) -> String {
     let cell = |text: &&str| format!("<w:tc><w:tcPr/><w:p>{}</w:p></w:tc>", run(text, is_rtl));
     let row = |row: &Vec<&str>| format!("<w:tr>{}</w:tr>", row.iter().map(cell).collect::<String>());
@@ -180,7 +181,7 @@ fn paragraph(role: Role, text: &str) -> String {
         .find(|(kind, ..)| *kind == role.kind)
         .map_or("", |(_, id, _)| id);
     let line = if role.is_next_line { "Line" } else { "" };
-    // A number hangs beside its clause.
+    // Put a tab after the clause number to give it a hanging indent.
     let hung = Mark::of(text).filter(|_| role.has_mark());
     let hung = hung.and_then(|mark| {
         Some(format!(
@@ -208,7 +209,7 @@ fn run(text: &str, is_rtl: bool) -> String {
     format!("<w:r>{direction}{}</w:r>", lines.join("<w:br/>"))
 }
 
-/// Escapes a text for XML, which has no control characters.
+/// Escapes text for XML, replacing the control characters that XML does not allow.
 fn escaped(text: &str) -> String {
     let mut xml = String::with_capacity(text.len());
     for c in text.chars() {

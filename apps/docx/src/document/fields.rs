@@ -1,22 +1,22 @@
-//! Fields of a document: an instruction, and the result that its text has.
+//! Word fields. Each field has an instruction, and a result that appears in the document text.
 
 use roxmltree::Node;
 
 use super::{Reader, attribute, inner, named, switch, value};
 
-/// Longest beginning of the instruction of a field that is read, in bytes.
+/// Maximum length of the prefix of a field instruction that is read, in bytes.
 const MAX_INSTRUCTION_BYTES: usize = 100;
 
-/// A field that has begun: its instruction, then its result.
+/// A Word field that is being read: first its instruction, then its result.
 #[derive(Debug, Default)]
 pub(super) struct Field {
     instruction: String,
     has_result: bool,
-    /// Whether the text at this place is left out.
+    /// Whether the field's text at the current position is omitted.
     is_left_out: bool,
 }
 
-/// Returns whether a field lists clauses with their pages.
+/// Returns `true` if the field instruction generates a table of contents or an index.
 pub(super) fn is_contents(instruction: &str) -> bool {
     let name = instruction.split_whitespace().next().unwrap_or_default();
     ["TOC", "TOA", "INDEX"]
@@ -24,7 +24,7 @@ pub(super) fn is_contents(instruction: &str) -> bool {
         .any(|contents| name.eq_ignore_ascii_case(contents))
 }
 
-/// Returns whether a field has the number of a page.
+/// Returns `true` if the field instruction produces a page number or page count.
 pub(super) fn is_page_number(instruction: &str) -> bool {
     let name = instruction.split_whitespace().next().unwrap_or_default();
     ["PAGE", "PAGEREF", "NUMPAGES"]
@@ -33,7 +33,7 @@ pub(super) fn is_page_number(instruction: &str) -> bool {
 }
 
 impl Reader<'_> {
-    /// Begins, goes on with or ends a field.
+    /// Handles a field character, which begins a field, separates its instruction from its result, or ends it.
     pub(super) fn field(&mut self, mark: Node<'_, '_>, text: &mut String) {
         match attribute(mark, "fldCharType") {
             Some("begin") => {
@@ -70,7 +70,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Adds to the instruction of the present field.
+    /// Appends to the instruction of the current field.
     pub(super) fn instruct(&mut self, part: Node<'_, '_>) {
         let field = self.fields.last_mut().filter(|field| !field.has_result);
         if let Some(field) = field.filter(|field| field.instruction.len() < MAX_INSTRUCTION_BYTES) {
@@ -80,7 +80,7 @@ impl Reader<'_> {
     }
 }
 
-/// Returns what somebody has chosen in a field of an older form: a tick, or one of several texts.
+/// Returns the value of a legacy form field: the state of a checkbox, or the selected drop-down entry.
 fn chosen(field: Node<'_, '_>) -> Option<String> {
     let data = inner(field, "ffData")?;
     if let Some(tick) = inner(data, "checkBox") {

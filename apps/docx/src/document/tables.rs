@@ -1,32 +1,32 @@
-//! Tables of a document, which are lines or clauses in its text.
+//! Converts the tables of a Word document into lines or clauses of text.
 
 use roxmltree::Node;
 use text_diff::text_table;
 
 use super::{MAX_PART_BYTES, Reader, is, value};
 
-/// Most columns of a table, as in Word.
+/// Maximum number of table columns, matching Word's limit.
 const MAX_COLUMNS: usize = 63;
 
-/// Longest cell of a table whose rows stand on lines of one clause, in bytes. Rows with longer ones are clauses.
+/// Maximum cell length, in bytes, for a table to be imported as a single clause with one line per row. With longer
+/// cells, each row becomes its own clause.
 const MAX_CELL_BYTES: usize = 300;
 
-/// Shortest text beside a number in a table that has a clause in each row, in bytes.
+/// Minimum length of the text next to each number, in bytes, for a table to be treated as one clause per row.
 const MIN_CLAUSE_BYTES: usize = 40;
 
-/// A cell of a table.
 struct Cell {
     columns: usize,
     paragraphs: Vec<String>,
 }
 
 impl Cell {
-    /// Returns the text on one line.
+    /// Returns the cell's text as a single line.
     fn line(&self) -> String {
         self.paragraphs.join(" ").replace(['\n', '\t'], " ").trim().to_owned()
     }
 
-    /// Returns whether there is a table within the cell.
+    /// Returns `true` if the cell contains a nested table.
     fn has_table(&self) -> bool {
         let mut lines = self.paragraphs.iter().flat_map(|paragraph| paragraph.lines());
         lines.any(|line| text_table::cells(line).is_some())
@@ -34,7 +34,8 @@ impl Cell {
 }
 
 impl Reader<'_> {
-    /// Adds a table: a line for each row. One that only puts clauses in their place is none in the text.
+    /// Appends a table with one line per row. A table that only serves to lay out clauses is imported as ordinary
+    /// paragraphs.
     pub(super) fn table(&mut self, table: Node<'_, '_>, paragraphs: &mut Vec<String>) {
         let rows: Vec<Vec<Cell>> = parts_of(table, "tr").into_iter().map(|row| self.row(row)).collect();
         if rows.iter().all(|row| row.len() < 2) || rows.iter().flatten().any(Cell::has_table) {
@@ -53,7 +54,7 @@ impl Reader<'_> {
                 let text = cell.line();
                 has_long_cells |= text.len() > MAX_CELL_BYTES;
                 cells.push(text);
-                // The next cell stays below its heading.
+                // Pad a merged cell with empty cells, so that the next cell stays under its column heading.
                 cells.extend(std::iter::repeat_n(String::new(), cell.columns.saturating_sub(1)));
             }
             if cells.iter().all(String::is_empty) {
@@ -91,7 +92,7 @@ impl Reader<'_> {
     }
 }
 
-/// Returns the rows of a table or the cells of a row, without those of tables within them.
+/// Returns the rows of a table or the cells of a row, excluding those in nested tables.
 fn parts_of<'a, 'b>(node: Node<'a, 'b>, name: &str) -> Vec<Node<'a, 'b>> {
     let mut parts = Vec::new();
     for child in node.children().filter(Node::is_element) {
@@ -104,7 +105,7 @@ fn parts_of<'a, 'b>(node: Node<'a, 'b>, name: &str) -> Vec<Node<'a, 'b>> {
     parts
 }
 
-/// Returns the clauses of a table that has the number of each in its first column; `None` for another table.
+/// Converts a table with clause numbers in its first column into clauses. Returns `None` for any other table.
 fn numbered_rows(rows: &[Vec<Cell>]) -> Option<Vec<String>> {
     let mut clauses = Vec::new();
     for row in rows {

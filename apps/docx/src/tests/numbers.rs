@@ -1,8 +1,8 @@
-//! The numbers that clauses have by their lists and styles.
+//! Tests clause numbering derived from lists and styles.
 
 use super::*;
 
-/// Creates a list with several levels, of which each has its number, its form and further properties.
+/// Builds a multi-level list definition. Each level is given as its number format, text template and extra properties.
 fn levels(id: u8, levels: &[(&str, &str, &str)]) -> String {
     let level = |(at, (form, text, more)): (usize, &(&str, &str, &str))| {
         format!(
@@ -13,7 +13,7 @@ fn levels(id: u8, levels: &[(&str, &str, &str)]) -> String {
     format!(r#"<w:abstractNum w:abstractNumId="{id}">{levels}</w:abstractNum>"#)
 }
 
-/// Creates a style of paragraphs with its list and level, if it has them.
+/// Builds a paragraph style with an optional list and level.
 fn style(id: &str, base: &str, list: Option<u8>, level: Option<u8>) -> String {
     let value = |name: &str, value: Option<u8>| {
         value.map_or_else(String::new, |value| format!(r#"<w:{name} w:val="{value}"/>"#))
@@ -29,7 +29,7 @@ fn style(id: &str, base: &str, list: Option<u8>, level: Option<u8>) -> String {
     )
 }
 
-/// Reads paragraphs, each of which has a text, a style and further properties.
+/// Imports a document whose paragraphs are each given as text, style and extra properties.
 fn numbered(paragraphs: &[(&str, &str, &str)], styles: &str, lists: &str) -> FileText {
     let paragraph = |(text, style, more): &(&str, &str, &str)| {
         format!(
