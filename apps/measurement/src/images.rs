@@ -1,8 +1,9 @@
-//! Measures container images as confidential containers do.
+//! Measures container images in the same way as confidential containers.
 //!
-//! A container policy of Azure names the layers of each image by hashes: those of dm-verity over the file system that a
-//! guest mounts for the layer. [`crate`] computes this hash from the archive of a layer, equal to `tar2ext4` of
-//! microsoft/hcsshim, without making the file system. [`Image::read`] does so for all layers of an image in a file.
+//! An Azure container policy identifies each image layer by the dm-verity root hash of the file system that the guest
+//! mounts for it. [`crate`] computes that hash from a layer's tar archive without building the file system, and gets
+//! the same result as `tar2ext4` in microsoft/hcsshim. [`Image::read`] measures all layers of an image stored in a
+//! file.
 
 mod ext4;
 mod image;
@@ -15,61 +16,55 @@ use std::io;
 pub use image::{Config, Image};
 pub use layer::{Measured, measure};
 
-/// Number of bytes of a name that an error text shows.
+/// Maximum number of bytes of a name to show in an error message.
 const SHOWN_NAME_BYTES: usize = 200;
 
-/// The result type of this crate.
 pub type Result<T> = std::result::Result<T, Error>;
 
-/// The reason why a layer or an image cannot be measured.
+/// An error from measuring a layer or an image.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The file or stream cannot be read.
     #[error("cannot read {place}: {source}")]
     Read {
-        /// The file, or the part of an archive.
+        /// The file or archive member that was being read.
         place: String,
-        /// The reason.
         source: io::Error,
     },
-    /// The archive is damaged, or no archive.
+    /// The input is not a valid tar archive.
     #[error("invalid tar archive at byte {offset}: {why}")]
     Archive {
-        /// Position in the uncompressed archive.
+        /// The byte offset in the uncompressed archive.
         offset: u64,
-        /// The reason.
         why: String,
     },
-    /// An entry that has no place in a measured layer.
+    /// An archive entry cannot be represented in a measured layer.
     #[error("entry {name}: {why}")]
     Entry {
-        /// Name of the entry, escaped and shortened.
+        /// The entry's name, escaped and truncated.
         name: String,
-        /// The reason.
         why: String,
     },
-    /// More than the measured file system can hold, or than this program accepts.
+    /// The layer exceeds the file system's capacity or this crate's limits.
     #[error("the layer is too large: {0}")]
     TooLarge(String),
-    /// Something of an image is missing or malformed.
+    /// Part of an image is missing or malformed.
     #[error("{place}: {why}")]
     Image {
-        /// The file in the image.
+        /// The affected file within the image.
         place: String,
-        /// The reason.
         why: String,
     },
-    /// A layer of an image cannot be measured.
+    /// One of an image's layers cannot be measured.
     #[error("layer {number} of {total} ({name}): {source}")]
     Layer {
-        /// Position of the layer, from 1 for the lowest.
+        /// The layer's position, starting at 1 for the base layer.
         number: usize,
-        /// Number of layers.
+        /// The total number of layers in the image.
         total: usize,
-        /// Name of the layer in the image.
+        /// The layer's name within the image.
         name: String,
-        /// The reason.
         source: Box<Error>,
     },
 }
@@ -95,7 +90,7 @@ impl Error {
     }
 }
 
-/// Returns a name in quotation marks, without control characters, and shortened.
+/// Formats a name for an error message: quoted, escaped and truncated.
 fn shown(name: &[u8]) -> String {
     match name.get(..SHOWN_NAME_BYTES) {
         Some(start) if name.len() > SHOWN_NAME_BYTES => format!("{:?}…", String::from_utf8_lossy(start)),

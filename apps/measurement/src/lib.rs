@@ -1,11 +1,13 @@
-//! Computes what machines will prove before any of them runs, so that members can vote for it.
+//! Computes the values that TEEs will attest to before they run, so that members can vote on those values in advance.
 //!
-//! - [`machines`]: a [`machines::Guest`] has the launch measurement of a virtual machine on SEV-SNP, and a [`machines::Pod`] the host
-//!   data of a Kubernetes pod.
-//! - [`images`]: an [`images::Image`] has the hash of each layer, by which container policies name programs.
+//! - [`machines`]: [`machines::Guest`] computes the launch measurement of an SEV-SNP virtual machine, and
+//!   [`machines::Pod`] computes the host data of a Kubernetes pod.
+//! - [`images`]: [`images::Image`] computes the hash of each image layer. Container policies identify programs by these
+//!   hashes.
 //!
-//! Begin with `machines`, whose files stand alone. `images` is a chain: `image` finds the layers in a file, `layer` decompresses one,
-//! `tar` reads its entries, and `ext4` computes the hash of the file system that a guest would mount, without storing it.
+//! Start reading with `machines`, whose files are independent of each other. `images` is a pipeline: `image` finds the
+//! layers in a file, `layer` decompresses a layer, `tar` reads its entries, and `ext4` computes the hash of the file
+//! system that a guest would mount, without storing that file system.
 
 pub mod images;
 pub mod machines;

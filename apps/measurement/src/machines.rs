@@ -1,11 +1,12 @@
-//! Computes what machines of one's own will prove, so that members can vote for it before the first machine starts.
+//! Computes the claims that self-hosted machines will attest to, so that members can vote on them before the first
+//! machine starts.
 //!
 //! | | Measures | Claim |
 //! |---|---|---|
-//! | [`Guest`] | firmware, kernel, initial file system and command line of a virtual machine | `x-ms-sevsnpvm-launchmeasurement` |
-//! | [`Pod`] | the policy in the annotation of a Kubernetes pod | `x-ms-sevsnpvm-hostdata` |
+//! | [`Guest`] | a virtual machine's firmware, kernel, initrd and command line | `x-ms-sevsnpvm-launchmeasurement` |
+//! | [`Pod`] | the policy in a Kubernetes pod's annotation | `x-ms-sevsnpvm-hostdata` |
 //!
-//! [`PodSpec`] has what else the manifest of a pod decides about its guest, such as the number of its processors.
+//! [`PodSpec`] provides the other guest properties that a pod manifest determines, such as the number of vCPUs.
 
 mod firmware;
 mod guest;
@@ -16,33 +17,33 @@ pub use guest::{Guest, Hypervisor};
 pub use pod::{Platform, Pod};
 pub use spec::PodSpec;
 
-/// The reason why something cannot be measured.
+/// An error from measuring a virtual machine or pod.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// A file cannot be read.
     #[error("cannot read {file}: {source}")]
     Read {
-        /// The file.
+        /// Path of the file.
         file: String,
-        /// The reason.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
-    /// The firmware does not support this kind of start.
+    /// The firmware does not support this way of launching a guest.
     #[error("{file} is not valid SEV-SNP guest firmware: {why}")]
     Firmware {
-        /// The file.
+        /// Path of the firmware file.
         file: String,
-        /// The reason.
+        /// Description of the problem.
         why: String,
     },
-    /// A setting of the machine.
+    /// A virtual machine setting is invalid.
     #[error("{0}")]
     Setting(String),
-    /// The pod has no policy, or several, or an invalid one.
+    /// The pod's policy is missing, ambiguous or invalid.
     #[error("{0}")]
     Pod(String),
 }
 
-/// The result type of this crate.
+/// A result whose error type is [`Error`].
 pub type Result<T> = std::result::Result<T, Error>;

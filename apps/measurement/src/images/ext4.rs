@@ -1,7 +1,7 @@
-//! The file system that the reference (`tar2ext4` of microsoft/hcsshim) makes of a layer. Its image is never stored: the
-//! blocks go into a hash tree as they are made, except for those that may change later.
+//! Reproduces the ext4 file system that `tar2ext4` (microsoft/hcsshim) builds from a layer. The file system image is
+//! never stored. Blocks are folded into a hash tree as they are produced, except for blocks that may still change.
 //!
-//! Numbers on the disk are little-endian.
+//! All on-disk integers are little-endian.
 
 mod device;
 mod finish;
@@ -12,19 +12,19 @@ use xattr::{Attributes, Values};
 
 pub(crate) use system::FileSystem;
 
-/// Size of a block, in bytes.
+/// The file system's block size, in bytes.
 const BLOCK: usize = 4096;
 
-/// Blocks for which the bitmap of a group has bits.
+/// Number of blocks per block group, which is the number of bits in a group's bitmap.
 const GROUP_BLOCKS: u32 = 32768;
 
-/// Blocks for group descriptors, after the superblock. They limit the file system to 128 GiB.
+/// Number of blocks reserved for group descriptors after the superblock. This limits the file system to 128 GiB.
 const DESCRIPTOR_BLOCKS: u32 = 8;
 
-/// Maximum number of blocks: 128 GiB.
+/// Maximum number of blocks, equivalent to 128 GiB.
 const MAX_BLOCKS: u32 = 1 << 25;
 
-/// A structure on the disk, filled field by field.
+/// A fixed-size on-disk structure that is filled in field by field.
 struct Record<const SIZE: usize>([u8; SIZE]);
 
 impl<const SIZE: usize> Record<SIZE> {
@@ -32,7 +32,7 @@ impl<const SIZE: usize> Record<SIZE> {
         Self([0; SIZE])
     }
 
-    /// Writes bytes at an offset. Bytes beyond the end are left out.
+    /// Writes `bytes` at offset `at`. Bytes that would extend past the end of the record are dropped.
     fn put(&mut self, at: usize, bytes: &[u8]) {
         for (to, from) in self.0.iter_mut().skip(at).zip(bytes) {
             *to = *from;
@@ -48,17 +48,14 @@ impl<const SIZE: usize> Record<SIZE> {
     }
 }
 
-/// The low 16 bits of a number.
 fn low(number: u32) -> u16 {
     u16::try_from(number & 0xffff).unwrap_or_default()
 }
 
-/// The low 32 bits of a number.
 fn low_half(number: u64) -> u32 {
     u32::try_from(number & 0xffff_ffff).unwrap_or_default()
 }
 
-/// The high 32 bits of a number.
 fn high_half(number: u64) -> u32 {
     low_half(number >> 32)
 }

@@ -1,4 +1,4 @@
-//! Images in files: archives of `docker save`, and OCI layouts as archives or directories.
+//! Reads container images from `docker save` archives and from OCI layouts (as archives or directories).
 
 mod choice;
 
@@ -20,34 +20,34 @@ use crate::images::{
 };
 use choice::Choice;
 
-/// Maximum number of layers, as in container engines.
+/// Maximum number of layers in an image. Container engines have the same limit.
 const MAX_LAYERS: usize = 127;
 
-/// Maximum length of manifests and configurations, in bytes, as registries have it.
+/// Maximum size of a manifest or image configuration, in bytes. Registries have the same limit.
 const MAX_TEXT_BYTES: u64 = 4 << 20;
 
 /// Maximum number of files in an archive.
 const MAX_FILES: usize = 100_000;
 
-/// Maximum number of links that lead to a file.
+/// Maximum number of links that are followed to reach a file in an archive.
 const MAX_LINKS: usize = 8;
 
-/// A measured image.
+/// A container image with the measurements of its layers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Image {
-    /// Digests by which registries know the image, as `sha256:…`: of its manifest, and of the lists that name it. Empty for an
-    /// archive that does not keep them.
+    /// Registry digests of the image, as `sha256:…`: the digest of its manifest and of every index that lists it. Empty
+    /// if the archive does not preserve digests.
     pub digests: Vec<String>,
     /// Names of the image in the archive, such as `registry.example.com/hello:1`.
     pub names: Vec<String>,
-    /// Configuration for containers.
+    /// The image's default settings for containers.
     pub config: Config,
-    /// Layers, the lowest first.
+    /// Layer measurements, base layer first.
     pub layers: Vec<Measured>,
 }
 
-/// The configuration of an image.
+/// The OCI image configuration file.
 #[derive(Deserialize)]
 struct Description {
     #[serde(default)]
@@ -65,11 +65,12 @@ struct RootFs {
 }
 
 impl Image {
-    /// Reads and measures an image for Linux on AMD64. With several images in the file, `name` tells which one: a name or a
+    /// Reads and measures a `linux/amd64` image. If the file contains several images, `name` selects one by name or
     /// digest.
     ///
     /// # Errors
-    /// [`Error`], which names the file in the image. Contents that differ from their digests are errors.
+    /// Returns an [`Error`] that identifies the offending file within the image. Content that does not match its digest
+    /// is an error.
     pub fn read(path: &Path, name: Option<&str>) -> Result<Self> {
         let store = Store::open(path)?;
         let choice = Choice::of(&store, name)?;
@@ -105,17 +106,18 @@ impl Image {
         })
     }
 
-    /// Whether a file has an image by a name, a digest, or the digest in a reference. Nothing is measured.
+    /// Returns whether the file at `path` contains the image `name`, which can be a name, a digest or a reference with
+    /// a digest. Does not measure any layers.
     ///
     /// # Errors
-    /// [`Error`] if the file has no images, or is damaged.
+    /// Returns an [`Error`] if the file contains no images or is corrupt.
     pub fn is_in(path: &Path, name: &str) -> Result<bool> {
         Ok(Choice::all(&Store::open(path)?)?
             .iter()
             .any(|image| image.is_called(name)))
     }
 
-    /// Returns the root hashes of the layers in hexadecimal, the lowest first.
+    /// Returns the hex-encoded dm-verity root hash of each layer, base layer first.
     #[must_use]
     pub fn root_hashes(&self) -> Vec<String> {
         self.layers.iter().map(|layer| hex::encode(layer.root_hash)).collect()
@@ -126,7 +128,7 @@ fn parse<T: DeserializeOwned>(text: &[u8], place: &str) -> Result<T> {
     serde_json::from_slice(text).map_err(|why| Error::image(place, format!("unexpected JSON: {why}")))
 }
 
-/// Measures the layers on all processors.
+/// Measures the layers in parallel on all CPUs.
 fn measure_all(store: &Store, names: &[String], diff_ids: &[String]) -> Result<Vec<Measured>> {
     let next = AtomicUsize::new(0);
     let work = || {
@@ -143,7 +145,7 @@ fn measure_all(store: &Store, names: &[String], diff_ids: &[String]) -> Result<V
                 source: source.into(),
             });
             if measured.is_err() {
-                // The others need not start.
+                // A layer failed, so stop the workers from starting on the remaining layers.
                 next.store(names.len(), Ordering::Relaxed);
             }
             done.push((at, measured));
@@ -178,45 +180,45 @@ fn measure_one(store: &Store, name: &str, diff_id: &str) -> Result<Measured> {
     Ok(measured)
 }
 
-/// The configuration of an image for its containers, as in the OCI image specification.
+/// An image's default settings for containers, as defined by the OCI image specification.
 #[derive(Debug, Default, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 #[non_exhaustive]
 pub struct Config {
-    /// Program and first arguments.
+    /// The program to run and its leading arguments.
     #[serde(deserialize_with = "or_empty")]
     pub entrypoint: Vec<String>,
-    /// Further arguments, or the program if there is no entry point.
+    /// Arguments appended to the entry point, or the whole command if there is no entry point.
     #[serde(deserialize_with = "or_empty")]
     pub cmd: Vec<String>,
-    /// Variables, as `NAME=value`.
+    /// Environment variables, as `NAME=value`.
     #[serde(deserialize_with = "or_empty")]
     pub env: Vec<String>,
-    /// Working directory; empty for the root.
+    /// Working directory. Empty means `/`.
     #[serde(deserialize_with = "or_empty")]
     pub working_dir: String,
-    /// User and group, as names or numbers; empty for root.
+    /// User and group, as names or numeric IDs. Empty means root.
     #[serde(deserialize_with = "or_empty")]
     pub user: String,
-    /// Signal that stops a container, such as `SIGTERM` or `15`; empty for the usual one.
+    /// Signal that stops a container, such as `SIGTERM` or `15`. Empty means the default signal.
     #[serde(deserialize_with = "or_empty")]
     pub stop_signal: String,
 }
 
 impl Config {
-    /// Returns the whole command: the entry point and its arguments.
+    /// Returns the full command line: `entrypoint` followed by `cmd`.
     #[must_use]
     pub fn command(&self) -> Vec<String> {
         self.entrypoint.iter().chain(&self.cmd).cloned().collect()
     }
 }
 
-/// Reads `null` as nothing.
+/// Deserialises `null` as the type's default value.
 fn or_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(source: D) -> std::result::Result<T, D::Error> {
     Option::deserialize(source).map(Option::unwrap_or_default)
 }
 
-// The files of an image.
+// Access to the files of an image, in an archive or a directory.
 
 enum Store {
     Archive {
@@ -226,13 +228,13 @@ enum Store {
     Directory(PathBuf),
 }
 
-/// Where the content of a file is.
+/// Location of a file's content within an archive.
 enum Place {
     At {
         offset: u64,
         size: u64,
     },
-    /// An older `docker save` stores equal layers once.
+    /// A link to another file. Older versions of `docker save` use links to store identical layers only once.
     Link(Vec<u8>),
 }
 
@@ -292,7 +294,7 @@ impl Store {
         }
     }
 
-    /// Opens a file. Names come from manifests, which may be hostile.
+    /// Opens a file of the image. `name` comes from a manifest and is untrusted.
     fn open_file(&self, name: &str) -> Result<Box<dyn Read>> {
         match self {
             Self::Archive { path, files } => {
@@ -319,7 +321,7 @@ impl Store {
         }
     }
 
-    /// Reads a short file. The content of one that is named by a digest must have it.
+    /// Reads a small file into memory. If the file is named after a digest, verifies the content against that digest.
     fn text(&self, name: &str) -> Result<Vec<u8>> {
         let mut text = Vec::new();
         let read = self.open_file(name)?.take(MAX_TEXT_BYTES + 1).read_to_end(&mut text);
@@ -358,12 +360,12 @@ fn find(files: &HashMap<Vec<u8>, Place>, name: &str) -> Result<(u64, u64)> {
     ))
 }
 
-/// Returns a path without `.` and `..`.
+/// Normalises a path by resolving its `.` and `..` components.
 fn clean(path: &[u8]) -> Vec<u8> {
     parts_of(path).join(&b'/')
 }
 
-/// Reads a part of a file. An early end is an error.
+/// Reads a fixed number of bytes from a file, and fails if the file ends early.
 struct Exactly {
     source: File,
     left: u64,

@@ -1,4 +1,4 @@
-//! Measures one layer, as an archive or compressed.
+//! Measures a single image layer, which is a plain or compressed tar archive.
 
 use std::io::{self, BufReader, Read};
 
@@ -12,33 +12,32 @@ use crate::images::{
     tar::{Archive, Stream},
 };
 
-/// First bytes of layers that are compressed with gzip.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 
-/// Measurements of a layer.
+/// The hashes and size of an image layer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Measured {
-    /// Root hash of its dm-verity tree, as in the container policies of Azure.
+    /// Root hash of the layer's dm-verity tree, as listed in Azure container policies.
     pub root_hash: Digest,
-    /// SHA-256 of the uncompressed archive: the `diff_id` in the configuration of the image.
+    /// SHA-256 hash of the uncompressed archive. The image configuration calls this the `diff_id`.
     pub diff_id: Digest,
     /// Length of the uncompressed archive, in bytes.
     pub size: u64,
 }
 
-/// Measures a layer: a tar archive, as it is or compressed with gzip or zstd. Memory is needed for the names and descriptions of files, not for
-/// their contents.
+/// Measures a layer, which is a tar archive that is either uncompressed or compressed with gzip or zstd. File names and
+/// metadata are held in memory, but file contents are streamed.
 ///
 /// # Errors
-/// [`Error`], with the name of the entry that cannot be measured.
+/// Returns an [`Error`] with the name of the entry that cannot be measured.
 pub fn measure(source: impl Read) -> Result<Measured> {
     let mut source = BufReader::with_capacity(64 << 10, source);
     let unreadable = |source| Error::Read {
         place: "the layer".into(),
         source,
     };
-    // The whole start is in the first piece, since these are files or buffers.
+    // The source is a file or a buffer, so the first read returns the whole magic number.
     let start = io::BufRead::fill_buf(&mut source).map_err(unreadable)?;
     if start.is_empty() {
         return Err(Error::Archive {
@@ -66,7 +65,7 @@ fn of_archive(source: impl Read) -> Result<Measured> {
     while let Some(entry) = archive.next_entry()? {
         system.add(&entry, &mut archive)?;
     }
-    // The digest includes all bytes after the end.
+    // The `diff_id` also covers any bytes after the end-of-archive marker.
     let mut source = archive.into_source().0;
     let rest = io::copy(&mut source, &mut io::sink());
     rest.map_err(|source| Error::Read {
@@ -82,7 +81,7 @@ fn of_archive(source: impl Read) -> Result<Measured> {
     })
 }
 
-/// Hashes and counts what is read.
+/// A reader that hashes and counts the bytes passing through it.
 struct Digested<R> {
     source: R,
     digest: Hasher,

@@ -1,5 +1,5 @@
-//! Tar archives as container tools write them: ustar, GNU and PAX. Entries mean the same as to Go's `archive/tar`, which
-//! the guests of confidential containers and their tools use.
+//! Reads the tar formats that container tools write: ustar, GNU and PAX. Entries are interpreted as in Go's
+//! `archive/tar`, which confidential container guests and their tools use.
 
 mod header;
 
@@ -12,23 +12,23 @@ use crate::images::{Error, Result};
 use header::{BLOCK, Block, Flag, id};
 pub(crate) use header::{EntryKind, Time};
 
-/// Maximum length of the long names and records before an entry, in bytes, as in Go.
+/// Maximum size of a GNU long name or PAX extended header, in bytes. Go has the same limit.
 const MAX_EXTENSION_BYTES: u64 = 1 << 20;
 
-/// Size of the buffer for contents, in bytes.
+/// Size of the buffer used to read file contents, in bytes.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Prefix of the records with extended attributes.
+/// Prefix of the PAX records that hold extended attributes.
 const ATTRIBUTE: &[u8] = b"SCHILY.xattr.";
 
-/// An entry without its content.
+/// The metadata of a tar entry.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct TarEntry {
     pub(crate) name: Vec<u8>,
     pub(crate) kind: EntryKind,
-    /// Target of a link.
+    /// Link target, if the entry is a link.
     pub(crate) target: Vec<u8>,
-    /// The low 12 bits: permissions.
+    /// Permission bits (the low 12 bits of the mode).
     pub(crate) mode: u16,
     pub(crate) owner: u32,
     pub(crate) group: u32,
@@ -43,7 +43,7 @@ pub(crate) struct TarEntry {
     pub(crate) attributes: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
-/// A source that can leave out bytes.
+/// A reader that can skip forward over bytes.
 pub(crate) trait Skip: Read {
     fn skip(&mut self, bytes: u64) -> io::Result<()>;
 }
@@ -55,7 +55,7 @@ impl<R: Read + Seek> Skip for BufReader<R> {
     }
 }
 
-/// A source that can only be read.
+/// Wraps a non-seekable reader, and skips bytes by reading and discarding them.
 pub(crate) struct Stream<R>(pub(crate) R);
 
 impl<R: Read> Read for Stream<R> {
@@ -79,9 +79,9 @@ impl<R: Read> Skip for Stream<R> {
 pub(crate) struct Archive<R> {
     source: R,
     offset: u64,
-    /// Bytes of the present content that were not read.
+    /// Number of unread content bytes in the current entry.
     left: u64,
-    /// Bytes after the present content, to the end of its block.
+    /// Number of padding bytes between the current entry's content and the next block boundary.
     padding: u64,
 }
 
@@ -95,12 +95,13 @@ impl<R: Skip> Archive<R> {
         }
     }
 
-    /// Position of the next unread byte.
+    /// Returns the offset of the next unread byte.
     pub(crate) fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// Returns the source, at the position after the archive if [`Self::next_entry`] has returned `None`.
+    /// Returns the underlying reader. If [`Self::next_entry`] has returned `None`, the reader is positioned just after
+    /// the archive.
     pub(crate) fn into_source(self) -> R {
         self.source
     }
@@ -117,7 +118,8 @@ impl<R: Skip> Archive<R> {
             match flag {
                 Flag::Records => records = Records::parse(&self.extension(&block)?).map_err(|why| self.odd(why))?,
                 Flag::GlobalRecords => {
-                    // Applies to no other entry, and is an empty file to the reference.
+                    // A global PAX header does not affect other entries. The reference implementation treats it as an
+                    // empty file.
                     let records = Records::parse(&self.extension(&block)?).map_err(|why| self.odd(why))?;
                     let mut entry = TarEntry {
                         name: block.name().to_vec(),
@@ -139,7 +141,7 @@ impl<R: Skip> Archive<R> {
                     entry.name = name.unwrap_or(entry.name);
                     entry.target = target.unwrap_or(entry.target);
                     entry.kind = match kind {
-                        // Old archives mark directories by their names.
+                        // Pre-ustar archives mark a directory with a trailing slash in its name.
                         EntryKind::File if block.is_old() && entry.name.ends_with(b"/") => EntryKind::Directory,
                         other => other,
                     };
@@ -157,7 +159,7 @@ impl<R: Skip> Archive<R> {
         }
     }
 
-    /// Passes the content of the present entry on, in pieces.
+    /// Passes the current entry's content to `each` in chunks.
     pub(crate) fn content(&mut self, mut each: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         let mut buffer = vec![0; BUFFER_BYTES];
         while self.left > 0 {
@@ -174,7 +176,7 @@ impl<R: Skip> Archive<R> {
         Ok(())
     }
 
-    /// Reads a long name, or records.
+    /// Reads the body of a GNU long name or PAX extended header.
     fn extension(&mut self, block: &Block) -> Result<Vec<u8>> {
         let size = block.size().map_err(|why| self.odd(why))?;
         if size > MAX_EXTENSION_BYTES {
@@ -196,7 +198,7 @@ impl<R: Skip> Archive<R> {
         self.padding = size.next_multiple_of(BLOCK as u64).saturating_sub(size);
     }
 
-    /// Leaves out the rest of the present content.
+    /// Skips the unread content and padding of the current entry.
     fn pass(&mut self) -> Result<()> {
         let rest = self.left.saturating_add(self.padding);
         if rest > 0 {
@@ -207,7 +209,8 @@ impl<R: Skip> Archive<R> {
         Ok(())
     }
 
-    /// Reads the next header. Two empty blocks end an archive, and so does the end of the source.
+    /// Reads the next header. Returns `None` at the end of the archive, which is marked by two zero blocks or by the
+    /// end of the input.
     fn header(&mut self) -> Result<Option<Block>> {
         let Some(first) = self.block()? else { return Ok(None) };
         if !first.is_empty() {
@@ -265,9 +268,9 @@ fn until_zero(mut text: Vec<u8>) -> Vec<u8> {
     text
 }
 
-// PAX records: `LENGTH NAME=VALUE` and a line end, before an entry.
+// PAX records precede an entry and have the form `LENGTH NAME=VALUE`, followed by a newline.
 
-/// The records of an entry. Later ones replace earlier ones of the same name.
+/// The PAX records of an entry. If a name is repeated, the last record wins.
 #[derive(Default)]
 struct Records(BTreeMap<Vec<u8>, Vec<u8>>);
 
@@ -285,7 +288,7 @@ impl Records {
         Ok(Self(records))
     }
 
-    /// Returns a record; an empty one keeps the value of the header.
+    /// Returns a record's value. An empty value counts as absent, so that the header's value applies.
     fn get(&self, name: &str) -> Option<&[u8]> {
         self.0
             .get(name.as_bytes())
@@ -340,7 +343,7 @@ impl Records {
     }
 }
 
-/// Returns the parts of a path from the root, without `.` and `..`.
+/// Splits a path into its components relative to the root, resolving `.` and `..`.
 pub(crate) fn parts_of(path: &[u8]) -> Vec<&[u8]> {
     let mut parts = Vec::new();
     for part in path.split(|byte| *byte == b'/') {
@@ -353,7 +356,7 @@ pub(crate) fn parts_of(path: &[u8]) -> Vec<&[u8]> {
     parts
 }
 
-/// Splits the first record off.
+/// Parses the first PAX record and returns its name, its value and the remaining input.
 fn record(text: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let blank = text.iter().position(|byte| *byte == b' ')?;
     let length: usize = std::str::from_utf8(text.get(..blank)?).ok()?.parse().ok()?;
@@ -367,7 +370,7 @@ fn record(text: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     (!is_invalid).then_some((name, value, rest))
 }
 
-/// Parses seconds with an optional fraction, of which nine digits count.
+/// Parses a PAX timestamp: seconds with an optional fraction, which is truncated to nine digits.
 fn parse_time(text: &[u8]) -> Option<Time> {
     let text = std::str::from_utf8(text).ok()?;
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
@@ -378,7 +381,7 @@ fn parse_time(text: &[u8]) -> Option<Time> {
     let digits: String = fraction.chars().chain(std::iter::repeat('0')).take(9).collect();
     let nanoseconds: u32 = digits.parse().ok()?;
     Some(match nanoseconds {
-        // The fraction of a negative time is negative, too.
+        // The minus sign of a negative timestamp also applies to its fraction.
         1.. if whole.starts_with('-') => Time {
             seconds: seconds.checked_sub(1)?,
             nanoseconds: 1_000_000_000 - nanoseconds,

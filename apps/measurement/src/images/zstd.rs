@@ -7,21 +7,23 @@ use ruzstd::decoding::{
     errors::{FrameDecoderError, ReadFrameHeaderError},
 };
 
-/// Largest window, in bytes, as in the tools of zstd: so much memory a layer may need.
+/// Maximum zstd window size, in bytes, which bounds the memory needed to decompress a layer. The zstd tools use the
+/// same limit.
 const MAX_WINDOW_BYTES: u64 = 128 << 20;
 
-/// First byte of frames without content; the next three are the same for all.
+/// Last three bytes of the magic number of a zstd skippable frame. Only the first byte varies.
 const SKIPPED: [u8; 3] = [0x2a, 0x4d, 0x18];
 
 const CONTENT: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
-/// Whether data begin as those of zstd.
+/// Returns whether `start` begins with a zstd magic number.
 pub(super) fn is_zstd(start: &[u8]) -> bool {
     let is_skipped = matches!(start, [0x50..=0x5f, rest @ ..] if rest.starts_with(&SKIPPED));
     is_skipped || start.starts_with(&CONTENT)
 }
 
-/// Decompresses all frames of a source. Some tools write a layer as many, and tables of contents between them.
+/// Decompresses a sequence of zstd frames. Some tools split a layer into many frames, with tables of contents in
+/// between.
 pub(crate) struct ZstdDecoder<R> {
     pub(super) source: R,
     frame: FrameDecoder,
@@ -34,7 +36,7 @@ impl<R: BufRead> ZstdDecoder<R> {
         Self { source, frame }
     }
 
-    /// Begins the next frame, or passes over one without content.
+    /// Starts decoding the next frame, or discards it if it is a skippable frame.
     fn next_frame(&mut self) -> io::Result<()> {
         match self.frame.init(&mut self.source) {
             Ok(()) => Ok(()),

@@ -1,28 +1,28 @@
-//! Checks the tables of a firmware image before they are used: the crate `sev` trusts their offsets.
+//! Validates the tables in a firmware image before use, because the `sev` crate trusts their offsets.
 
-/// Size of pages, in bytes.
+/// Page size, in bytes.
 const PAGE: usize = 4096;
-/// Maximum size of an image, in bytes: genuine ones have 4 MiB.
+/// Maximum size of a firmware image, in bytes. Real images are 4 MiB.
 pub(crate) const MAX_BYTES: usize = 64 << 20;
-/// Bytes after the table of GUIDs, at the end of an image.
+/// Number of bytes between the GUID table and the end of the firmware image.
 const TAIL: usize = 32;
-/// Size of the length and the GUID at the end of each entry.
+/// Size of the length and GUID fields that end each GUID table entry.
 const HEAD: usize = 18;
-/// 96b582de-1fb2-45f7-baea-a366c55a082d, which ends the table.
+/// GUID 96b582de-1fb2-45f7-baea-a366c55a082d, which marks the end of the GUID table.
 const FOOTER: [u8; 16] = [
     0xde, 0x82, 0xb5, 0x96, 0xb2, 0x1f, 0xf7, 0x45, 0xba, 0xea, 0xa3, 0x66, 0xc5, 0x5a, 0x08, 0x2d,
 ];
-/// dc886566-984a-4798-a75e-5585a7bf67cc, the entry with the offset of the metadata.
+/// GUID dc886566-984a-4798-a75e-5585a7bf67cc, which identifies the entry that holds the SEV metadata offset.
 const METADATA: [u8; 16] = [
     0x66, 0x65, 0x88, 0xdc, 0x4a, 0x98, 0x98, 0x47, 0xa7, 0x5e, 0x55, 0x85, 0xa7, 0xbf, 0x67, 0xcc,
 ];
-/// Size of the header of the metadata, and of each section in it.
+/// Sizes of the SEV metadata header and of each section descriptor, in bytes.
 const HEADER: usize = 16;
 const SECTION: usize = 12;
-/// Type of the section for the digests of the kernel.
+/// Type of the SEV metadata section that holds the kernel hashes.
 const KERNEL_HASHES: u32 = 0x10;
 
-/// Returns an error unless all tables are within the image.
+/// Checks that all tables lie within the firmware image.
 pub(crate) fn check(image: &[u8]) -> Result<(), String> {
     if image.len() > MAX_BYTES {
         return Err("the file is larger than 64 MiB".to_owned());
@@ -45,7 +45,7 @@ pub(crate) fn check(image: &[u8]) -> Result<(), String> {
     }
 }
 
-/// Returns the distance of the metadata from the end.
+/// Returns the offset of the SEV metadata, counted back from the end of the image.
 fn metadata(image: &[u8]) -> Option<usize> {
     let end = image.len().checked_sub(TAIL)?;
     let (length, guid) = head(image, end)?;
@@ -62,7 +62,7 @@ fn metadata(image: &[u8]) -> Option<usize> {
             break;
         }
         if guid == METADATA {
-            // The last one counts.
+            // If there are several metadata entries, the last one visited wins.
             found = Some(usize::try_from(number(image.get(next..end - HEAD)?, 0)?).ok()?);
         }
         end = next;
@@ -70,14 +70,14 @@ fn metadata(image: &[u8]) -> Option<usize> {
     found
 }
 
-/// Returns length and GUID of the entry that ends at an offset.
+/// Returns the length and GUID of the table entry that ends at offset `end`.
 fn head(image: &[u8], end: usize) -> Option<(usize, &[u8])> {
     let head = image.get(end.checked_sub(HEAD)?..end)?;
     let length = usize::from(u16::from_le_bytes(head.get(..2)?.try_into().ok()?));
     (length >= HEAD).then_some((length, head.get(2..)?))
 }
 
-/// Returns the sections of the metadata.
+/// Returns the section descriptors of the SEV metadata that starts `distance` bytes before the end of the image.
 fn sections(image: &[u8], distance: usize) -> Option<&[u8]> {
     let metadata = image.get(image.len().checked_sub(distance)?..)?;
     let size = number(metadata, 4)?;

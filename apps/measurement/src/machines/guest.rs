@@ -13,40 +13,40 @@ use sev::measurement::{
 
 use crate::machines::{Error, Result, firmware};
 
-/// Maximum number of processors.
+/// Maximum number of vCPUs in a guest.
 const MAX_PROCESSORS: u32 = 1024;
 
-/// Maximum size of a kernel and of an initial file system, in bytes: they lie below 2 GiB in the memory of a guest. The crate `sev`
-/// reads them whole.
+/// Maximum size of a kernel or initrd, in bytes. Both are loaded below 2 GiB in guest memory, and the `sev` crate reads
+/// them entirely into memory.
 const MAX_BOOT_BYTES: u64 = 2 << 30;
 
-/// A virtual machine that starts a kernel directly, so that the processor measures the kernel, too: `-kernel` and
-/// `kernel-hashes=on` of QEMU.
+/// A virtual machine that uses direct kernel boot (QEMU's `-kernel` and `kernel-hashes=on`), so that the launch
+/// measurement also covers the kernel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Guest {
-    /// Firmware image: an OVMF that has a place for digests of the kernel, such as `OVMF.amdsev.fd`.
+    /// Firmware image. Must be an OVMF build that reserves space for kernel hashes, such as `OVMF.amdsev.fd`.
     pub firmware: PathBuf,
-    /// Kernel. Without it, only the firmware is measured.
+    /// Kernel image. If `None`, only the firmware is measured.
     pub kernel: Option<PathBuf>,
-    /// Initial file system.
+    /// Initial RAM disk.
     pub initrd: Option<PathBuf>,
-    /// Command line of the kernel.
+    /// Kernel command line.
     pub command_line: Option<String>,
-    /// Number of processors; each number gives another measurement.
+    /// Number of vCPUs. The measurement differs for each count.
     pub processors: u32,
-    /// Model of the processors, as QEMU names it: `EPYC-v4`, `EPYC-Milan`.
+    /// QEMU's name for the CPU model, such as `EPYC-v4` or `EPYC-Milan`.
     pub model: String,
-    /// Features of the guest in `SEV_FEATURES`. 1 stands for SEV-SNP alone.
+    /// The guest's `SEV_FEATURES` bits. A value of 1 enables only SEV-SNP.
     pub features: u64,
-    /// Program that starts the guest.
+    /// Hypervisor that launches the guest.
     pub hypervisor: Hypervisor,
 }
 
-/// Programs that start guests, and prepare their processors differently.
+/// The hypervisor that launches a guest. Each hypervisor initialises the vCPUs differently.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Hypervisor {
-    /// QEMU, also below Kata Containers.
+    /// QEMU, including when it is run by Kata Containers.
     #[default]
     Qemu,
     /// Amazon EC2.
@@ -56,10 +56,10 @@ pub enum Hypervisor {
 }
 
 impl Guest {
-    /// Returns the launch measurement that reports of the guest will have, in hexadecimal.
+    /// Returns the hex-encoded launch measurement that the guest's attestation reports will contain.
     ///
     /// # Errors
-    /// [`Error`], which names the file or the setting.
+    /// Returns an [`Error`] that identifies the offending file or setting.
     pub fn measurement(&self) -> Result<String> {
         self.check()?;
         let arguments = SnpMeasurementArgs {
@@ -120,7 +120,7 @@ fn unreadable(file: &Path, source: io::Error) -> Error {
     }
 }
 
-/// Reads an image, or the beginning of a file that is too long for one.
+/// Reads a firmware image. Stops one byte past the size limit if the file is too large.
 fn read_firmware(file: &Path) -> io::Result<Vec<u8>> {
     let most = u64::try_from(firmware::MAX_BYTES).unwrap_or(u64::MAX);
     let mut image = Vec::new();
@@ -128,8 +128,8 @@ fn read_firmware(file: &Path) -> io::Result<Vec<u8>> {
     Ok(image)
 }
 
-/// Returns whether a file has more bytes. Devices do not say how many they have, so they are read. Pipes are not, since their bytes
-/// would be missing in the measurement.
+/// Returns whether a file is larger than `most` bytes. Character devices report no size, so they are read to find out.
+/// Pipes are not read, because the consumed bytes would be missing from the measurement.
 fn is_longer(file: &Path, most: u64) -> io::Result<bool> {
     let opened = File::open(file)?;
     let metadata = opened.metadata()?;
@@ -306,7 +306,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(500))]
 
-        /// Any damage to the tables ends in an error or another measurement, never in a panic.
+        /// Corrupting the firmware tables yields an error or a different measurement, but never a panic.
         #[test]
         fn damaged_firmware_never_panics(changes in prop::collection::vec((0usize..300, any::<u8>()), 1..4), far: bool) {
             let place = tempfile::tempdir().unwrap();

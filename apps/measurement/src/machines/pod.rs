@@ -7,44 +7,44 @@ use saphyr_parser::{Event, Parser};
 
 use crate::machines::{Error, Result};
 
-/// Annotation of pods for Kata Containers: TOML with a policy, compressed, in base64.
+/// Kata Containers pod annotation that holds the policy inside a compressed, base64-encoded TOML document.
 const KATA: &str = "io.katacontainers.config.hypervisor.cc_init_data";
-/// Annotation of pods for Kata Containers: further parameters for the kernel of the guest, whose command line is measured.
+/// Kata Containers pod annotation that adds parameters to the guest's kernel command line, which is measured.
 const KERNEL_PARAMETERS: &str = "io.katacontainers.config.hypervisor.kernel_params";
-/// Annotation of pods for virtual nodes of Azure: a container policy in base64.
+/// Azure virtual node pod annotation that holds a base64-encoded container policy.
 const VIRTUAL_NODE: &str = "microsoft.containerinstance.virtualnode.ccepolicy";
-/// Maximum length of a policy, in bytes. Kubernetes accepts annotations of 256 KiB.
+/// Maximum size of a decompressed policy, in bytes. Kubernetes limits annotations to 256 KiB.
 const MAX_BYTES: u64 = 16 << 20;
 
-/// What the machine of a Kubernetes pod proves about the pod.
+/// The properties of a Kubernetes pod that its confidential VM attests to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Pod {
-    /// Where the pod runs.
+    /// The platform on which the pod runs.
     pub platform: Platform,
-    /// Host data in the evidence.
+    /// The host data claim that the pod's evidence will contain.
     pub host_data: Digest,
-    /// The measured text, with the policy.
+    /// The document whose digest is the host data. It contains the policy.
     pub text: String,
-    /// Parameters that the pod adds to the command line of its guest.
+    /// Parameters that the pod adds to its guest's kernel command line.
     pub kernel_parameters: Vec<String>,
 }
 
-/// Platforms for pods.
+/// A platform that runs confidential pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Platform {
-    /// Kata Containers on machines with SEV-SNP.
+    /// Kata Containers on SEV-SNP hosts.
     Kata,
-    /// Virtual nodes of Azure, which run pods as confidential container groups.
+    /// Azure virtual nodes, which run pods as confidential container groups.
     VirtualNode,
 }
 
 impl Pod {
-    /// Reads a pod, or something that makes pods, in YAML or JSON.
+    /// Parses the YAML or JSON manifest of a pod, or of a resource with a pod template.
     ///
     /// # Errors
-    /// [`Error::Pod`] if there is no annotation with a policy, or several different ones.
+    /// Returns [`Error::Pod`] if the manifest has no policy annotation, or has several that differ.
     pub fn read(manifest: &str) -> Result<Self> {
         let (mut parameters, mut policies): (Vec<_>, Vec<_>) = annotations(manifest)?
             .into_iter()
@@ -80,7 +80,8 @@ impl Pod {
         })
     }
 
-    /// Returns the policy that decides which programs run; `None` for a guest that has only that of its image.
+    /// Returns the policy that controls which programs can run, or `None` if the guest uses only the policy built into
+    /// its image.
     #[must_use]
     pub fn policy(&self) -> Option<&str> {
         match self.platform {
@@ -101,7 +102,7 @@ impl Pod {
     }
 }
 
-/// Returns the values of the known annotations.
+/// Returns the names and values of the policy and kernel parameter annotations in a manifest.
 fn annotations(manifest: &str) -> Result<Vec<(&'static str, String)>> {
     const KNOWN: [&str; 3] = [KATA, VIRTUAL_NODE, KERNEL_PARAMETERS];
     let mut found = Vec::new();
@@ -166,7 +167,7 @@ fn of_kata(value: &str) -> Result<Pod> {
         }
         None => return Err(odd("does not specify an algorithm")),
     };
-    // The evidence has place for 32 bytes, and Kata leaves out the others.
+    // The host data field holds 32 bytes, so Kata truncates longer digests.
     let host_data = digest.first_chunk().copied().ok_or_else(|| odd("has no digest"))?;
     Ok(Pod {
         platform: Platform::Kata,
@@ -176,7 +177,7 @@ fn of_kata(value: &str) -> Result<Pod> {
     })
 }
 
-/// Returns a text of the document itself, which stands before all tables.
+/// Returns the value of a top-level string key in a TOML document, that is, a key before the first table header.
 fn setting(toml: &str, name: &str) -> Option<String> {
     let lines = toml
         .lines()

@@ -1,25 +1,24 @@
-//! What the spec of a Kubernetes pod says about the machine of the pod.
+//! Derives the properties of a Kubernetes pod's virtual machine from the pod spec.
 
 use saphyr_parser::{Event, Parser};
 use serde_json::{Map, Value};
 
 use crate::machines::{Error, Result};
 
-/// Class of pods that the runtime of Kata Containers written in Go starts on SEV-SNP.
+/// Runtime class of the Kata Containers Go runtime on SEV-SNP.
 const GO: &str = "kata-qemu-snp";
-/// End of the classes for the runtime written in Rust.
+/// Suffix of the runtime classes that use the Kata Containers Rust runtime.
 const RUST: &str = "-runtime-rs";
-/// Annotation with the processors that a guest has besides the limits of its pod.
+/// Annotation that sets the number of vCPUs a guest receives in addition to its pod's CPU limits.
 const DEFAULT_PROCESSORS: &str = "io.katacontainers.config.hypervisor.default_vcpus";
-/// Deepest nesting of a document.
+/// Maximum nesting depth of a manifest.
 const MAX_DEPTH: usize = 64;
 
-/// Thousandths of a processor.
 const ONE: u64 = 1000;
-/// Processors that the Rust runtime adds to the limits of a confidential guest, in thousandths (`overhead_vcpus`).
+/// CPU overhead that Kata's Rust runtime adds to the limits of a confidential guest (`overhead_vcpus`), in millicores.
 const OVERHEAD: u64 = 400;
 
-/// The spec of a pod, with the annotations beside it.
+/// A pod's spec together with its annotations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PodSpec {
     annotations: Map<String, Value>,
@@ -27,10 +26,10 @@ pub struct PodSpec {
 }
 
 impl PodSpec {
-    /// Reads the specs of all pods in YAML or JSON, also of what makes pods.
+    /// Parses all pod specs in a YAML or JSON manifest, including those in pod templates.
     ///
     /// # Errors
-    /// [`Error::Pod`] if the text is no YAML.
+    /// Returns [`Error::Pod`] if the manifest is not valid YAML.
     pub fn read_all(manifest: &str) -> Result<Vec<Self>> {
         let mut reader = Reader(Parser::new_from_str(manifest));
         let mut found = Vec::new();
@@ -42,10 +41,11 @@ impl PodSpec {
         Ok(found)
     }
 
-    /// Returns the number of processors of a confidential guest of Kata Containers, with the settings that its releases have.
+    /// Returns the number of vCPUs in the pod's confidential guest, assuming the settings that Kata Containers ships
+    /// with.
     ///
     /// # Errors
-    /// [`Error::Pod`] if the spec does not decide it.
+    /// Returns [`Error::Pod`] if the number cannot be determined from the spec.
     pub fn processors(&self) -> Result<u32> {
         let class = self.spec.get("runtimeClassName").and_then(Value::as_str);
         let class = class.ok_or_else(|| Error::Pod("the pod has no runtimeClassName".into()))?;
@@ -61,29 +61,32 @@ impl PodSpec {
                     "the number of processors added by the runtime class {class} is unknown"
                 )));
             }
-            // Without any limit it takes the default. The size of the memory does not matter here.
+            // If the pod sets no limits at all, the Rust runtime uses the default vCPU count. Only the presence of a
+            // memory limit matters here, not its value.
             _ if limits == 0 && self.limit("memory", |_| Ok(1))? == 0 => default,
             _ => OVERHEAD + limits,
         };
         u32::try_from(all.div_ceil(ONE).max(1)).map_err(|_| Error::Pod("the pod's resource limits are too high".into()))
     }
 
-    /// Returns whether a container runs `cgs sidecar`, which needs the evidence of the guest.
+    /// Returns whether any container runs `cgs sidecar`, which needs attestation evidence from the guest.
     #[must_use]
     pub fn has_sidecar(&self) -> bool {
         let mut containers = self.containers("initContainers").chain(self.containers("containers"));
         containers.any(|container| {
             let lists = ["command", "args"].map(|name| container.get(name).and_then(Value::as_array));
             let texts = lists.into_iter().flatten().flatten().filter_map(Value::as_str);
-            // A shell gets all words in one text.
+            // Split the arguments into words, because a shell receives its whole command as one string.
             let mut words = texts.flat_map(str::split_ascii_whitespace);
             words.any(|word| word == "sidecar")
         })
     }
 
-    /// Returns the limit of the whole pod for a resource, as the kubelet tells it to the runtime (`PodLimits` of Kubernetes, without the
-    /// overhead of the class): that of the pod if it has one; else the sum of its containers, or what one of those needs that run
-    /// before them.
+    /// Returns the pod-wide limit for a resource, as the kubelet reports it to the runtime (Kubernetes' `PodLimits`,
+    /// without the runtime class overhead).
+    ///
+    /// This is the pod-level limit if one is set. Otherwise it is the sum of the container limits, or the peak needed
+    /// by an init container if that is higher.
     fn limit(&self, resource: &str, read: impl Fn(&Value) -> Result<u64>) -> Result<u64> {
         let of = |owner: &Map<String, Value>| match owner
             .get("resources")
@@ -118,7 +121,7 @@ impl PodSpec {
     }
 }
 
-/// Finds the specs of pods: that of a pod, or of the template in what makes pods.
+/// Recursively collects the specs of pods and pod templates.
 fn collect(value: &Value, found: &mut Vec<PodSpec>) {
     let children: Vec<&Value> = match value {
         Value::Object(members) => members.values().collect(),
@@ -139,7 +142,8 @@ fn collect(value: &Value, found: &mut Vec<PodSpec>) {
     }
 }
 
-/// Reads a number of processors, such as `2`, `1.5` or `200m`, in thousandths. As in Kubernetes, less counts as one more.
+/// Parses a CPU quantity such as `2`, `1.5` or `200m` into millicores. Fractions of a millicore are rounded up, as in
+/// Kubernetes.
 fn thousandths(value: &Value) -> Result<u64> {
     let text = value.as_str().unwrap_or_default();
     let odd = || Error::Pod(format!("{text:?} is not a valid processor count"));
@@ -166,7 +170,7 @@ fn thousandths(value: &Value) -> Result<u64> {
         .ok_or_else(odd)
 }
 
-/// Reads YAML with every scalar as its text, since `"1"` and `1` are the same quantity.
+/// A YAML reader that keeps every scalar as a string, because `"1"` and `1` are the same Kubernetes quantity.
 struct Reader<'a>(Parser<'a, saphyr_parser::StrInput<'a>>);
 
 impl<'a> Reader<'a> {
@@ -199,7 +203,7 @@ impl<'a> Reader<'a> {
                 }
                 Ok(members.into())
             }
-            // An alias, which pods do not need.
+            // YAML aliases are read as null, since pod specs do not need them.
             _ => Ok(Value::Null),
         }
     }
@@ -223,7 +227,7 @@ mod tests {
         format!("    - resources: {{limits: {{cpu: {limit}}}}}\n")
     }
 
-    /// Expected by hand, from `SandboxConfig` and `InitialSizeManager` of Kata 4.1.0.
+    /// The expected values are derived from `SandboxConfig` and `InitialSizeManager` in Kata 4.1.0.
     #[test]
     fn processors_follow_from_the_limits_as_in_kata() {
         for (limits, go, rust) in [

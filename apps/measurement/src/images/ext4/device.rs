@@ -1,5 +1,5 @@
-//! The blocks of the image, of which only digests are kept, their tree, and the inodes. The tree is that of dm-verity with
-//! SHA-256 and a salt of 32 zero bytes.
+//! A virtual block device that stores only block digests, plus the ext4 inode structures. The digests form a dm-verity
+//! hash tree that uses SHA-256 and a salt of 32 zero bytes.
 
 mod inode;
 
@@ -13,7 +13,7 @@ pub(crate) use inode::{Description, Inode, store_time};
 
 const SALT: [u8; 32] = [0; 32];
 
-/// Number of digests in a block of the tree.
+/// Number of digests per hash tree block.
 const DIGESTS: usize = BLOCK / 32;
 
 /// Size of an inode, in bytes.
@@ -31,17 +31,17 @@ pub(super) const BLOCK_DEVICE: u16 = 0o060_000;
 
 pub(super) const PIPE: u16 = 0o010_000;
 
-/// Accepts blocks in order.
+/// An append-only block device that hashes blocks instead of storing them.
 pub(super) struct Device {
-    /// Bytes of the present block.
+    /// The bytes written so far to the current block.
     partial: Vec<u8>,
-    /// Digests of the present group: the blocks whose digests share a block of the tree.
+    /// Block digests for the current group. A group is the set of blocks whose digests share one hash tree block.
     group: Vec<Digest>,
-    /// Whether a block of the present group may change.
+    /// Whether any block in the current group may still be replaced.
     is_open: bool,
-    /// Digests of the complete groups.
+    /// The digest of each completed group.
     groups: Vec<Digest>,
-    /// Digests of the blocks in complete groups that may change.
+    /// Block digests for the completed groups that contain replaceable blocks, keyed by group index.
     open: BTreeMap<usize, Vec<Digest>>,
     empty_block: Digest,
 }
@@ -50,7 +50,7 @@ fn digest(block: &[u8]) -> Digest {
     sha256_parts(&[&SALT, block])
 }
 
-/// Returns the digest of a block of the tree.
+/// Returns the digest of the hash tree block that contains `digests`.
 fn join(digests: &[Digest]) -> Digest {
     let mut block = digests.concat();
     block.resize(BLOCK, 0);
@@ -69,12 +69,11 @@ impl Device {
         }
     }
 
-    /// Number of complete blocks, which is the position of the next one.
+    /// Returns the number of complete blocks, which is also the next block's index.
     pub(super) fn blocks(&self) -> u32 {
         u32::try_from(self.groups.len() * DIGESTS + self.group.len()).unwrap_or(u32::MAX)
     }
 
-    /// Appends bytes.
     pub(super) fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
         while !bytes.is_empty() {
             if self.partial.is_empty()
@@ -95,7 +94,7 @@ impl Device {
         Ok(())
     }
 
-    /// Fills the present block with zeros.
+    /// Pads the current block with zeros.
     pub(super) fn pad(&mut self) -> Result<()> {
         if !self.partial.is_empty() {
             self.partial.resize(BLOCK, 0);
@@ -105,13 +104,13 @@ impl Device {
         Ok(())
     }
 
-    /// Appends empty blocks after the present one.
+    /// Pads the current block, then appends `blocks` empty blocks.
     pub(super) fn skip(&mut self, blocks: u32) -> Result<()> {
         self.pad()?;
         (0..blocks).try_for_each(|_| self.push(self.empty_block))
     }
 
-    /// Appends a block that may be replaced later, and returns its position.
+    /// Appends a block that can be replaced later, and returns its index.
     pub(super) fn write_open(&mut self, block: &[u8; BLOCK]) -> Result<u32> {
         self.pad()?;
         let at = self.blocks();
@@ -154,7 +153,7 @@ impl Device {
         }
     }
 
-    /// Returns the root of the tree.
+    /// Returns the hash tree's root digest.
     pub(super) fn root(mut self) -> Digest {
         if !self.group.is_empty() {
             self.complete();
@@ -176,7 +175,7 @@ impl Device {
 mod tests {
     use crate::images::ext4::device::*;
 
-    /// The tree as the kernel's documentation defines it, over a whole image.
+    /// Computes the dm-verity root hash of a whole image, following the kernel's documentation.
     fn expected(image: &[u8]) -> Digest {
         let mut level = image.to_vec();
         loop {
@@ -196,7 +195,7 @@ mod tests {
                 .flat_map(|at: u32| at.to_le_bytes().repeat(BLOCK / 4))
                 .collect();
             let mut device = Device::new();
-            // Pieces of odd sizes cross the borders of blocks.
+            // Use an odd chunk size, so that writes cross block boundaries.
             image.chunks(5000).for_each(|piece| device.write(piece).unwrap());
             assert_eq!(device.blocks(), blocks);
             assert_eq!(device.root(), expected(&image), "{blocks} blocks");

@@ -1,4 +1,4 @@
-//! The end of the image: directories, the table of inodes, bitmaps, descriptors and the superblock.
+//! Finalises the file system image by writing the directories, inode table, bitmaps, group descriptors and superblock.
 
 use crypto::Digest;
 
@@ -10,12 +10,12 @@ use super::{
 };
 use crate::images::{Error, Result};
 
-/// Number of group descriptors in a block.
+/// Number of group descriptors per block.
 const DESCRIPTORS: u32 = 128;
-/// Bytes that stay free at the end of a block of a directory, for an empty record.
+/// Bytes reserved at the end of each directory block for an empty record.
 const END_BYTES: usize = 12;
 
-/// The groups of blocks and inodes.
+/// The number of block groups and the inodes in each.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Groups {
     number: u32,
@@ -23,19 +23,19 @@ struct Groups {
     inodes: u32,
 }
 
-/// Places and sizes, in blocks.
+/// The positions and sizes of the file system's regions, in blocks.
 struct Layout {
     groups: Groups,
-    /// Number of inodes.
+    /// Total number of inodes.
     inodes: u32,
     table: u32,
     bitmaps: u32,
-    /// Number of blocks with data.
+    /// Number of blocks that contain data.
     valid: u32,
     size: u32,
 }
 
-/// Counters of a group.
+/// Usage counters for one block group.
 struct Usage {
     free_blocks: u32,
     free_inodes: u32,
@@ -43,7 +43,7 @@ struct Usage {
 }
 
 impl FileSystem {
-    /// Writes the rest, and returns the root hash.
+    /// Writes the remaining file system structures and returns the dm-verity root hash.
     pub(crate) fn finish(mut self) -> Result<Digest> {
         self.write_directories()?;
         let table = self.device.blocks();
@@ -71,7 +71,7 @@ impl FileSystem {
         Ok(self.device.root())
     }
 
-    /// Writes the root, then the directories below it, depth first.
+    /// Writes all directories depth-first, starting at the root.
     fn write_directories(&mut self) -> Result<()> {
         let mut waiting = vec![(ROOT, ROOT)];
         while let Some((number, parent)) = waiting.pop() {
@@ -115,7 +115,7 @@ impl FileSystem {
         self.fill(number, start, size)
     }
 
-    /// Covers the rest of a block of a directory with an empty record.
+    /// Fills the rest of a directory block with an empty record.
     fn end_block(&mut self, left: usize) -> Result<()> {
         let length = u16::try_from(left).unwrap_or_default();
         self.device
@@ -151,7 +151,7 @@ impl FileSystem {
             }
             let rest = layout.size % GROUP_BLOCKS;
             if group == layout.groups.number - 1 && rest != 0 {
-                // Blocks after the end.
+                // Mark the blocks past the end of the file system as used.
                 bitmap.set(rest, GROUP_BLOCKS);
             }
             let free_blocks = GROUP_BLOCKS - bitmap.count();
@@ -193,10 +193,10 @@ impl FileSystem {
 }
 
 impl Groups {
-    /// Returns the smallest number of groups with enough blocks and inodes, and the smallest groups for that.
+    /// Chooses the fewest block groups that provide enough blocks and inodes, and then the fewest inodes per group.
     fn best(blocks: u32, inodes: u32) -> Self {
         let number = |per_group: u32| {
-            // A group has the bitmaps and its part of the table, too.
+            // Each group also holds its two bitmaps and its share of the inode table.
             let data = u64::from(GROUP_BLOCKS - per_group / 16 - 2);
             let least = u64::from((inodes - 1) / per_group) * data + 1;
             u32::try_from(u64::from(blocks).max(least).div_ceil(data)).unwrap_or(u32::MAX)
@@ -211,7 +211,7 @@ impl Groups {
         })
     }
 
-    /// Number of blocks that the inodes of a group take.
+    /// Returns the number of blocks that one group's inodes occupy.
     fn table_blocks(self) -> u32 {
         self.inodes / 16
     }
@@ -223,7 +223,7 @@ impl Layout {
     }
 }
 
-/// One bit for each block or inode of a group.
+/// An allocation bitmap with one bit for each block or inode in a group.
 struct Bitmap([u8; BLOCK]);
 
 impl Bitmap {
@@ -231,7 +231,7 @@ impl Bitmap {
         Self([0; BLOCK])
     }
 
-    /// Sets the bits from `start` to before `end`.
+    /// Sets the bits in the range `start..end`.
     fn set(&mut self, start: u32, end: u32) {
         self.change(start, end, |byte, bits| *byte |= bits);
     }
@@ -262,7 +262,7 @@ fn superblock(layout: &Layout, usages: &[Usage]) -> [u8; BLOCK] {
         (4, layout.size),
         (12, free_blocks),
         (16, free_inodes),
-        // Sizes of blocks and clusters: 2^(10 + 2).
+        // The block and cluster sizes, encoded as 2^(10 + 2).
         (24, 2),
         (28, 2),
         (32, GROUP_BLOCKS),
@@ -270,11 +270,11 @@ fn superblock(layout: &Layout, usages: &[Usage]) -> [u8; BLOCK] {
         (40, layout.groups.inodes),
         (76, 1),
         (84, FIRST),
-        // Features.
+        // Feature flags.
         (92, 0x208),
         (96, 0x242),
         (100, 0x104A),
-        // Number of lost+found.
+        // The inode number of `lost+found`.
         (616, FIRST),
     ];
     for (at, number) in numbers {
@@ -296,7 +296,7 @@ mod tests {
         assert_eq!(Groups::best(20, 11), Groups { number: 1, inodes: 16 });
         assert_eq!(Groups::best(20, 17), Groups { number: 1, inodes: 32 });
         assert_eq!(Groups::best(40_000, 11), Groups { number: 2, inodes: 16 });
-        // More than fit in a group.
+        // More inodes than fit in one group.
         assert_eq!(
             Groups::best(20, 40_000),
             Groups {

@@ -1,4 +1,4 @@
-//! The file system while entries are added.
+//! Builds a layer's file system by adding tar entries to it.
 
 use super::{
     Attributes, BLOCK, Record, Values,
@@ -11,36 +11,36 @@ use crate::images::{
     tar::{Archive, EntryKind, Skip, TarEntry, parts_of},
 };
 
-/// Number of the root directory.
+/// The root directory's inode number.
 pub(super) const ROOT: u32 = 2;
-/// Number of the first inode after the reserved ones.
+/// The first non-reserved inode number.
 pub(super) const FIRST: u32 = 11;
-/// Maximum number of inodes: genuine layers have less than a fifth.
+/// Maximum number of inodes. Real layers use less than a fifth of this.
 const MAX_INODES: u32 = 1_000_000;
-/// Maximum length of all names, targets and attributes, which are kept in memory.
+/// Maximum total size of all names, link targets and extended attributes, which are held in memory.
 const MAX_TEXT_BYTES: usize = 128 << 20;
-/// Maximum length of a path, as in Linux.
+/// Maximum path length, as in Linux.
 const MAX_PATH_BYTES: usize = 4096;
-/// Maximum length of a name in a directory.
+/// Maximum length of a file name.
 const MAX_NAME_BYTES: usize = 255;
-/// Maximum number of names of a file, and of directories in a directory.
+/// Maximum number of hard links to a file, or subdirectories in a directory.
 const MAX_LINKS: u32 = 65000;
-/// Maximum length of a target that is stored in the inode.
+/// Maximum length of a symbolic link target that is stored inline in the inode.
 const SHORT_TARGET_BYTES: usize = 59;
-/// Number of blocks in an extent.
+/// Maximum number of blocks per extent.
 const EXTENT_BLOCKS: u32 = 0x8000;
 /// Maximum number of extents that fit in one block.
 const MAX_EXTENTS: u32 = 339;
 
-/// Prefix of entries that hide a file of a lower layer.
+/// Name prefix for whiteout entries, which hide a file from a lower layer.
 const WHITEOUT: &[u8] = b".wh.";
-/// Name of the entry that hides the content of its directory in lower layers.
+/// Name of the opaque whiteout entry, which hides everything that lower layers have in its directory.
 const OPAQUE: &[u8] = b".wh..wh..opq";
 
-/// The file system of a layer.
+/// A layer's ext4 file system while it is being built.
 pub(crate) struct FileSystem {
     pub(super) device: Device,
-    /// The inode of number n is at n - 1. Those that are reserved are empty.
+    /// Inode number `n` is at index `n - 1`. Reserved inodes are empty.
     inodes: Vec<Inode>,
     text: usize,
 }
@@ -62,7 +62,7 @@ impl FileSystem {
             links: 2,
             ..Inode::default()
         };
-        // The superblock and the descriptors of groups are known at the end.
+        // Reserve blocks for the superblock and group descriptors, whose contents are not known until the end.
         for _ in 0..=super::DESCRIPTOR_BLOCKS {
             system.device.write_open(&[0; BLOCK])?;
         }
@@ -74,7 +74,7 @@ impl FileSystem {
         Ok(system)
     }
 
-    /// Adds an entry with its content.
+    /// Adds a tar entry and its content to the file system.
     pub(crate) fn add<R: Skip>(&mut self, entry: &TarEntry, archive: &mut Archive<R>) -> Result<()> {
         let refused = |why: String| Error::entry(&entry.name, why);
         self.count(entry)?;
@@ -117,7 +117,7 @@ impl FileSystem {
         }
     }
 
-    /// Bounds the memory that names and attributes need.
+    /// Counts an entry's name, link target and attributes towards the memory limit.
     fn count(&mut self, entry: &TarEntry) -> Result<()> {
         let attributes: usize = entry
             .attributes
@@ -141,7 +141,8 @@ impl FileSystem {
         self.describe(ROOT, describe(entry), values(entry))
     }
 
-    /// Returns a directory, and makes it and its parents if they are missing, each with the description of its parent.
+    /// Returns the inode number of the directory at `path`. Missing directories along the path are created with their
+    /// parent's metadata.
     fn parents(&mut self, path: &[&[u8]]) -> ImageResult<u32> {
         let mut directory = ROOT;
         for name in path {
@@ -161,7 +162,7 @@ impl FileSystem {
         Ok(directory)
     }
 
-    /// Creates an entry of a directory, or describes it again.
+    /// Creates a directory entry, or updates its metadata if it already exists.
     fn create(&mut self, parent: u32, name: &[u8], description: Description, values: Values) -> ImageResult<u32> {
         if name.len() > MAX_NAME_BYTES {
             return Err(format!("a name is longer than {MAX_NAME_BYTES} bytes").into());
@@ -177,7 +178,7 @@ impl FileSystem {
                 self.describe(number, description, values)?;
                 return Ok(number);
             }
-            // The other names keep the file.
+            // The file has other hard links, which continue to refer to the old inode.
             inode.links -= 1;
         } else if is_directory && self.inode(parent)?.links >= MAX_LINKS {
             return Err(format!("a directory contains more than {MAX_LINKS} subdirectories").into());
@@ -197,7 +198,8 @@ impl FileSystem {
         Ok(number)
     }
 
-    /// Sets the description and the attributes of an inode. Attributes that were in it stay if they are not replaced.
+    /// Sets an inode's metadata and extended attributes. Existing in-inode attributes are preserved unless `values`
+    /// replaces them.
     fn describe(&mut self, number: u32, description: Description, mut values: Values) -> ImageResult {
         let inode = self.inode(number)?;
         if inode.has_extents {
@@ -227,7 +229,7 @@ impl FileSystem {
         Ok(())
     }
 
-    /// Hides the content of a directory in lower layers.
+    /// Marks a directory as opaque, which hides its contents in lower layers.
     fn hide_all(&mut self, directory: u32) -> ImageResult {
         let inode = self.inode(directory)?;
         let mut values = inode
@@ -240,7 +242,7 @@ impl FileSystem {
         self.describe(directory, description, values)
     }
 
-    /// Adds a name of an existing file.
+    /// Adds a hard link to an existing file.
     fn link(&mut self, parent: u32, name: &[u8], target: &[u8]) -> ImageResult {
         if name.len() > MAX_NAME_BYTES {
             return Err(format!("a name is longer than {MAX_NAME_BYTES} bytes").into());
@@ -272,7 +274,6 @@ impl FileSystem {
         Ok(())
     }
 
-    /// Sets the target of a symbolic link.
     fn point(&mut self, number: u32, target: &[u8]) -> ImageResult {
         if target.len() > SHORT_TARGET_BYTES {
             let start = self.device.blocks();
@@ -286,7 +287,7 @@ impl FileSystem {
         Ok(())
     }
 
-    /// Sets the content of an inode to the blocks from `start` to the present position.
+    /// Sets an inode's content to the blocks from `start` up to the device's current position.
     pub(super) fn fill(&mut self, number: u32, start: u32, size: u64) -> ImageResult {
         self.device.pad()?;
         let blocks = self.device.blocks() - start;
@@ -313,7 +314,6 @@ impl FileSystem {
         Ok(())
     }
 
-    /// Returns an inode by its number.
     pub(super) fn inode(&mut self, number: u32) -> Result<&mut Inode> {
         let index = (number as usize).wrapping_sub(1);
         self.inodes
@@ -326,14 +326,14 @@ impl FileSystem {
     }
 }
 
-/// A step of adding an entry. Its failure gets the name of the entry.
+/// The result of one step in adding a tar entry. The entry's name is attached to any failure later.
 pub(super) type ImageResult<T = ()> = std::result::Result<T, Failure>;
 
-/// The reason why an entry cannot be added.
+/// The reason why a tar entry cannot be added.
 pub(super) enum Failure {
-    /// About the entry.
+    /// A problem with this entry.
     Refused(String),
-    /// About the whole layer.
+    /// A problem with the layer as a whole.
     Layer(Error),
 }
 
@@ -371,7 +371,7 @@ fn named(entry: &TarEntry, failure: Failure) -> Error {
     }
 }
 
-/// Returns the parts of a path from the root, without `.` and `..`.
+/// Splits a path into its components relative to the root, resolving `.` and `..`.
 fn clean(path: &[u8]) -> std::result::Result<Vec<&[u8]>, String> {
     if path.len() > MAX_PATH_BYTES {
         return Err(format!("a path is longer than {MAX_PATH_BYTES} bytes"));
@@ -407,7 +407,7 @@ fn put_extent_header<const SIZE: usize>(record: &mut Record<SIZE>, entries: u16,
     }
 }
 
-/// Writes a header and the extents of a content.
+/// Writes an extent header and the extents for `blocks` consecutive blocks beginning at `start`.
 fn put_extents<const SIZE: usize>(record: &mut Record<SIZE>, maximum: u16, start: u32, blocks: u32) {
     let mut at = 12;
     let mut entries = 0;

@@ -4,28 +4,28 @@ use std::collections::BTreeMap;
 
 use super::{BLOCK, Record};
 
-/// Bytes for attributes in an inode, without the magic number and the empty entry at the end.
+/// Bytes available for extended attributes in an inode, excluding the magic number and the terminating empty entry.
 const INODE_ROOM: usize = 96;
 
-/// As [`INODE_ROOM`], for a block.
+/// Bytes available for extended attributes in a separate attribute block. See also [`INODE_ROOM`].
 const BLOCK_ROOM: usize = 4060;
 
-/// Size of the area for attributes in an inode, after the magic number.
+/// Size of an inode's extended attribute area, excluding the magic number.
 const INODE_AREA: usize = 100;
 
-/// Size of the header of a block with attributes.
+/// Size of an extended attribute block's header.
 const BLOCK_HEADER: usize = 32;
 
 const MAGIC: u32 = 0xEA02_0000;
 
-/// Maximum length of a name, as in Linux.
+/// Maximum length of an extended attribute's name, as in Linux.
 const MAX_NAME_BYTES: usize = 255;
 
-/// Maximum number of attributes in a block. The order of the reference is defined by an algorithm, which is another one
-/// for more.
+/// Maximum number of extended attributes in a block. Their order depends on the sorting algorithm in `tar2ext4`, which
+/// switches to a different algorithm for longer lists.
 const MAX_IN_BLOCK: usize = 12;
 
-/// Prefixes of names, and the numbers in their place.
+/// Attribute name prefixes and the indices that represent them on disk.
 const PREFIXES: [(u8, &[u8]); 7] = [
     (2, b"system.posix_acl_access"),
     (3, b"system.posix_acl_default"),
@@ -36,18 +36,18 @@ const PREFIXES: [(u8, &[u8]); 7] = [
     (6, b"security."),
 ];
 
-/// Attributes by their full names.
+/// Extended attribute values, keyed by full name.
 pub(super) type Values = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Debug)]
 struct Attribute {
     prefix: (u8, &'static [u8]),
-    /// The name after the prefix.
+    /// The attribute's name without its prefix.
     name: Vec<u8>,
     value: Vec<u8>,
 }
 
-/// The attributes of an inode.
+/// An inode's extended attributes, split by where they are stored.
 #[derive(Debug, Default)]
 pub(super) struct Attributes {
     inode: Vec<Attribute>,
@@ -79,15 +79,15 @@ impl Attribute {
         })
     }
 
-    /// Whether the reference puts this attribute before another one in a block. This is no order, so the result depends
-    /// on the algorithm.
+    /// Returns whether `tar2ext4` sorts this attribute before `other` in a block. The comparison is not a consistent
+    /// ordering, so the sorted result depends on the algorithm.
     fn is_before(&self, other: &Self) -> bool {
         self.prefix.0 < other.prefix.0 || self.name.len() < other.name.len() || self.name < other.name
     }
 }
 
 impl Attributes {
-    /// Distributes attributes.
+    /// Assigns each attribute to the inode if it fits, and otherwise to the attribute block.
     pub(super) fn place(values: Values) -> Result<Self, String> {
         let mut placed = Self::default();
         let mut inode = INODE_ROOM;
@@ -128,17 +128,18 @@ impl Attributes {
         !self.block.is_empty()
     }
 
-    /// The attributes that stay when the entry comes again: those in the inode.
+    /// Returns the attributes that survive when an archive entry is repeated, which are the attributes stored in the
+    /// inode.
     pub(super) fn kept(&self) -> Values {
         readable(&self.inode).collect()
     }
 
-    /// All attributes.
+    /// Returns the attributes from both the inode and the attribute block.
     pub(super) fn all(&self) -> Values {
         readable(&self.block).chain(readable(&self.inode)).collect()
     }
 
-    /// The bytes of the inode from offset 152.
+    /// Serialises the inode's attribute area, which starts at offset 152.
     pub(super) fn in_inode(&self) -> Record<{ INODE_AREA + 4 }> {
         let mut record = Record::new();
         if !self.inode.is_empty() {
@@ -158,13 +159,14 @@ impl Attributes {
     }
 }
 
-/// The attributes that the reference finds when it reads them again: an empty name ends the list.
+/// Returns the attributes that `tar2ext4` finds when it reads them back. It treats an empty name as the end of the
+/// list.
 fn readable(list: &[Attribute]) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
     let readable = list.iter().take_while(|attribute| !attribute.name.is_empty());
     readable.map(|attribute| ([attribute.prefix.1, &attribute.name].concat(), attribute.value.clone()))
 }
 
-/// Insertion sort.
+/// Sorts attributes with insertion sort, to reproduce the order in `tar2ext4`.
 fn sort(list: &mut [Attribute]) {
     for end in 1..list.len() {
         for at in (1..=end).rev() {
@@ -176,7 +178,8 @@ fn sort(list: &mut [Attribute]) {
     }
 }
 
-/// Writes entries from the front, and their values from the end. Offsets of values count from `origin`.
+/// Writes attribute entries forwards from `start`, and their values backwards from the end of the record. Value offsets
+/// are relative to `origin`.
 fn put<const SIZE: usize>(list: &[Attribute], record: &mut Record<SIZE>, start: usize, origin: usize) {
     let mut entry = start;
     let mut end = SIZE;

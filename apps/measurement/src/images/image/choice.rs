@@ -1,4 +1,4 @@
-//! Finds the manifest of an image.
+//! Locates an image's manifest within an archive or OCI layout.
 
 use std::collections::HashMap;
 
@@ -7,14 +7,14 @@ use serde::Deserialize;
 use super::{Store, parse};
 use crate::images::{Error, Result, shown};
 
-/// Maximum depth of lists of manifests.
+/// Maximum nesting depth of image indexes (manifest lists).
 const MAX_DEPTH: usize = 4;
 /// Maximum number of manifests in a file.
 const MAX_MANIFESTS: usize = 1000;
-/// Number of names that an error text shows.
+/// Maximum number of image names listed in an error message.
 const SHOWN_NAMES: usize = 10;
 
-/// The files of an image.
+/// An image found in a file: the paths of its configuration and layers, plus its digests and names.
 pub(super) struct Choice {
     pub(super) config: String,
     pub(super) layers: Vec<String>,
@@ -22,7 +22,7 @@ pub(super) struct Choice {
     pub(super) names: Vec<String>,
 }
 
-/// A list of manifests, or a manifest.
+/// An image index (manifest list) or an image manifest.
 #[derive(Deserialize)]
 struct Document {
     #[serde(default)]
@@ -53,7 +53,7 @@ struct Platform {
     os: String,
 }
 
-/// An image in `manifest.json` of `docker save`.
+/// An entry in the `manifest.json` that `docker save` writes.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Saved {
@@ -68,10 +68,10 @@ impl Choice {
         Self::choose(Self::all(store)?, name)
     }
 
-    /// Returns all images for this platform.
+    /// Returns all `linux/amd64` images in the store.
     ///
-    /// Archives of `docker save` have them in `manifest.json` and, since Docker 25, in `index.json` as well. The second lacks images
-    /// that were saved by their digest, and the manifests of Docker 25.0.0 lack the layers.
+    /// `docker save` lists images in `manifest.json` and, since Docker 25, also in `index.json`. However, `index.json`
+    /// omits images that were saved by digest, and the manifests written by Docker 25.0.0 omit the layers.
     pub(super) fn all(store: &Store) -> Result<Vec<Self>> {
         if !store.has("index.json") && !store.has("manifest.json") {
             let why = "neither index.json nor manifest.json was found. Create an image archive with docker save or \
@@ -90,7 +90,8 @@ impl Choice {
         for saved in saved.into_iter().map(Self::from) {
             match images.iter_mut().find(|image| image.config == saved.config) {
                 Some(known) => known.complete(saved),
-                // An image for another platform is an error where it is the only one, which tells the caller more.
+                // Skip an image for another platform only if there is an `index.json`. Otherwise keep it, so that the
+                // caller gets the more helpful wrong-platform error.
                 None if store.has("index.json") && !is_for_this_platform(store, &saved.config)? => {}
                 None => images.push(saved),
             }
@@ -98,7 +99,8 @@ impl Choice {
         Ok(images)
     }
 
-    /// Adds what only `manifest.json` says: the short names of Docker, and sometimes the layers.
+    /// Merges in the information that only `manifest.json` provides: Docker's short image names and, if they are
+    /// missing, the layers.
     fn complete(&mut self, saved: Self) {
         if self.layers.is_empty() {
             self.layers = saved.layers;
@@ -134,7 +136,7 @@ impl Choice {
         }
     }
 
-    /// Whether a name, a digest, or the digest in a reference is that of the image.
+    /// Returns whether `name` identifies this image. `name` can be a name, a digest or a reference with a digest.
     pub(super) fn is_called(&self, name: &str) -> bool {
         let digest = name.rsplit_once('@').map_or(name, |(_, digest)| digest);
         self.digests.iter().any(|own| own == digest) || self.names.iter().any(|own| own == name)
@@ -162,13 +164,13 @@ impl From<Saved> for Choice {
     }
 }
 
-/// Returns whether the configuration of an image is for Linux on AMD64.
+/// Returns whether the image configuration at `config` is for `linux/amd64`.
 fn is_for_this_platform(store: &Store, config: &str) -> Result<bool> {
     let platform: Platform = parse(&store.text(config)?, config)?;
     Ok(platform.is_this())
 }
 
-/// Returns the images of an OCI layout that run on Linux and AMD64.
+/// Returns the `linux/amd64` images listed in an OCI layout's `index.json`.
 fn listed(store: &Store) -> Result<Vec<Choice>> {
     let index: Document = parse(&store.text("index.json")?, "index.json")?;
     let mut waiting: Vec<(Descriptor, Vec<String>, Vec<String>)> = index
@@ -200,7 +202,7 @@ fn listed(store: &Store) -> Result<Vec<Choice>> {
             let layers = document.layers.unwrap_or_default();
             let layers = layers.iter().map(|layer| blob(&layer.digest)).collect::<Result<_>>()?;
             match images.iter_mut().find(|image| image.digests.first() == digests.first()) {
-                // The same image by another name.
+                // The image was already found under another name.
                 Some(known) => known.names.append(&mut names),
                 None => images.push(Choice {
                     config: blob(&config.digest)?,
@@ -223,7 +225,8 @@ impl Platform {
 }
 
 impl Descriptor {
-    /// Whether it can be an image for this platform. Attestations have the platform `unknown`, which some tools leave out.
+    /// Returns whether the descriptor may refer to a `linux/amd64` image. Build attestations are detected by their
+    /// annotation, because some tools omit their `unknown` platform.
     fn may_run(&self) -> bool {
         let is_about_another = self
             .annotations
@@ -233,7 +236,7 @@ impl Descriptor {
         !is_about_another && self.platform.as_ref().is_none_or(Platform::is_this)
     }
 
-    /// Whether it is the configuration of an image. Signatures and lists of components have other ones.
+    /// Returns whether the descriptor refers to an image configuration. Signatures and SBOMs use other media types.
     fn is_of_image(&self) -> bool {
         const KNOWN: [&str; 2] = [
             "application/vnd.oci.image.config.v1+json",
@@ -249,13 +252,13 @@ impl Descriptor {
             .filter(|(key, _)| is_name(key))
             .map(|(_, name)| name.clone())
             .collect();
-        // The longer one is the whole reference.
+        // Put the longer name first, since it is the full image reference.
         names.sort_by_key(|name| std::cmp::Reverse(name.len()));
         names
     }
 }
 
-/// Returns the file with a digest.
+/// Returns the path of the blob with the given digest.
 fn blob(digest: &str) -> Result<String> {
     let hex = digest.strip_prefix("sha256:").filter(|hex| crypto::is_sha256(hex));
     let hex = hex.ok_or_else(|| Error::image(shown(digest.as_bytes()), "not a SHA-256 digest"))?;

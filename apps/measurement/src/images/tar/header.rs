@@ -1,11 +1,10 @@
-//! The header of an entry: a block of 512 bytes.
+//! Parses the 512-byte header block of a tar entry.
 
 use super::TarEntry;
 
-/// Size of the blocks of an archive, in bytes.
+/// Size of a tar block, in bytes.
 pub(super) const BLOCK: usize = 512;
 
-/// Kind of an entry.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EntryKind {
     #[default]
@@ -18,15 +17,15 @@ pub(crate) enum EntryKind {
     Pipe,
 }
 
-/// A time since 1970.
+/// A timestamp relative to the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Time {
     pub(crate) seconds: i64,
-    /// Below 10^9, added to the seconds.
+    /// Nanoseconds to add to `seconds`. Always less than 10^9.
     pub(crate) nanoseconds: u32,
 }
 
-/// Meaning of a header.
+/// The type flag of a tar header.
 pub(super) enum Flag {
     Entry(EntryKind),
     /// PAX records for the next entry.
@@ -37,13 +36,13 @@ pub(super) enum Flag {
     Unknown(u8),
 }
 
-/// Variants of the format.
+/// A variant of the tar header format.
 #[derive(PartialEq, Eq, Clone, Copy)]
 enum Format {
-    /// Before ustar.
+    /// The format that predates ustar.
     Old,
     Ustar,
-    /// Ustar with times, of Schily's tar.
+    /// Schily's `star` format: ustar with additional timestamps.
     Star,
     Gnu,
 }
@@ -61,7 +60,8 @@ impl Block {
         self.0.iter().all(|byte| *byte == 0)
     }
 
-    /// Verifies the checksum: the sum of all bytes, with blanks in its place. Some old tools add signed bytes.
+    /// Verifies the header checksum, which is the sum of all bytes with the checksum field treated as spaces. Also
+    /// accepts the sum of signed bytes that some old tools write.
     pub(super) fn check(&self) -> Parsed<()> {
         let own = 148..156;
         let byte = |(at, byte): (usize, &u8)| if own.contains(&at) { b' ' } else { *byte };
@@ -80,7 +80,7 @@ impl Block {
 
     pub(super) fn flag(&self) -> Flag {
         match self.0.get(156).copied().unwrap_or_default() {
-            // Contiguous files (7) are files to the reference.
+            // The reference implementation treats contiguous files (type `7`) as regular files.
             0 | b'0' | b'7' => Flag::Entry(EntryKind::File),
             b'1' => Flag::Entry(EntryKind::HardLink),
             b'2' => Flag::Entry(EntryKind::SymbolicLink),
@@ -96,12 +96,12 @@ impl Block {
         }
     }
 
-    /// Whether the type is that of archives before ustar.
+    /// Returns whether the type flag is NUL, as in pre-ustar archives.
     pub(super) fn is_old(&self) -> bool {
         self.0.get(156) == Some(&0)
     }
 
-    /// The name without its prefix.
+    /// Returns the name field, without the ustar prefix field.
     pub(super) fn name(&self) -> &[u8] {
         text(self.field(0, 100))
     }
@@ -164,7 +164,8 @@ impl Block {
         self.0.get(at..at + length).unwrap_or_default()
     }
 
-    /// Reads a number: octal digits, or the bytes of a large one after a mark.
+    /// Parses a numeric field, which is either octal digits or, if the high bit is set, a large binary (base-256)
+    /// number.
     fn number(&self, at: usize, length: usize, what: &str) -> Parsed<i64> {
         let field = self.field(at, length);
         let number = match field.split_first() {
@@ -175,7 +176,7 @@ impl Block {
     }
 }
 
-/// Returns the bytes before the first zero.
+/// Returns the bytes before the first NUL.
 fn text(field: &[u8]) -> &[u8] {
     field.split(|byte| *byte == 0).next().unwrap_or_default()
 }
@@ -193,9 +194,9 @@ fn octal(field: &[u8]) -> Option<i64> {
     })
 }
 
-/// Two's complement after the mark bit, big-endian.
+/// Parses a base-256 field: a marker bit followed by a big-endian two's complement number.
 fn binary(first: u8, rest: &[u8]) -> Option<i64> {
-    // The bit after the mark is the sign.
+    // The sign bit follows the marker bit.
     let first = if first & 0x40 == 0 {
         i64::from(first & 0x3f)
     } else {
@@ -212,7 +213,7 @@ fn whole(seconds: i64) -> Time {
     }
 }
 
-/// The low 12 bits.
+/// Returns the permission bits (the low 12 bits) of a file mode.
 fn permissions(mode: i64) -> u16 {
     u16::try_from(mode & 0xfff).unwrap_or_default()
 }

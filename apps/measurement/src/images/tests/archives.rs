@@ -1,12 +1,11 @@
-//! Makes archives entry by entry, so that they can be as wrong as needed.
+//! Builds tar archives entry by entry, so that tests can create malformed archives.
 
-/// An entry of an archive.
 pub(super) struct Entry<'a> {
     pub(super) name: &'a str,
     pub(super) flag: u8,
     pub(super) target: &'a str,
     pub(super) content: &'a [u8],
-    /// The size in the header.
+    /// Size written to the header, which may differ from the length of `content`.
     pub(super) size: u64,
 }
 
@@ -58,7 +57,7 @@ pub(super) fn archive(entries: &[Entry]) -> Vec<u8> {
     bytes
 }
 
-/// A PAX record, with its own length in front.
+/// Encodes a PAX record, including its length prefix.
 pub(super) fn record(name: &str, value: &[u8]) -> Vec<u8> {
     let rest = [b" ", name.as_bytes(), b"=", value, b"\n"].concat();
     let mut length = rest.len();

@@ -19,7 +19,7 @@ impl Layout {
         json!({"digest": format!("sha256:{digest}"), "size": size})
     }
 
-    /// Adds an image with these layers, and returns its manifest.
+    /// Adds an image with the given layers and returns its manifest descriptor.
     fn image(&mut self, layers: &[Vec<u8>], config: &Value) -> Value {
         let ids: Vec<String> = layers
             .iter()
@@ -112,7 +112,7 @@ fn an_oci_layout_is_read_as_an_archive_and_as_a_directory() {
         (image.config.user.as_str(), image.config.env),
         ("7:8", vec!["PATH=/bin".to_owned()])
     );
-    // By its digest in a reference.
+    // Select the image by a reference that contains its digest.
     let reference = format!("r.example/a@{}", list["digest"].as_str().unwrap());
     assert!(read(&file, Some(&reference)).is_ok());
     assert!(Image::is_in(&file, &reference).unwrap() && !Image::is_in(&file, "other").unwrap());
@@ -169,7 +169,8 @@ fn an_archive_of_docker_save_is_read() {
     }
 }
 
-/// `docker save` by digest lists no manifest in `index.json`, and manifests of Docker 25.0.0 have no layers.
+/// `docker save` omits an image from `index.json` if it is saved by digest, and the manifests written by Docker 25.0.0
+/// list no layers.
 #[test]
 fn archives_of_docker_with_an_incomplete_index_are_read() {
     let place = tempfile::tempdir().unwrap();
@@ -204,7 +205,7 @@ fn archives_of_docker_with_an_incomplete_index_are_read() {
             None => json!(null),
         };
         layout.index(&manifests);
-        // An image for another platform beside it is passed over.
+        // An additional image for another platform is ignored.
         let arm = layout.blob(json!({"architecture": "arm64", "os": "linux"}).to_string().into_bytes());
         saved.push(json!({"Config": blob(&arm), "Layers": []}));
         layout
@@ -219,7 +220,7 @@ fn archives_of_docker_with_an_incomplete_index_are_read() {
     }
 }
 
-/// Docker with containerd's image store saves images as the registry has them.
+/// With the containerd image store, Docker saves images in the same form as the registry stores them.
 #[test]
 fn archives_of_docker_with_containerd_s_store_are_read() {
     let place = tempfile::tempdir().unwrap();
@@ -236,7 +237,7 @@ fn archives_of_docker_with_containerd_s_store_are_read() {
     let packed: Vec<Value> = layers.iter().map(|layer| layout.blob(zstd(layer))).collect();
     let mut manifest = layout.blob(json!({"config": config, "layers": packed}).to_string().into_bytes());
     manifest["platform"] = json!({"architecture": "amd64", "os": "linux"});
-    // What Docker has not pulled is named, and not in the archive.
+    // The index lists manifests that Docker has not pulled, and these are missing from the archive.
     let gone = |platform: Value, kind: &str| {
         json!({"digest": format!("sha256:{}", hex::encode(sha256(kind.as_bytes()))), "platform": platform,
             "annotations": {"vnd.docker.reference.type": kind}})
@@ -252,7 +253,7 @@ fn archives_of_docker_with_containerd_s_store_are_read() {
     let mut list = layout.blob(list.to_string().into_bytes());
     list["annotations"] =
         json!({"io.containerd.image.name": "docker.io/library/app:1", "org.opencontainers.image.ref.name": "1"});
-    // A signature beside the image.
+    // Add a signature manifest alongside the image.
     let empty = json!({"digest": list["digest"], "mediaType": "application/vnd.oci.empty.v1+json"});
     let signature = layout.blob(json!({"config": empty, "layers": [empty]}).to_string().into_bytes());
     layout.index(&json!([list, signature]));
@@ -303,7 +304,7 @@ fn changed_and_ambiguous_images_are_refused() {
     assert!(error.contains("several images") && error.contains("sha256:"), "{error}");
     let digest = one["digest"].as_str().unwrap();
     assert_eq!(read(&directory, Some(digest)).unwrap().layers.len(), 1);
-    // A manifest that differs from its digest.
+    // A manifest that does not match its digest.
     let manifest = directory.join(format!("blobs/sha256/{}", &digest[7..]));
     fs::write(&manifest, fs::read_to_string(&manifest).unwrap() + " ").unwrap();
     assert!(
@@ -311,7 +312,7 @@ fn changed_and_ambiguous_images_are_refused() {
             .unwrap_err()
             .contains("does not match its digest")
     );
-    // A name that leads out of the directory.
+    // A digest that attempts path traversal out of the directory.
     fs::write(
         directory.join("index.json"),
         json!({"manifests": [{"digest": "sha256:../../x"}]}).to_string(),
@@ -336,7 +337,7 @@ fn files_that_are_no_images_are_refused_with_the_remedy() {
     assert!(write(&archive(&[Entry::file("a", b"1")])).contains("docker save"));
     assert!(write(b"text").contains("invalid tar archive"));
     assert!(read(&place.path().join("gone"), None).unwrap_err().contains("gone"));
-    // Lists that name themselves.
+    // An index with many entries whose digests are malformed.
     let index = json!({"manifests": vec![json!({"digest": "sha256:00"}); 2000]}).to_string();
     assert!(write(&archive(&[Entry::file("index.json", index.as_bytes())])).contains("not a SHA-256 digest"));
 }

@@ -115,7 +115,7 @@ fn attributes_in_blocks_of_their_own_can_come_again() {
     };
     let filler = Entry::file("f", &vec![1; 4096 * 200]).bytes();
     let layer = |parts: &[&[u8]]| measure(&*parts.concat()).unwrap().root_hash;
-    // The later value replaces the earlier one in its block.
+    // The second attribute value overwrites the first in the same block.
     assert_eq!(
         layer(&[&set(&other), &filler, &set(&big)]),
         layer(&[&set(&big), &filler, &set(&big)])
@@ -225,7 +225,7 @@ fn damaged_archives_are_refused_with_the_place() {
     }
 }
 
-/// Empty files without end.
+/// A reader that produces an endless stream of empty tar entries.
 struct Endless(u64, Vec<u8>);
 
 impl Read for Endless {
@@ -255,14 +255,14 @@ fn a_layer_with_endless_entries_is_refused() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
-    /// Damage at any place ends in an error or another measurement, never in a panic.
+    /// Corrupting any byte of a layer yields an error or a different measurement, but never a panic.
     #[test]
     fn damaged_layers_never_panic(at in 0usize..10240, byte: u8, end in 0usize..10240, sum: bool) {
         for name in ["kinds.tar", "odd.tar", "attributes.tar", "whiteouts.tar"] {
             let mut bytes = std::fs::read(samples().join(name)).unwrap();
             bytes[at] = byte;
             if sum {
-                // A right checksum lets the damage pass.
+                // Recompute the header checksum so that the corruption gets past the checksum check.
                 let start = at / 512 * 512;
                 bytes[start + 148..start + 156].fill(b' ');
                 let sum: u32 = bytes[start..start + 512].iter().map(|byte| u32::from(*byte)).sum();

@@ -14,41 +14,41 @@ const HUGE_FILE: u32 = 0x4_0000;
 
 const EXTENTS: u32 = 0x8_0000;
 
-/// Largest number of seconds on the disk.
+/// The largest timestamp that can be stored on disk, in seconds.
 const MAX_SECONDS: i64 = 0x3_7fff_ffff;
 
-/// The first second of the year 1, which is no time to the reference.
+/// The first second of year 1, which `tar2ext4` treats as an unset time.
 const NO_TIME: Time = Time {
     seconds: -62_135_596_800,
     nanoseconds: 0,
 };
 
-/// Mode, owner and times of an inode.
+/// An inode's mode, owner and timestamps.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Description {
     pub(crate) mode: u16,
     pub(crate) owner: u32,
     pub(crate) group: u32,
-    /// Access, change, modification and creation.
+    /// The access, change, modification and creation times, in that order.
     pub(crate) times: [u64; 4],
     pub(crate) device: (u32, u32),
 }
 
-/// An inode. Its number is its position.
+/// An ext4 inode. Its number is determined by its position in the inode table.
 #[derive(Debug, Default)]
 pub(crate) struct Inode {
     pub(crate) description: Description,
     pub(crate) size: u64,
-    /// Number of names, and for a directory of child directories.
+    /// The link count, which is the number of names. For a directory, it also counts subdirectories.
     pub(crate) links: u32,
-    /// Number of blocks in use, with that of attributes.
+    /// Number of blocks in use, including the extended attribute block.
     pub(crate) blocks: u32,
     pub(crate) attribute_block: Option<u32>,
     pub(crate) attributes: Option<Box<Attributes>>,
     pub(crate) has_extents: bool,
-    /// Places of the content, or the target of a short link.
+    /// The extents that locate the content, or the target of a short symbolic link.
     pub(crate) data: Option<Box<[u8; 60]>>,
-    /// Entries of a directory by name.
+    /// For a directory, each child's inode number, keyed by name.
     pub(crate) children: BTreeMap<Box<[u8]>, u32>,
 }
 
@@ -57,7 +57,8 @@ impl Description {
         self.mode & TYPE
     }
 
-    /// As the reference reads the times of an inode and writes them again, which changes those before 1970.
+    /// Round-trips the timestamps as `tar2ext4` does when it reads an inode and writes it back. This alters times
+    /// before 1970.
     pub(crate) fn read_again(self) -> Self {
         Self {
             times: self.times.map(|time| store_time(read_time(time))),
@@ -71,7 +72,7 @@ impl Inode {
         self.description.kind() == DIRECTORY
     }
 
-    /// The type in entries of directories.
+    /// Returns the file type code used in directory entries.
     pub(crate) fn entry_type(&self) -> u8 {
         match self.description.kind() {
             FILE => 1,
@@ -132,7 +133,7 @@ impl Inode {
     }
 }
 
-/// Returns a time as on the disk: seconds in 34 bits, then nanoseconds.
+/// Encodes a timestamp in the on-disk format, with seconds in the low 34 bits and nanoseconds above them.
 pub(crate) fn store_time(time: Option<Time>) -> u64 {
     let Some(Time { seconds, nanoseconds }) = time.filter(|time| *time != NO_TIME) else {
         return 0;
