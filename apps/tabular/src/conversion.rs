@@ -1,5 +1,5 @@
-//! The conversion of files to the text that clean rooms read: UTF-8 with a tab between fields and `\n` after each row, without quotes.
-//! The first line has the names of the described columns, and an empty field no value.
+//! Converts data files to the format that clean rooms read: UTF-8 with tab-separated fields, `\n` after each row and no
+//! quoting. The first line holds the names of the described columns, and an empty field is a missing value.
 
 mod adjustments;
 mod report;
@@ -25,27 +25,29 @@ use crate::{
     values::{WrittenDay, WrittenNumber, check_person, compared, is_missing, whole_id},
 };
 
-/// People whose rows are counted exactly. Among more people, a second row or an excess of rows can go unnoticed.
+/// Maximum number of people whose rows are counted exactly. With more people than this, duplicate or excess rows can go
+/// undetected.
 const MOST_REMEMBERED: usize = 1 << 20;
 
-/// What a file had.
+/// Statistics and warnings from converting a file.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Converted {
-    /// Rows that were written.
+    /// Number of rows written.
     pub rows: u64,
-    /// Rows without a person, which were left out since they count nowhere.
+    /// Number of rows dropped because they identify no person and so cannot contribute to any answer.
     pub without_person: u64,
-    /// Values that did not fit, and were left out.
+    /// Number of values omitted because they do not match the table description.
     pub left_out: u64,
-    /// What the owner should know about the written rows.
+    /// Warnings for the data owner about the written rows.
     pub warnings: Vec<Warning>,
 }
 
-/// Checks each row of a file, and writes the described columns as the text that clean rooms read.
+/// Validates each row of a file, and writes the described columns in the format that clean rooms read.
 ///
 /// # Errors
-/// [`FileError`]. What was written until then is no whole table. After a misfit, the rest of the file is checked, too.
+/// Returns [`FileError`], in which case the output written so far is incomplete. Validation continues to the end of the
+/// file after the first mismatch.
 pub fn convert(table: &Table, source: impl Read, target: impl Write) -> Result<Converted, FileError> {
     let (converted, misfits) = write_table(table, source, target, false)?;
     if misfits.total > 0 || !misfits.excessive.is_empty() {
@@ -54,11 +56,11 @@ pub fn convert(table: &Table, source: impl Read, target: impl Write) -> Result<C
     Ok(converted)
 }
 
-/// As [`convert`], with an empty field in place of each value that does not fit, so that it counts nowhere. It also accepts any
-/// number of values that the description clamps, empties or folds.
+/// Like [`convert`], but writes an empty field for each value that does not match the description, so that the value
+/// affects no answer. Also accepts any number of values that are clamped, emptied or replaced by the `other` choice.
 ///
 /// # Errors
-/// [`FileError`], but for misfits.
+/// Returns any [`FileError`] except [`FileError::Misfits`].
 pub fn convert_leaving_out(table: &Table, source: impl Read, target: impl Write) -> Result<Converted, FileError> {
     let (converted, misfits) = write_table(table, source, target, true)?;
     Ok(Converted {
@@ -67,7 +69,8 @@ pub fn convert_leaving_out(table: &Table, source: impl Read, target: impl Write)
     })
 }
 
-/// Writes the text. Values that do not fit are left out, or else end it.
+/// Writes the converted table. If `leaves_out` is set, invalid values are omitted. Otherwise the output stops at the
+/// first invalid value.
 fn write_table(
     table: &Table,
     source: impl Read,
@@ -111,7 +114,7 @@ fn write_table(
         }
         converted.rows += 1;
         report.add(&person, &outcomes);
-        // The text of a file with a misfit is of no use.
+        // Stop writing after the first mismatch, because the output will be discarded.
         if misfits.total == 0 || leaves_out {
             target.write_all(&line).map_err(FileError::Write)?;
         }
@@ -125,7 +128,8 @@ fn write_table(
     Ok((converted, misfits))
 }
 
-/// Writes the values of a row that fit, and adds an outcome for each field. Returns whether it has a person.
+/// Appends a row's valid values to `line` and records an outcome for each field. Returns whether the row identifies a
+/// person.
 fn write_row(
     fields: &[(usize, Field<'_>)],
     row: Row<'_>,
@@ -146,7 +150,7 @@ fn write_row(
         let start = line.len();
         let written = match row.field(*at) {
             Some(value) => field.write(value, line),
-            // One line says it for the whole row.
+            // Report a short row only once, not for every missing field.
             None if is_short => Ok(Outcome::Missing),
             None => {
                 is_short = true;
@@ -167,15 +171,15 @@ fn write_row(
     has_person
 }
 
-/// Returns the person of a line.
+/// Returns the person identifier, which is the first field of a converted line.
 fn person_of(line: &[u8]) -> Cow<'_, str> {
     let person = line.split(|byte| *byte == b'\t').next().unwrap_or_default();
     String::from_utf8_lossy(person)
 }
 
-/// A described column, ready to check values.
+/// A column from the table description, prepared for validating values.
 struct Field<'a> {
-    /// Its name in the file.
+    /// The column's header in the file.
     header: &'a str,
     values: Values<'a>,
 }
@@ -201,7 +205,7 @@ enum Values<'a> {
 }
 
 impl<'a> Field<'a> {
-    /// Returns the fields of a table in the order of the text: the person first.
+    /// Returns a table's fields in output order, starting with the person column.
     fn all(table: &'a Table) -> Result<Vec<Self>, FileError> {
         let mut fields = vec![Self {
             header: table.person.header(),
@@ -246,7 +250,7 @@ impl<'a> Field<'a> {
         Ok(fields)
     }
 
-    /// Writes a value in the form of the text; nothing if the field has none.
+    /// Validates a value and appends it to `line` in the output format. Appends nothing for a missing value.
     fn write(&self, value: &[u8], line: &mut Vec<u8>) -> Result<Outcome, Reason> {
         let decoded = decode(value);
         let text = decoded.trim();
@@ -323,20 +327,21 @@ impl<'a> Field<'a> {
     }
 }
 
-/// Returns whether the bytes of a field could be another text, too.
+/// Returns whether decoding may have altered a field, because it is not valid UTF-8 or contains a replacement
+/// character.
 fn is_changed(value: &[u8], text: &str) -> bool {
     std::str::from_utf8(value).is_err() || text.contains(char::REPLACEMENT_CHARACTER)
 }
 
-// The line with the names of columns.
+// Header row detection.
 
-/// Finds the separator and the line with which the file has all described columns.
+/// Finds the separator and header row under which the file contains all described columns.
 fn find_header(readings: &[(u8, Vec<Vec<String>>)], described: &[&str]) -> Result<Layout, FileError> {
     let mut best: Option<(usize, Layout)> = None;
     for (separator, rows) in readings {
         for (at, row) in rows.iter().enumerate() {
             let found = positions(row, described).into_iter().flatten().count();
-            // With a single column, each separator finds it.
+            // Break ties by the number of columns, because a single described column can match under every separator.
             let rank = |found: usize, headers: &[String]| (found, headers.len());
             let is_better = best
                 .as_ref()
@@ -378,7 +383,8 @@ fn find_header(readings: &[(u8, Vec<Vec<String>>)], described: &[&str]) -> Resul
     Ok(layout)
 }
 
-/// Returns where the described columns are in a row. Capital letters count only where nothing else tells two names apart.
+/// Returns the position of each described column in a header row. Matching is case-insensitive, unless two headers
+/// differ only in case.
 fn positions(row: &[String], described: &[&str]) -> Vec<Option<usize>> {
     let position = |header: &&str| {
         let is_like = |found: &String| found.to_lowercase() == header.to_lowercase();

@@ -1,4 +1,4 @@
-//! Descriptions of tables: the form of the documents that owners of data sign, and its limits.
+//! Table descriptions, which are the documents that data owners sign: their schema and limits.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,137 +15,139 @@ use crate::{
     formats::{DateForm, NumberForm, PersonKind},
 };
 
-/// Rows of one person that clean rooms use, unless the description specifies another limit.
+/// Maximum number of rows per person that clean rooms use, unless the description sets a different limit.
 pub const DEFAULT_MOST_ROWS: u32 = 1000;
-/// Highest row limit. With more rows, the running time of a query could reveal whether one person is in a table.
+/// Upper bound for a description's per-person row limit. With more rows, a query's running time could reveal whether a
+/// particular person is in the table.
 pub const MAX_MOST_ROWS: u32 = 10_000;
-/// The choice that is proposed for unlisted words.
+/// The catch-all choice that is proposed for unlisted values.
 pub(crate) const OTHER: &str = "other";
 
-/// Most columns of a table.
+/// Maximum number of columns in a table.
 const MAX_COLUMNS: usize = 256;
-/// Most choices of a text. Answers have no more groups.
+/// Maximum number of choices in a text column. An answer cannot have more groups than this.
 pub(crate) const MAX_CHOICES: usize = 1000;
-/// Longest choice, in characters.
+/// Maximum length of a choice, in characters.
 const MAX_CHOICE_CHARS: usize = 200;
-/// Longest name of a column, in bytes.
+/// Maximum length of a column name, in bytes.
 pub(crate) const MAX_NAME_BYTES: usize = 64;
-/// Longest name of a column in a file, in characters.
+/// Maximum length of a column header in a file, in characters.
 const MAX_HEADER_CHARS: usize = 1000;
-/// Largest integer that every JSON parser keeps.
+/// The largest integer that every JSON parser represents exactly.
 pub(crate) const MAX_INTEGER: i64 = (1 << 53) - 1;
 
 const DAY: &[BorrowedFormatItem<'_>] = format_description!("[year]-[month]-[day]");
 
-/// A table in the words of its owner: whose data it has, and which values are in its columns.
+/// A data owner's description of a table: which people it covers, and which values its columns can contain.
 ///
-/// In JSON it is the member `table` of a user document.
+/// In JSON, the description is the `table` field of a user document.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Table {
-    /// Name of the data at the service, `OWNER/NAME`.
+    /// Name under which the data is registered with the service, as `OWNER/NAME`.
     pub data: String,
-    /// Budget that protects the people in the table.
+    /// The privacy budget that protects the people in the table.
     pub budget: String,
-    /// Column that tells people apart.
+    /// The column that identifies each person.
     pub person: Person,
-    /// How many rows a person has.
+    /// Whether a person can have one row or several.
     pub rows: Rows,
-    /// Most rows of one person that clean rooms use; `None` for [`DEFAULT_MOST_ROWS`].
+    /// Maximum number of rows per person that clean rooms use. `None` means [`DEFAULT_MOST_ROWS`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub most_rows: Option<u32>,
-    /// The other columns by name, in their order.
+    /// The remaining columns in order, keyed by name.
     pub columns: IndexMap<String, Column>,
 }
 
-/// Column that tells people apart.
+/// The column that identifies the person whom a row is about.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Person {
-    /// Name of the column.
     pub column: String,
-    /// What it contains.
+    /// The type of identifier in the column.
     pub kind: PersonKind,
-    /// Name of the column in files, if that is another one.
+    /// The column's header in data files, if it differs from the column name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
 }
 
-/// How many rows a person has.
+/// The number of rows that a table can have per person.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "Value", try_from = "Value")]
 pub enum Rows {
-    /// At most one.
+    /// At most one row per person.
     One,
-    /// Several, in the order of a column with dates if there is one.
+    /// Several rows per person, optionally ordered by the named date column.
     Several(Option<String>),
 }
 
-/// Values of a column, and their form in files.
+/// A column's type, its allowed values and their format in data files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
 pub enum Column {
-    /// Days such as `2025-01-31`.
+    /// Dates such as `2025-01-31`.
     Date {
-        /// First day.
+        /// Earliest allowed date.
         least: String,
-        /// Last day.
+        /// Latest allowed date.
         most: String,
-        /// Whether a day outside the range becomes a missing value. Otherwise it is an error. The nearest bound would be a false date.
+        /// Whether an out-of-range date becomes a missing value instead of an error. Dates are not moved to the nearest
+        /// bound, because that would produce a false date.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         clamp: bool,
-        /// Name of the column in files, if that is another one.
+        /// The column's header in data files, if it differs from the column name.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<String>,
-        /// Form of the days in files, for those that can be read in two ways.
+        /// The date format in data files, needed if the dates are ambiguous.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         written: Option<DateForm>,
     },
-    /// Texts from a list.
+    /// Strings from a fixed list.
     Text {
-        /// The texts, in the order of answers.
+        /// The allowed strings, in the order in which answers list them.
         choices: Vec<String>,
-        /// The choice that replaces every unlisted word. Without it, an unlisted word is an error.
+        /// The choice that replaces any unlisted value. If `None`, an unlisted value is an error.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         other: Option<String>,
-        /// Name of the column in files, if that is another one.
+        /// The column's header in data files, if it differs from the column name.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<String>,
     },
-    /// Whole numbers.
+    /// Integers within a range.
     Integer {
-        /// Least number.
+        /// Minimum allowed value.
         least: i64,
-        /// Largest number.
+        /// Maximum allowed value.
         most: i64,
-        /// Whether a value outside the range becomes the nearest bound. Otherwise it is an error.
+        /// Whether an out-of-range value is clamped to the nearest bound instead of being an error.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         clamp: bool,
-        /// Name of the column in files, if that is another one.
+        /// The column's header in data files, if it differs from the column name.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         from: Option<String>,
-        /// Form of the numbers in files, for those that can be read in two ways. With it, decimals are rounded.
+        /// The number format in data files, needed if the separators are ambiguous. If it is set, fractional values are
+        /// rounded.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         written: Option<NumberForm>,
     },
 }
 
-/// Reason why a document describes no table.
+/// The reason why a document is not a valid table description.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {why}")]
 #[non_exhaustive]
 pub struct InvalidTable {
-    /// Path of the member, such as `table.columns.day`.
+    /// Path of the invalid field, such as `table.columns.day`.
     pub field: String,
-    /// What is wrong, and what to write instead.
+    /// Description of the problem and how to fix it.
     pub why: String,
 }
 
 impl Table {
-    /// Reads the document `{"table": {…}}`, and checks it.
+    /// Parses and validates a document of the form `{"table": {…}}`.
     ///
     /// # Errors
-    /// The first member that is missing, unknown or wrong.
+    /// Returns the first field that is missing, unknown or invalid.
     pub fn from_document(document: &Value) -> Result<Self, InvalidTable> {
         let members = document.as_object().filter(|members| members.len() == 1);
         let Some(table) = members.and_then(|members| members.get("table")) else {
@@ -163,32 +165,33 @@ impl Table {
         Ok(table)
     }
 
-    /// Returns the document that the owner of the data signs.
+    /// Returns the document that the data owner signs.
     #[must_use]
     pub fn to_document(&self) -> Value {
         json!({ "table": self })
     }
 
-    /// Returns the most rows of one person that clean rooms use.
+    /// Returns the maximum number of rows per person that clean rooms use.
     #[must_use]
     pub fn row_limit(&self) -> u32 {
         self.most_rows.unwrap_or(DEFAULT_MOST_ROWS)
     }
 
-    /// Returns a canonical text of the members that determine the content of an encrypted file. Labels and grants store its digest, so
-    /// the text of an existing description must never change.
+    /// Returns a canonical serialisation of the fields that determine an encrypted file's content. Labels and grants
+    /// store its digest, so the output for an existing description must never change.
     ///
-    /// The owner, the budget and the row limit are omitted: they can be corrected between encrypting and signing.
+    /// The owner, the budget and the row limit are omitted, so that they can be corrected between encrypting and
+    /// signing.
     #[must_use]
     pub fn file_schema(&self) -> String {
         let columns: BTreeMap<&String, &Column> = self.columns.iter().collect();
         json!([self.person, self.rows, columns]).to_string()
     }
 
-    /// Checks names, ranges and limits.
+    /// Validates the description's names, ranges and limits.
     ///
     /// # Errors
-    /// The first member that is wrong.
+    /// Returns the first invalid field.
     pub fn check(&self) -> Result<(), InvalidTable> {
         let is_data_name = |data: &str| {
             let parts = data.split_once('/');
@@ -253,7 +256,7 @@ impl Table {
 }
 
 impl Person {
-    /// Returns the name of the column in files.
+    /// Returns the person column's header in data files.
     #[must_use]
     pub fn header(&self) -> &str {
         self.from.as_deref().unwrap_or(&self.column)
@@ -261,7 +264,7 @@ impl Person {
 }
 
 impl Column {
-    /// Returns the name of the column in files, if it has another one there.
+    /// Returns the column's header in data files, if it differs from the column name.
     #[must_use]
     pub fn from(&self) -> Option<&str> {
         match self {
@@ -269,12 +272,13 @@ impl Column {
         }
     }
 
-    /// Returns the name of the column in files.
+    /// Returns the column's header in data files, which defaults to `name`.
     pub(crate) fn header<'a>(&'a self, name: &'a str) -> &'a str {
         self.from().unwrap_or(name)
     }
 
-    /// Returns the warning for a number of values that this column folds, clamps or empties, unless there are none.
+    /// Returns the warning that `values` values in this column were clamped, emptied or replaced by the `other` choice.
+    /// Returns `None` if `values` is zero.
     pub(crate) fn adjustment(&self, header: &str, values: u64) -> Option<Warning> {
         let column = (values > 0).then(|| header.to_owned())?;
         match self {
@@ -315,7 +319,7 @@ impl Column {
     }
 }
 
-/// Returns the choice that is spelled `other` in any case, which is the natural replacement for unlisted words.
+/// Returns the choice that equals `other`, ignoring case. That choice is the natural replacement for unlisted values.
 #[must_use]
 pub fn other_among(choices: &[String]) -> Option<String> {
     choices
@@ -343,7 +347,7 @@ fn check_choices(choices: &[String]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns whether a description can list a text as a choice.
+/// Returns whether `text` is valid as a choice in a table description.
 pub(crate) fn can_be_choice(text: &str) -> bool {
     let is_clean = text.trim() == text && !text.is_empty() && !text.contains(char::is_control);
     is_clean && text.chars().count() <= MAX_CHOICE_CHARS
@@ -372,7 +376,7 @@ fn check_header(field: &str, header: Option<&str>) -> Result<(), InvalidTable> {
     ))
 }
 
-/// Returns whether a text can be the name of a table or column: letters, digits and underscores, with a letter or underscore first.
+/// Returns whether `text` is a valid table or column name: letters, digits and underscores, not starting with a digit.
 #[must_use]
 pub fn is_name(text: &str) -> bool {
     let is_letter = |byte: u8| byte.is_ascii_alphabetic() || byte == b'_';
@@ -381,15 +385,15 @@ pub fn is_name(text: &str) -> bool {
     is_known && begins && text.len() <= MAX_NAME_BYTES
 }
 
-/// Returns whether a text is a day such as `2025-01-31`.
+/// Returns whether `text` is a date in the form `2025-01-31`.
 fn is_day(text: &str) -> bool {
     Date::parse(text, DAY).is_ok_and(|day| day.to_string() == text)
 }
 
-/// Returns the day of a range.
+/// Parses a bound of a date column's range.
 ///
 /// # Errors
-/// An error that names the column.
+/// Returns an error that identifies `column` if the date is invalid.
 pub(crate) fn day(column: &str, text: &str) -> Result<Date, InvalidTable> {
     Date::parse(text, DAY).map_err(|why| invalid(&format!("columns.{column}"), why))
 }

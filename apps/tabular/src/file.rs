@@ -1,4 +1,4 @@
-//! Files as people save them: their encoding, their separator, and the line with the names of columns.
+//! Reads delimited text files as users save them, detecting the encoding, separator and header row.
 
 use std::{
     borrow::Cow,
@@ -14,77 +14,76 @@ use unicode_normalization::{IsNormalized, UnicodeNormalization as _, is_nfc_quic
 
 use crate::{InvalidTable, Misfits};
 
-/// Length of the beginning in which the names of columns are, in bytes.
+/// Number of bytes at the start of a file that are searched for the header row.
 const BEGINNING: u64 = 256 << 10;
-/// Most lines before the data: a title, empty lines, and the names of columns.
+/// Maximum number of lines before the data, including any title, blank lines and the header row.
 const MAX_HEADER_ROWS: usize = 50;
 const BUFFER: usize = 64 << 10;
-/// Longest row, in bytes, as [`FileError::LongRow`] says. Clean rooms take no longer one.
+/// Maximum size of a row, in bytes. Must match the message of [`FileError::LongRow`]. Clean rooms reject longer rows.
 const MAX_ROW: u64 = 4 << 20;
 
-/// Separators in the order of preference. A comma is the last one, since texts and numbers have some.
+/// Field separators in order of preference. The comma comes last, because it also occurs within text and numbers.
 const SEPARATORS: [u8; 4] = [b'\t', b';', b'|', b','];
 
-/// Reason why a file was not read as a table.
+/// An error from reading a file as a table.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileError {
-    /// The description is wrong.
     #[error(transparent)]
     Description(#[from] InvalidTable),
-    /// The file is no text.
     #[error("{0}. If the data is in a spreadsheet or database, export it as CSV")]
     NotText(NotText),
-    /// The file has no line with the names of columns.
+    /// The file has no header row.
     #[error("the file has no header row. Put the column names on the first line, for example email,day,amount")]
     NoHeader,
-    /// The file lacks a described column.
+    /// The file lacks a column that the description lists.
     #[error(
         "the file has no column {missing:?}. Its columns are {}. Set \"from\" in the table description to the column \
          name used in the file",
         shown(.found)
     )]
     MissingColumn {
-        /// The first one that is missing.
+        /// The first missing column.
         missing: String,
-        /// Columns of the file.
+        /// The columns that the file contains.
         found: Vec<String>,
     },
-    /// The file lacks the column that the owner has chosen as the person.
+    /// The file lacks the column that the data owner chose as the person column.
     #[error("the file has no column {chosen:?} to use as the person column. Its columns are {}", shown(.found))]
     UnknownPerson {
-        /// The name that the owner gave.
+        /// The column name that the data owner specified.
         chosen: String,
-        /// Columns of the file.
+        /// The columns that the file contains.
         found: Vec<String>,
     },
-    /// Two columns of the file have the name of a described one.
+    /// The header of a described column appears more than once in the file.
     #[error("the file has more than one column named {0:?}. Give each column a unique name")]
     RepeatedColumn(String),
-    /// The file has no row with a person.
+    /// No row in the file identifies a person.
     #[error("no row identifies a person, so this table cannot be used to answer questions. Export the table again")]
     NoRows,
-    /// A quotation mark has no partner, so the rows after it would be lost in its field. With the line of the mark.
+    /// A quotation mark is never closed, so its field would swallow the following rows. Holds the line number of the
+    /// quotation mark.
     #[error(
         "line {0} has an unclosed quotation mark. Remove it, or write it twice (\"\") and enclose the whole field in \
          quotation marks"
     )]
     OpenQuote(u64),
-    /// A row is too long. With its first line.
+    /// A row exceeds the size limit. Holds the row's first line number.
     #[error("the row on line {0} is larger than 4 MB. Export the table with one row per line")]
     LongRow(u64),
-    /// Rows do not fit the description.
+    /// Some values do not match the table description.
     #[error("{0}")]
     Misfits(Misfits),
     /// The file cannot be read.
     #[error("{0}")]
     Read(#[source] io::Error),
-    /// The text cannot be written.
+    /// The converted output cannot be written.
     #[error("{0}")]
     Write(#[source] io::Error),
 }
 
-/// Shows names of columns for an error.
+/// Formats a list of column names for an error message, truncating it if it is long.
 fn shown(found: &[String]) -> String {
     const MOST: usize = 20;
     let mut names: Vec<String> = found.iter().take(MOST).map(|name| format!("{name:?}")).collect();
@@ -94,30 +93,31 @@ fn shown(found: &[String]) -> String {
     names.join(", ")
 }
 
-/// A file whose separator and names of columns are known, before its first row.
+/// A reader for a file's data rows, created once the separator and header row have been detected.
 pub(crate) struct TableFile<R: Read> {
     rows: csv::Reader<WholeRows<Text<R>>>,
-    /// Names of the columns.
+    /// The column headers.
     pub(crate) headers: Vec<String>,
     pub(crate) separator: u8,
     record: ByteRecord,
 }
 
-/// The text of a file in UTF-8 with `\n` as line ending, also after the last line.
+/// A file's contents as UTF-8, with every line, including the last, terminated by `\n`.
 type Text<R> = Chain<Cursor<Vec<u8>>, Chain<PlainLines<BufReader<Decoded<R>>>, &'static [u8]>>;
 type Decoded<R> = DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>;
 
-/// A way to read the beginning of a file: its separator, and the line with the names.
+/// A candidate interpretation of a file: its separator and header row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Layout {
     pub(crate) separator: u8,
-    /// Position of the record with the names.
+    /// Index of the header row among the file's records.
     pub(crate) at: usize,
     pub(crate) headers: Vec<String>,
 }
 
 impl<R: Read> TableFile<R> {
-    /// Opens a file. `choose` finds the names of columns in its first records, which it gets for each separator.
+    /// Opens a file. `choose` receives the first records as parsed with each candidate separator, and selects the
+    /// separator and header row.
     pub(crate) fn open(
         source: R,
         choose: impl FnOnce(&[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileError>,
@@ -131,13 +131,14 @@ impl<R: Read> TableFile<R> {
         if beginning.contains(&0) {
             return Err(FileError::NotText(NotText::Binary));
         }
-        // Excel reads a first line such as `sep=;`, and other programs write it for that.
+        // Excel takes the separator from a first line such as `sep=;`, and other programs write that line for Excel's
+        // benefit.
         let named = match beginning.as_slice() {
             [b's', b'e', b'p', b'=', separator, b'\n', ..] => Some(*separator),
             _ => None,
         };
         if named.is_some() {
-            // Leaves an empty line, so that the others keep their numbers.
+            // Keep the line break, so that later line numbers stay correct.
             beginning.drain(..5);
         }
         let separators = named.map_or(SEPARATORS.to_vec(), |separator| vec![separator]);
@@ -164,12 +165,12 @@ impl<R: Read> TableFile<R> {
         Ok(file)
     }
 
-    /// Returns the length of the text that was read.
+    /// Returns the number of decoded bytes read so far.
     pub(crate) fn length(&self) -> u64 {
         self.rows.position().byte()
     }
 
-    /// Returns the next row that has a value; `None` at the end.
+    /// Returns the next non-empty row, or `None` at the end of the file.
     pub(crate) fn next_row(&mut self) -> Result<Option<Row<'_>>, FileError> {
         loop {
             let has_more = self.rows.read_byte_record(&mut self.record).map_err(unreadable)?;
@@ -187,7 +188,7 @@ impl<R: Read> TableFile<R> {
     }
 }
 
-/// Explains why there is no next row.
+/// Converts a CSV reader error into a [`FileError`].
 fn unreadable(why: csv::Error) -> FileError {
     match why.into_kind() {
         csv::ErrorKind::Io(why) => why.downcast().unwrap_or_else(FileError::Read),
@@ -199,7 +200,6 @@ fn has_value(record: &ByteRecord) -> bool {
     !record.as_slice().trim_ascii().is_empty()
 }
 
-/// A row of a file.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Row<'a> {
     record: &'a ByteRecord,
@@ -207,12 +207,12 @@ pub(crate) struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
-    /// Returns a field; `None` if the row is shorter.
+    /// Returns the field at index `at`, or `None` if the row is too short.
     pub(crate) fn field(&self, at: usize) -> Option<&'a [u8]> {
         self.record.get(at)
     }
 
-    /// Returns whether a field after the last column has a value.
+    /// Returns whether the row has a non-empty field beyond the first `columns` fields.
     pub(crate) fn is_longer(&self, columns: usize) -> bool {
         self.record.len() > columns
             && self
@@ -222,15 +222,16 @@ impl<'a> Row<'a> {
                 .any(|field| !field.trim_ascii().is_empty())
     }
 
-    /// Returns the first line of the row.
+    /// Returns the line number on which the row starts.
     pub(crate) fn line(&self) -> u64 {
         let within = self.record.as_slice().iter().filter(|byte| **byte == b'\n').count();
         self.next_line.saturating_sub(1 + within as u64)
     }
 }
 
-/// Decodes a field. One that is not UTF-8 is read as Windows-1252, so compare it with what it should be. Letters with accents get one
-/// form, since some systems write them as two characters.
+/// Decodes a field as UTF-8, falling back to Windows-1252. The fallback is a guess, so callers should check the result
+/// against the expected values. The text is normalised to NFC, because some systems write an accented letter as two
+/// characters.
 pub(crate) fn decode(field: &[u8]) -> Cow<'_, str> {
     let text = match std::str::from_utf8(field) {
         Ok(text) => Cow::Borrowed(text),
@@ -254,30 +255,30 @@ fn builder(separator: u8) -> ReaderBuilder {
     builder
 }
 
-/// A text without blanks before fields, which would hide a quotation mark. It ends with an error where a row does not end: at a quotation
-/// mark without a partner, or after too many bytes.
+/// A reader that strips whitespace at the start of each field, where it would hide an opening quotation mark. Fails if
+/// a row contains an unclosed quotation mark or exceeds the size limit.
 struct WholeRows<R> {
     text: R,
     separator: u8,
     at: Place,
-    /// The line that is read, beginning with 1.
+    /// Current line number, starting at 1.
     line: u64,
-    /// The first line of its row, or that of an open quotation mark.
+    /// The line on which the current row, or the currently open quotation mark, starts.
     first_line: u64,
-    /// Bytes of the row so far.
+    /// Number of bytes in the current row so far.
     length: u64,
-    /// Why the text has no more rows.
+    /// The error that stopped reading, if any.
     fault: Option<FileError>,
 }
 
-/// Where a byte is in its row.
+/// The parser's state within a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {
     FieldStart,
     Field,
-    /// Between quotation marks.
+    /// Inside a quoted field.
     Quoted,
-    /// After a mark that ends the field, or is the first of two that stand for one.
+    /// After a quotation mark that either closes the field or is the first half of an escaped quote (`""`).
     AfterMark,
 }
 
@@ -304,7 +305,8 @@ impl<R> WholeRows<R> {
             (Place::Quoted, b'"') => Place::AfterMark,
             (Place::Quoted, _) | (Place::AfterMark, b'"') => Place::Quoted,
             _ if ends_line || byte == self.separator => Place::FieldStart,
-            // Within a line it does no harm, as in `"Ann" Birch`.
+            // Text after a closing quote is an error only if the quote spanned several lines. Within one line, as in
+            // `"Ann" Birch`, it is harmless.
             (Place::AfterMark, _) if self.line > self.first_line => return Err(FileError::OpenQuote(self.first_line)),
             _ => Place::Field,
         };
@@ -356,7 +358,7 @@ impl<R: Read> Read for WholeRows<R> {
     }
 }
 
-/// Decodes UTF-16, removes the byte order mark, and converts line ends.
+/// Wraps `source` in a reader that decodes UTF-16, strips the byte order mark and normalises line endings.
 fn decoded<R: Read>(mut source: R) -> Result<PlainLines<BufReader<Decoded<R>>>, FileError> {
     let mut first = Vec::new();
     source
@@ -384,7 +386,8 @@ fn decoded<R: Read>(mut source: R) -> Result<PlainLines<BufReader<Decoded<R>>>, 
     })
 }
 
-/// Converts the line ends of Windows (CR LF) and of classic Mac OS (CR), which spreadsheets still offer.
+/// A reader that converts Windows (CR LF) and classic Mac OS (CR) line endings to `\n`. Spreadsheet programs still
+/// offer both.
 struct PlainLines<R> {
     source: R,
     is_after_return: bool,

@@ -2,19 +2,18 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Kind of value by which a person is known.
+/// The type of value that identifies a person.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum PersonKind {
-    /// Any text, such as a customer number.
+    /// An arbitrary string, such as a customer number.
     Id,
-    /// An email address.
     Email,
-    /// SHA-256 of an email address in lower case, in hexadecimal digits.
+    /// The hex-encoded SHA-256 hash of a lower-case email address.
     EmailSha256,
 }
 
-/// Form of days with slashes or hyphens, by example.
+/// The order of day and month in dates written with slashes or hyphens. Serialised as an example date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DateForm {
     /// The day comes first.
@@ -25,13 +24,13 @@ pub enum DateForm {
     MonthFirst,
 }
 
-/// Form of numbers with separators, by example.
+/// The decimal and thousands separators used in numbers. Serialised as an example number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NumberForm {
-    /// Decimals follow a comma.
+    /// The decimal separator is a comma.
     #[serde(rename = "1.234,5")]
     DecimalComma,
-    /// Decimals follow a point.
+    /// The decimal separator is a point.
     #[serde(rename = "1,234.5")]
     DecimalPoint,
 }

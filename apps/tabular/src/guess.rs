@@ -1,7 +1,8 @@
-//! Proposes a description for a file.
+//! Proposes a table description for a data file.
 //!
-//! A description is published without noise. So the person column is settled first, and words and ranges are proposed only if enough
-//! different people share them. This is disclosure control, not differential privacy.
+//! A description is published without noise. The person column is therefore determined first, and values and ranges are
+//! proposed only if enough distinct people share them. This is statistical disclosure control, not differential
+//! privacy.
 
 mod columns;
 mod header;
@@ -26,52 +27,54 @@ use crate::{
     warning::LeftOut,
 };
 
-/// Length of the beginning from which the header line and the person column are judged, in bytes. It is kept in memory, because the
-/// source may be a pipe.
+/// Number of bytes at the start of a file that are used to check the header row and find the person column. The sample
+/// is buffered in memory, because the source may be a pipe.
 const SAMPLE_BYTES: u64 = 2 << 20;
 
-/// What a file seems to have.
+/// The structure inferred from a data file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Guess {
-    /// Columns of the file, in their order.
+    /// The file's columns, in order.
     pub columns: Vec<FoundColumn>,
-    /// Position of the column by which people were counted. `None` if the owner has to choose it; then no values are proposed.
+    /// Index of the column used to count people. `None` if the data owner must choose it, in which case no values are
+    /// proposed.
     pub person: Option<usize>,
     /// Whether the person column was proposed only because no other column is plausible.
     pub is_person_guessed: bool,
-    /// Positions of the columns that look like ids of people.
+    /// Indices of the columns that look like person identifiers.
     pub candidates: Vec<usize>,
-    /// Rows that were read.
+    /// Number of rows read.
     pub rows: u64,
-    /// Whether the file was read to its end.
+    /// Whether the whole file was read.
     pub is_complete: bool,
 }
 
-/// A column of a file.
+/// The properties inferred for one column of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FoundColumn {
-    /// Its name in the file.
+    /// The column's header in the file.
     pub header: String,
-    /// The name for descriptions, which no other column has.
+    /// A unique name for the column in the table description.
     pub name: String,
-    /// Its values, or the reason to leave it out.
+    /// The proposed column description, or the reason for omitting the column.
     pub values: Result<Column, LeftOut>,
-    /// The kind of id that it would be as the person column.
+    /// The kind of identifier that this column would hold if it were the person column.
     pub person: PersonKind,
-    /// Whether a value occurs in several rows.
+    /// Whether any value occurs in more than one row.
     pub repeats: bool,
-    /// Warnings about values that may be misread.
+    /// Warnings about values that may be misinterpreted.
     pub doubts: Vec<Warning>,
-    /// Number of values that the proposal folds, clamps or empties.
+    /// Number of values that the proposed description would clamp, empty or replace with the `other` choice.
     pub adjusted: u64,
-    /// Number of values that the proposal rounds.
+    /// Number of values that the proposed description would round.
     pub rounded: u64,
 }
 
 impl Guess {
-    /// Returns the description for data with the name `OWNER/NAME`; `None` if the owner has to choose the person column.
+    /// Returns the proposed description for the data named `OWNER/NAME`, or `None` if the data owner must first choose
+    /// the person column.
     #[must_use]
     pub fn table(&self, data: &str, budget: &str) -> Option<Table> {
         let person = self.columns.get(self.person?)?;
@@ -101,7 +104,7 @@ impl Guess {
         })
     }
 
-    /// Returns what the owner should know about the proposed description.
+    /// Returns warnings for the data owner about the proposed description.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
         let mut warnings = Vec::from_iter(self.person_warning());
@@ -122,7 +125,8 @@ impl Guess {
         warnings
     }
 
-    /// Returns a warning if the person column is only a guess, or if the owner's choice seems to identify rows.
+    /// Returns a warning if the person column is only a guess, or if the column chosen by the data owner seems to
+    /// identify rows rather than people.
     #[must_use]
     pub fn person_warning(&self) -> Option<Warning> {
         let person = self.columns.get(self.person?)?;
@@ -146,12 +150,12 @@ impl Guess {
     }
 }
 
-/// Proposes a description from a file, of which at most `max_bytes` are read.
+/// Proposes a table description for a file, reading at most `max_bytes`.
 ///
-/// `person` is the name of the person column, if the owner has chosen it.
+/// `person` is the name of the person column, if the data owner has chosen one.
 ///
 /// # Errors
-/// [`FileError`]
+/// Returns [`FileError`] if the file cannot be read as a table or has no column named `person`.
 pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<Guess, FileError> {
     let mut file = TableFile::open(source, header::find)?;
     let headers = file.headers.clone();
@@ -218,7 +222,8 @@ pub fn guess(source: impl Read, max_bytes: u64, person: Option<&str>) -> Result<
     })
 }
 
-/// Returns why the words of a column identify people. This does not depend on counts, so it also holds with a wrong person column.
+/// Returns a reason to omit a column if its values identify people. The check does not rely on counts of people, so it
+/// works even if the person column is wrong.
 fn identifying_content(name: &str, values: &ColumnStatistics) -> Option<LeftOut> {
     let names_people = vocabulary::names_person_id(name) && !values.is_flag();
     if names_people || vocabulary::names_ids(name) || values.person_kind() != PersonKind::Id {
@@ -227,7 +232,7 @@ fn identifying_content(name: &str, values: &ColumnStatistics) -> Option<LeftOut>
     vocabulary::names_personal_details(name).then_some(LeftOut::PersonalDetails)
 }
 
-/// Statistics of all columns, counted by the people in one of them.
+/// Statistics for all columns of a file, with people counted by the person column.
 struct Statistics {
     columns: Vec<ColumnStatistics>,
     person: Option<usize>,
@@ -257,7 +262,7 @@ impl Statistics {
     }
 }
 
-/// Searches a sample for the person column.
+/// Searches a sample of rows for the person column.
 fn find_person(names: &[String], is_named: &[bool], sample: &[Vec<String>]) -> PersonProposal {
     let mut statistics = Statistics::new(names.len(), None);
     for row in sample {
@@ -270,7 +275,8 @@ fn find_person(names: &[String], is_named: &[bool], sample: &[Vec<String>]) -> P
     people::find(&columns.collect::<Vec<_>>())
 }
 
-/// Returns the position of the column that the owner has chosen, by its name in the description or in the file.
+/// Returns the index of the column that the data owner chose, matching either its name in the description or its header
+/// in the file.
 fn position(chosen: &str, names: &[String], headers: &[String]) -> Result<usize, FileError> {
     let among = |all: &[String]| all.iter().position(|one| one == chosen);
     among(names)
@@ -281,7 +287,7 @@ fn position(chosen: &str, names: &[String], headers: &[String]) -> Result<usize,
         })
 }
 
-/// Returns for each header whether it is present and unique.
+/// Returns, for each header, whether it is non-empty and unique.
 fn usable_headers(headers: &[String]) -> Vec<bool> {
     let mut seen = HashSet::new();
     let repeated: HashSet<&String> = headers.iter().filter(|header| !seen.insert(*header)).collect();
@@ -289,7 +295,7 @@ fn usable_headers(headers: &[String]) -> Vec<bool> {
     headers.iter().map(is_usable).collect()
 }
 
-/// Returns names for descriptions: letters, digits and underscores, each once.
+/// Derives a unique description name from each header, using only letters, digits and underscores.
 fn names(headers: &[String]) -> Vec<String> {
     let mut taken = HashSet::new();
     let mut named = Vec::new();
@@ -319,7 +325,7 @@ fn plain_name(header: &str, number: usize) -> String {
     if !name.starts_with(|c: char| c.is_ascii_alphabetic()) {
         name = format!("column_{}", if name.is_empty() { number.to_string() } else { name });
     }
-    // Leaves room for a number.
+    // Leave room for a numeric suffix that makes the name unique.
     name.truncate(MAX_NAME_BYTES - 4);
     name
 }

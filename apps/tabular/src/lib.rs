@@ -1,7 +1,8 @@
-//! Tables that parties describe in words, and the conversion of their files to the text that clean rooms read.
+//! Table descriptions, and the conversion of data files to the format that clean rooms read.
 //!
-//! [`Table`] is the description that the owner of the data signs. [`guess()`] proposes one for a file, and [`convert()`]
-//! checks each row of the file against it. Both read files as people and spreadsheets save them, in bounded memory.
+//! [`Table`] is the description that the data owner signs. [`guess()`] proposes a description for a file, and
+//! [`convert()`] validates each row of the file against it. Both accept files as users and spreadsheets save them, and
+//! run in bounded memory.
 //!
 //! ```
 //! use tables::{convert, guess};

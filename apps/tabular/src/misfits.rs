@@ -4,31 +4,32 @@ use std::fmt;
 
 use crate::{Reason, Warning};
 
-/// Misfits that are named.
+/// Maximum number of invalid values that are reported individually.
 const SHOWN: usize = 10;
 
-/// Values that do not fit the description.
+/// The values in a file that do not match the table description.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Misfits {
-    /// The first ten.
+    /// The first ten mismatches.
     pub first: Vec<Misfit>,
-    /// Number of all.
+    /// Total number of mismatches.
     pub total: u64,
-    /// A warning for each column in which more values would be clamped, emptied or folded than outliers and rare words explain.
-    /// These values do not count towards `total`.
+    /// A warning for each column in which more values would be clamped, emptied or replaced by the `other` choice than
+    /// outliers and rare values can explain. These values do not count towards `total`.
     pub excessive: Vec<Warning>,
 }
 
-/// A value that does not fit the description. The value is not told, since it is somebody's.
+/// The location of a value that does not match the table description. The value itself is omitted, because it is
+/// personal data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Misfit {
-    /// Line of the file, beginning with 1.
+    /// Line number in the file, starting at 1.
     pub line: u64,
     /// Name of the column in the file.
     pub column: String,
-    /// What is wrong.
+    /// Why the value does not match.
     pub reason: Reason,
 }
 

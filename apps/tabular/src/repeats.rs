@@ -1,14 +1,15 @@
-//! Notices values that occur again, in bounded memory.
+//! Detects repeated values in bounded memory.
 
 use std::{
     collections::HashSet,
     hash::{BuildHasher, Hash, RandomState},
 };
 
-/// Values that were there before. Of more different ones than fit, it remembers half, a quarter and so on, from the whole file.
+/// A bounded set that detects repeated values and estimates the number of distinct values. When it is full, it keeps a
+/// hash-based sample of a half, then a quarter and so on, so that the sample covers the whole file.
 #[derive(Debug, Clone)]
 pub(crate) struct Repeats {
-    /// Hashes of the values, all with as many zeros at their end.
+    /// Hashes of the sampled values, each with at least `zeros` trailing zero bits.
     hashes: HashSet<u64>,
     zeros: u32,
     most: usize,
@@ -16,7 +17,7 @@ pub(crate) struct Repeats {
 }
 
 impl Repeats {
-    /// Remembers at most so many values.
+    /// Creates a set that remembers at most `most` values.
     pub(crate) fn new(most: usize) -> Self {
         Self {
             hashes: HashSet::new(),
@@ -26,7 +27,7 @@ impl Repeats {
         }
     }
 
-    /// Adds a value, and returns whether it is known to be there.
+    /// Adds a value, and returns `true` if it is known to have been added before.
     pub(crate) fn add(&mut self, value: impl Hash) -> bool {
         let hash = self.hasher.hash_one(value);
         if hash.trailing_zeros() < self.zeros {
@@ -40,7 +41,7 @@ impl Repeats {
         is_there
     }
 
-    /// Returns the number of different values, which is an estimate if there are more than fit.
+    /// Returns the number of distinct values. This is an estimate if the capacity was exceeded.
     pub(crate) fn different(&self) -> u64 {
         (self.hashes.len() as u64).saturating_mul(2_u64.saturating_pow(self.zeros))
     }

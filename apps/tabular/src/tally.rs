@@ -1,4 +1,4 @@
-//! Counts of people, in bounded memory.
+//! Counts people and their rows in bounded memory.
 
 use std::{
     collections::HashMap,
@@ -7,10 +7,11 @@ use std::{
 
 use crate::values::compared;
 
-/// Number of people who must share a word before it is proposed. The same number of people is ignored at each end of a range.
+/// Minimum number of people who must share a value before it is proposed as a choice. The same number of people is
+/// ignored at each end of a range.
 pub const MIN_PEOPLE: usize = 20;
 
-/// A hash of a person's id, in the form in which clean rooms compare ids.
+/// A hash of a person's ID, normalised in the same way as when clean rooms compare IDs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct PersonHash(u64);
 
@@ -20,7 +21,8 @@ impl PersonHash {
     }
 }
 
-/// The occurrences of a value, and the people who have it. It stops counting people once it has more than [`MIN_PEOPLE`].
+/// Counts the occurrences of a value and the distinct people who have it. Stops counting people once there are more
+/// than [`MIN_PEOPLE`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tally {
     pub(crate) values: u64,
@@ -44,7 +46,7 @@ impl Tally {
         self.people.len()
     }
 
-    /// Returns the people who were counted.
+    /// Returns the people counted so far.
     pub(crate) fn remembered(&self) -> &[PersonHash] {
         &self.people
     }
@@ -56,9 +58,10 @@ impl Tally {
     }
 }
 
-/// The number of rows of each person.
+/// Counts the rows of each person.
 ///
-/// With more people than fit, this is the Misra-Gries summary: a count is too low by at most the number of rows divided by the capacity.
+/// If there are more people than the capacity, this becomes a Misra-Gries summary, in which a count is too low by at
+/// most the total number of rows divided by the capacity.
 #[derive(Debug)]
 pub(crate) struct RowCounts {
     rows: HashMap<PersonHash, u32>,

@@ -1,6 +1,6 @@
-//! Single values, as people and spreadsheets write them.
+//! Parses individual values as users and spreadsheets write them.
 //!
-//! A value that can be read in two ways is an error, unless the description says how its column is written.
+//! An ambiguous value is an error, unless the table description specifies the column's format.
 
 mod dates;
 mod numbers;
@@ -12,51 +12,51 @@ pub(crate) use dates::WrittenDay;
 pub(crate) use numbers::WrittenNumber;
 use numbers::without_exponent;
 
-/// Texts that programs write for a missing value.
+/// Strings that programs commonly write for a missing value.
 const MISSING: [&str; 10] = ["NULL", "null", "\\N", "NA", "N/A", "n/a", "#N/A", "NaN", "nan", "None"];
 
-/// Longest value by which a person is known, in characters.
+/// Maximum length of a person identifier, in characters.
 const MAX_PERSON_CHARS: usize = 200;
 
-/// Reason why a value does not fit the description.
+/// The reason why a value does not match the table description.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reason {
     /// The row ends before this column.
     ShortRow,
-    /// The row has more fields than the line with the names.
+    /// The row has more fields than the header row.
     LongRow,
-    /// The field is not UTF-8, and could be one of several texts.
+    /// The field is not valid UTF-8, so its intended text is uncertain.
     Encoding,
-    /// The text has a tab, a line end or another control character.
+    /// The value contains a tab, line break or other control character.
     Control,
-    /// The text is none of the described ones.
+    /// The value is not one of the column's choices.
     NoChoice,
-    /// The value is no day.
+    /// The value is not a date.
     NoDay,
-    /// The day can be read in two ways.
+    /// The date is ambiguous.
     DayTwoWays,
-    /// The day is outside of the described range.
+    /// The date is outside the column's range.
     DayOutside,
-    /// The value is no number.
+    /// The value is not a number.
     NoNumber,
-    /// The number can be read in two ways.
+    /// The number is ambiguous.
     NumberTwoWays,
-    /// The number has decimals, and the description does not say that they are rounded.
+    /// The number has a fractional part, but the description does not enable rounding.
     Decimals(NumberForm),
-    /// The number is outside of the described range.
+    /// The number is outside the column's range.
     NumberOutside,
-    /// The value is no email address.
+    /// The value is not an email address.
     NoEmail,
-    /// The value is no SHA-256 in hexadecimal digits.
+    /// The value is not a hex-encoded SHA-256 hash.
     NoHash,
-    /// A spreadsheet has shortened the number, so that its last digits are lost.
+    /// A spreadsheet has converted the number to scientific notation, losing its last digits.
     Shortened,
-    /// The value is written otherwise than the description says.
+    /// The value is not in the format that the description specifies.
     OtherForm,
-    /// The id is too long.
+    /// The person identifier is too long.
     LongId,
-    /// The person has a row already, and the description promises one row a person.
+    /// The person already has a row, but the description allows only one row per person.
     SecondRow,
 }
 
@@ -105,14 +105,14 @@ impl fmt::Display for Reason {
     }
 }
 
-/// Returns whether a trimmed field has no value.
+/// Returns whether a trimmed field represents a missing value.
 pub(crate) fn is_missing(text: &str) -> bool {
     text.is_empty() || MISSING.contains(&text)
 }
 
-// People.
+// Person identifiers.
 
-/// Checks a value by which a person is known.
+/// Validates a person identifier of the given kind.
 pub(crate) fn check_person(text: &str, kind: PersonKind) -> Result<(), Reason> {
     match kind {
         PersonKind::Email if !is_email(text) => Err(Reason::NoEmail),
@@ -123,7 +123,8 @@ pub(crate) fn check_person(text: &str, kind: PersonKind) -> Result<(), Reason> {
     }
 }
 
-/// Returns an id as other tables have it. Programs that take ids for numbers write `1001.0` if the column has gaps, and `1e+05`.
+/// Restores a numeric ID to its plain form, so that it matches across tables. Programs that treat IDs as numbers write
+/// `1001.0` if the column has missing values, or use notation such as `1e+05`.
 pub(crate) fn whole_id(text: &str) -> Cow<'_, str> {
     let is_whole = |digits: &&str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
     match text.strip_suffix(".0").filter(is_whole) {
@@ -132,7 +133,7 @@ pub(crate) fn whole_id(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// Returns a value as clean rooms compare people by it: in lower case.
+/// Normalises a person identifier to the lower-case form in which clean rooms compare it.
 pub(crate) fn compared(text: &str) -> String {
     whole_id(text).to_lowercase()
 }
@@ -149,7 +150,7 @@ fn is_hash(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Returns whether a text is a number in the short form of spreadsheets, as in `4.91522E+12`.
+/// Returns whether `text` is a number in a spreadsheet's lossy scientific notation, such as `4.91522E+12`.
 fn is_shortened(text: &str) -> bool {
     text.split_once("E+").is_some_and(|(digits, exponent)| {
         let is_number = digits

@@ -1,59 +1,62 @@
-//! What the owner of a table is told before signing. The command line and the web UI both show these texts.
+//! Warnings shown to a data owner before signing a table description. The command line and the web UI share these
+//! messages.
 
 use std::fmt;
 
 use crate::{MIN_PEOPLE, Reason};
 
-/// The notice that stands beside the signature of a description.
+/// The notice shown where a data owner signs a table description.
 pub const PUBLICATION_NOTICE: &str = "Anyone with a copy of the ledger can read the table description, including its \
      column names, listed values and ranges. Once you sign it, it can never be changed or removed.";
 
-/// The consequence of a wrong person column.
+/// Explains the consequences of choosing the wrong person column.
 const WRONG_PERSON: &str = "If the person column identifies a row, a visit or an order, one person counts as several. \
      The description could then reveal that person's values, and the privacy budget would not protect them.";
 
-/// The remedy for values outside a range.
+/// Explains how to keep values that are outside a column's range.
 const WIDEN_RANGE: &str = "To keep these values, widen the column's range in the description (\"least\" and \"most\") before you \
                            sign. If the table is already signed, describe it again under a new name.";
 
-/// Most rare choices that a warning quotes.
+/// Maximum number of rare choices quoted in a warning.
 const MAX_QUOTED: usize = 5;
 
-/// Something that the owner should know about a file and its description. `column` is the name in the file.
+/// A warning for the data owner about a file and its description. In every variant, `column` is the header in the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "the comment of each variant explains its fields")]
 pub enum Warning {
-    /// The person column is only the most plausible one. With `is_unique`, no value occurs twice, so it may identify rows.
+    /// The person column is only a best guess. If `is_unique` is set, no value occurs twice, so the column may identify
+    /// rows rather than people.
     GuessedPerson { column: String, is_unique: bool },
-    /// The chosen person column has a different value in every row, while the possible id `other` repeats.
+    /// The chosen person column has a different value in every row, while the possible ID column `other` has repeated
+    /// values.
     UniquePerson { column: String, other: String },
     /// The proposed description omits a column.
     LeftOut { column: String, why: LeftOut },
-    /// Some values are not of the column's type.
+    /// Some values do not match the column's type.
     OddValues { column: String, values: u64 },
-    /// The values can be read in two ways.
+    /// The column's values are ambiguous.
     Ambiguous { column: String, why: Reason },
-    /// A word counts as a missing value, although it may be meant as a choice.
+    /// A string is treated as a missing value, although it may be meant as a choice.
     MaybeMissing { column: String, word: &'static str },
-    /// Words that the description does not list become the choice `other`.
+    /// Values that the description does not list are replaced by the choice `other`.
     Folded { column: String, values: u64, other: String },
-    /// Numbers outside the range become its nearest bound.
+    /// Out-of-range numbers are clamped to the nearest bound.
     Clamped { column: String, values: u64, range: String },
-    /// Numbers with decimals become whole numbers.
+    /// Fractional numbers are rounded to integers.
     Rounded { column: String, values: u64 },
     /// Dates outside the range become missing values.
     DatesDropped { column: String, values: u64, range: String },
-    /// The description lists words that fewer than [`MIN_PEOPLE`] people have.
+    /// The description lists choices that are shared by fewer than [`MIN_PEOPLE`] people.
     RareChoices { column: String, choices: Vec<String> },
-    /// People have more than `most` rows. In a very large file, `people` is only a lower bound.
+    /// Some people have more than `most` rows. For a very large file, `people` is only a lower bound.
     TooManyRows { people: u64, most: u32, is_exact: bool },
-    /// Rows have no value in the person column.
+    /// Some rows have no value in the person column.
     WithoutPerson { rows: u64 },
 }
 
 impl Warning {
-    /// Returns the warning for a number of rounded values, unless there are none.
+    /// Returns the warning that `values` values were rounded, or `None` if `values` is zero.
     pub(crate) fn rounded(header: &str, values: u64) -> Option<Self> {
         let column = (values > 0).then(|| header.to_owned())?;
         Some(Self::Rounded { column, values })
@@ -189,7 +192,7 @@ impl fmt::Display for LeftOut {
     }
 }
 
-/// Quotes the first few choices.
+/// Formats the first few choices as a quoted list.
 fn quoted(choices: &[String]) -> String {
     let mut quoted: Vec<String> = choices.iter().take(MAX_QUOTED).map(|one| format!("{one:?}")).collect();
     if choices.len() > MAX_QUOTED {
@@ -202,24 +205,24 @@ fn counted(number: u64, one: &str, several: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { several })
 }
 
-/// Reason to leave a column out.
+/// The reason why a column is omitted from a proposed description.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LeftOut {
-    /// It has no values.
+    /// The column has no values.
     Empty,
-    /// It has no name, or that of another column.
+    /// The column's header is empty or duplicates another header.
     NoName,
-    /// It has too many different texts, such as names and remarks.
+    /// The column has too many distinct strings, as is typical of names and free text.
     TooManyTexts,
-    /// Its texts identify somebody, and everybody reads a description.
+    /// The column's values are identifiers, which must not appear in a public description.
     Ids,
-    /// Its name says that it contains names of people or their contact details.
+    /// The column's header indicates that it contains personal names or contact details.
     PersonalDetails,
-    /// Most of its values are words that too few people share.
+    /// Most of the column's values are shared by too few people.
     RareWords,
-    /// Too few people have a value to propose a range.
+    /// Too few people have a value in the column for a range to be proposed.
     FewPeople,
-    /// People cannot be counted, because the person column is not chosen yet.
+    /// People cannot be counted, because the person column has not been chosen yet.
     NoPerson,
 }

@@ -1,4 +1,5 @@
-//! Files as people and spreadsheets save them: each is read as the same table, or refused with the place.
+//! Tests that files saved by users and spreadsheets are either read as the same table, or rejected with the location of
+//! the problem.
 
 #![allow(
     clippy::unwrap_used,
@@ -19,7 +20,7 @@ fn described(document: Value) -> Table {
     Table::from_document(&json!({ "table": document })).unwrap()
 }
 
-/// Payments of people, with a range for each column.
+/// Returns the description of a payments table, with allowed values for each column.
 fn payments() -> Table {
     described(json!({
         "data": "birch/payments", "budget": "privacy of people",
@@ -36,7 +37,7 @@ fn payments() -> Table {
 const TEXT: &str =
     "email\tday\tplace\tamount\nann@ada.example\t2025-01-31\tKöln\t1235\nbob@ada.example\t2025-02-01\t\t7\n";
 
-/// A file of a German spreadsheet.
+/// A file as exported by a German spreadsheet program.
 const FILE: &str = "email;Name;day;Ort;Betrag (EUR)\n\
                     ann@ada.example;\"Ann; the first\";31.01.2025;Köln;1.234,50\n\
                     bob@ada.example;\"Bob\nBirch\";01.02.2025;;7\n";
@@ -273,7 +274,7 @@ fn descriptions_are_strict() {
             table(|table| table["data"] = "payments".into()),
             "table.data: use the form OWNER/NAME",
         ),
-        // The encrypted file gets this name.
+        // The data name becomes the encrypted file's name, so it must not contain a path.
         (
             table(|table| table["data"] = "birch/../claims".into()),
             "table.data: use the form OWNER/NAME",
@@ -431,7 +432,7 @@ fn a_promise_of_one_row_a_person_is_checked() {
         "data": "ada/patients", "budget": "privacy", "person": { "column": "id", "kind": "id" }, "rows": "one",
         "columns": { "ward": { "type": "text", "choices": ["heart", "lungs"] } },
     }));
-    // Some programs write ids as decimals.
+    // Some programs write numeric IDs as decimals, such as `1001.0`.
     let file = "id,ward\nA7,heart\n1001.0,lungs\na7,lungs\n";
     let found = misfits(&table, file);
     assert_eq!((found.first[0].line, &found.first[0].reason), (4, &Reason::SecondRow));

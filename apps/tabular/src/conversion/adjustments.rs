@@ -1,8 +1,9 @@
-//! Tells a file with outliers and rare words from a file that its description does not fit.
+//! Distinguishes a file with some outliers and rare values from a file that does not match its table description.
 //!
-//! A proposal ignores [`crate::MIN_PEOPLE`] people at each end of a range, lists every word of that many people, and folds at most half
-//! of a column's values or people. The limits here are well above that, so a file always passes under the description that was proposed
-//! for it, and later files have room to vary.
+//! A proposed description ignores [`crate::MIN_PEOPLE`] people at each end of a range, lists every value shared by that
+//! many people, and maps at most half of a column's values or people to the `other` choice. The limits in this module
+//! are well above those figures, so a file always passes under the description proposed for it, and later files have
+//! room to vary.
 
 use std::{
     collections::HashMap,
@@ -11,24 +12,26 @@ use std::{
 
 use crate::{description::can_be_choice, repeats::Repeats, tally::PersonHash};
 
-/// Most people beyond one end of a range, or with one unlisted word.
+/// Maximum number of people who can fall beyond one end of a range, or share one unlisted value.
 const MOST_PEOPLE: usize = 50;
 const _: () = assert!(MOST_PEOPLE > 2 * crate::MIN_PEOPLE);
-/// Share of a column's values, and of its people, above which unlisted words are too many, in percent.
+/// A column is rejected if unlisted values account for more than this percentage of both its values and its people.
 const MOST_FOLDED_PERCENT: u64 = 75;
-/// Unlisted words whose people are counted, in all columns together. Further words count only towards the share.
+/// Maximum number of distinct unlisted values, across all columns, for which people are counted individually. Further
+/// values count only towards [`MOST_FOLDED_PERCENT`].
 const MOST_WORDS: usize = 100_000;
-/// People who are counted exactly for that share. Above this number, the share is estimated from a sample.
+/// Maximum number of people who are counted exactly when computing the percentage with unlisted values. Above this
+/// number, the percentage is estimated from a sample.
 const MOST_REMEMBERED: usize = 4000;
 
-/// Why a value was changed.
+/// The reason why a value was changed during conversion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Adjustment {
     Below,
     Above,
-    /// It is the unlisted word with this hash.
+    /// The value is not among the column's choices. Holds the value's hash.
     Unlisted(u64),
-    /// It is a text that no description can list, however common it is.
+    /// The value could never be listed as a choice, no matter how common it is.
     Unlistable,
 }
 
@@ -46,20 +49,20 @@ impl Adjustment {
     }
 }
 
-/// The changed values of one column.
+/// Counts the values in one column that were changed during conversion.
 pub(super) struct Adjustments {
     pub(super) values: u64,
     folded: u64,
-    /// The people with an unlisted word, and those with any word.
+    /// Distinct people with an unlisted value, and distinct people with any value.
     folded_people: Repeats,
     word_people: Repeats,
-    /// The people for each reason, up to one more than [`MOST_PEOPLE`].
+    /// The people affected by each adjustment, capped at [`MOST_PEOPLE`] + 1.
     people: HashMap<Adjustment, Vec<PersonHash>>,
     capacity: usize,
 }
 
 impl Adjustments {
-    /// Creates empty counts for one of `columns` columns, which share the memory.
+    /// Creates empty counters for a column. The memory limit is divided equally among the table's `columns`.
     pub(super) fn new(columns: usize) -> Self {
         Self {
             values: 0,
@@ -71,7 +74,7 @@ impl Adjustments {
         }
     }
 
-    /// Notes a person with a listed word.
+    /// Records a person whose value is one of the listed choices.
     pub(super) fn add_listed(&mut self, person: PersonHash) {
         self.word_people.add(person);
     }
@@ -93,7 +96,8 @@ impl Adjustments {
         }
     }
 
-    /// Returns whether outliers and rare words do not explain the changes, in a column with `filled` values.
+    /// Returns whether there are more adjustments than outliers and rare values can explain. `filled` is the number of
+    /// non-empty values in the column.
     pub(super) fn are_excessive(&self, filled: u64) -> bool {
         let is_most = |part: u64, all: u64| part * 100 > all * MOST_FOLDED_PERCENT;
         (self.values > 0 && self.values == filled)

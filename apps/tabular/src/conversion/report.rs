@@ -1,4 +1,4 @@
-//! Counts what a conversion does to the rows that it writes, for the warnings to their owner.
+//! Collects statistics on how a conversion changes the rows, in order to warn the data owner.
 
 use std::hash::RandomState;
 
@@ -11,27 +11,27 @@ use crate::{
     tally::{PersonHash, RowCounts, Tally},
 };
 
-/// What happened to a value.
+/// The result of converting a single value.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Outcome {
-    /// The field has no value, or one that does not fit.
+    /// The field is empty, or its value does not match the description.
     Missing,
-    /// It is a person or a date, and was written as it is.
+    /// The value is a person identifier or a date, and was written unchanged.
     Unchanged,
-    /// It is the choice at this position.
+    /// The value is the listed choice with this index.
     Choice(usize),
-    /// It is a number.
+    /// The value is a number, which may have been clamped or rounded.
     Number {
         clamped: Option<Adjustment>,
         is_rounded: bool,
     },
-    /// It was folded or emptied.
+    /// The value was emptied or replaced by the `other` choice.
     Adjusted(Adjustment),
 }
 
 pub(super) struct Report<'a> {
     table: &'a Table,
-    /// Counts in the order of the table's columns.
+    /// Per-column counts, in the order of the table's columns.
     columns: Vec<ColumnCounts>,
     rows: RowCounts,
     hasher: RandomState,
@@ -63,7 +63,7 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Adds a row. The first outcome belongs to the person column.
+    /// Records the outcomes of a row's fields. The first outcome belongs to the person column.
     pub(super) fn add(&mut self, person: &str, outcomes: &[Outcome]) {
         let person = PersonHash::new(&self.hasher, person);
         if self.table.rows != Rows::One {
@@ -90,7 +90,8 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Returns the warnings of the columns whose changes suggest that the file does not fit the description.
+    /// Returns a warning for each column with so many adjustments that the file probably does not match the
+    /// description.
     pub(super) fn excessive_adjustments(&self) -> Vec<Warning> {
         let columns = self.table.columns.iter().zip(&self.columns);
         columns

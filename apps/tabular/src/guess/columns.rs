@@ -1,4 +1,4 @@
-//! What the values of a column have in common, in bounded memory.
+//! Collects statistics on a column's values in bounded memory.
 
 use std::collections::HashMap;
 
@@ -12,63 +12,66 @@ use crate::{
     warning::LeftOut,
 };
 
-/// Different values of all columns together that are remembered to notice a repetition.
+/// Maximum number of distinct values, across all columns, that are remembered in order to detect repeats.
 const MOST_REMEMBERED: usize = 1_000_000;
-/// Different words whose people are counted, in one column and in all columns together.
+/// Maximum number of distinct strings for which people are counted, per column and across all columns.
 const MOST_WORDS: usize = 5000;
 const MOST_WORDS_IN_ALL: usize = 200_000;
-/// Texts that stand for a missing value in some files, and for a country, a region or a choice in others.
+/// Strings that mean a missing value in some files, but a country, region or regular choice in others.
 const MAYBE_MISSING: [&str; 2] = ["NA", "None"];
-/// Odd values that are taken before the others are known.
+/// Number of unparseable values that are always tolerated while reading, before enough rows have been seen to judge
+/// their proportion.
 const ODD_AT_FIRST: u64 = 10;
-/// Fewest digits of numbers that could be ids. Ages and most amounts have shorter values.
+/// Minimum number of digits for numbers to be considered possible IDs. Ages and most amounts are shorter.
 const ID_DIGITS: usize = 4;
 
-/// Values of a column so far.
+/// Running statistics for the values of one column.
 #[derive(Debug)]
 pub(super) struct ColumnStatistics {
     filled: u64,
-    /// Number of values in rows that have a person.
+    /// Number of values in rows that identify a person.
     counted: u64,
     /// Length of the shortest value, in bytes.
     shortest: usize,
-    /// The different texts that could be choices; `None` if there are more than `most_words`.
+    /// Tallies of the distinct strings that could become choices. `None` once there are more than `most_words`.
     words: Option<HashMap<String, Tally>>,
     most_words: usize,
-    /// The people with a value, and those with a text that cannot be a choice. They are counted as long as `words` are.
+    /// Distinct people with any value, and distinct people with a value that cannot be a choice. Counting stops once
+    /// `words` is `None`.
     people: Repeats,
     unlistable_people: Repeats,
-    /// Readings of all values as days: as they are, with the day first, and with the month first.
+    /// Interpretations of the column as dates: with no declared format, day first and month first.
     days: [Reading; 3],
-    /// Readings of all values as numbers: as they are, with a decimal comma, and with a decimal point.
+    /// Interpretations of the column as numbers: with no declared format, a decimal comma and a decimal point.
     numbers: [Reading; 3],
-    /// For each reading of numbers, the values with decimals in rows that have a person.
+    /// For each interpretation in `numbers`, the count of fractional values in rows that identify a person.
     with_decimals: [u64; 3],
-    /// Whether a number has zeros before it, which ids have.
+    /// Whether any number has leading zeros, which suggests that the column holds IDs.
     has_leading_zeros: bool,
-    /// Readings of all values as people, in the order of [`ADDRESSES`].
+    /// Interpretations of the column as person identifiers, in the order of [`ADDRESSES`].
     addresses: [Reading; 2],
     maybe_missing: [bool; 2],
     repeats: Repeats,
     has_repeats: bool,
 }
 
-/// The kinds of person ids that can be recognised by their form.
+/// The kinds of person identifier that can be recognised by their format.
 const ADDRESSES: [PersonKind; 2] = [PersonKind::Email, PersonKind::EmailSha256];
 
-/// All values in one way to read them.
+/// The result of parsing all of a column's values in one particular format.
 #[derive(Debug, Clone, Default)]
 struct Reading {
     histogram: Histogram,
     has_values: bool,
-    /// Values that cannot be read in this way.
+    /// Number of values that cannot be parsed in this format.
     odd: u64,
-    /// Whether too many values are odd, or one can be read in two ways.
+    /// Whether this format is ruled out, because too many values fail to parse or a value is ambiguous.
     is_ruled_out: bool,
 }
 
 impl Reading {
-    /// Adds a value, the last one of `filled`. `read` returns its step on the ladder.
+    /// Adds a value. `filled` is the number of non-empty values so far, including this value. `read` parses the value
+    /// and returns its histogram bucket.
     fn add(&mut self, filled: u64, person: Option<PersonHash>, read: impl FnOnce() -> Result<i64, Reason>) {
         if self.is_ruled_out {
             return;
@@ -88,12 +91,12 @@ impl Reading {
         }
     }
 
-    /// Returns the number of odd values if this is how the values can be read.
+    /// Returns the number of unparseable values, or `None` if this format does not fit the column.
     fn odd(&self, filled: u64) -> Option<u64> {
         (self.has_values && !self.is_ruled_out && self.odd <= most_odd(filled)).then_some(self.odd)
     }
 
-    /// Returns those readings that leave the fewest values odd.
+    /// Returns the viable interpretations that have the fewest unparseable values.
     fn best(readings: &[Self; 3], filled: u64) -> [Option<&Self>; 3] {
         let fewest = readings.iter().filter_map(|reading| reading.odd(filled)).min();
         let readings = readings.each_ref();
@@ -102,7 +105,7 @@ impl Reading {
 }
 
 impl ColumnStatistics {
-    /// Creates empty statistics for one of `columns` columns, which share the memory.
+    /// Creates empty statistics for a column. The memory limit is divided among the file's `columns`.
     pub(super) fn new(columns: usize) -> Self {
         let repeats = Repeats::new(MOST_REMEMBERED / columns.max(100));
         Self {
@@ -124,7 +127,8 @@ impl ColumnStatistics {
         }
     }
 
-    /// Adds a trimmed value, with the person of its row. A value without a person only helps to find the column's type.
+    /// Adds a trimmed value and the person that its row identifies. A value without a person is used only to infer the
+    /// column's type.
     pub(super) fn add(&mut self, text: &str, person: Option<PersonHash>) {
         if is_missing(text) {
             for (is_there, word) in self.maybe_missing.iter_mut().zip(MAYBE_MISSING) {
@@ -185,23 +189,24 @@ impl ColumnStatistics {
         self.filled == 0
     }
 
-    /// Returns whether a value occurs in several rows.
+    /// Returns whether any value occurs in more than one row.
     pub(super) fn repeats(&self) -> bool {
         self.has_repeats
     }
 
-    /// Returns whether the rows share at most two different values, such as yes and no.
+    /// Returns whether the column is a flag, meaning that its rows share at most two distinct values, such as yes and
+    /// no.
     pub(super) fn is_flag(&self) -> bool {
         !self.is_varied() && self.words.as_ref().is_some_and(|words| words.len() <= 2)
     }
 
-    /// Returns whether there are many different values, or many for the number of rows.
+    /// Returns whether the column has many distinct values, either in absolute terms or relative to the number of rows.
     pub(super) fn is_varied(&self) -> bool {
         let different = self.words.as_ref().map(HashMap::len);
         different.is_none_or(|different| different > MIN_PEOPLE || different as u64 * 2 > self.filled)
     }
 
-    /// Returns whether the values could be ids: many different texts, or many different long numbers.
+    /// Returns whether the values could be IDs: many distinct strings, or many distinct long numbers.
     pub(super) fn resembles_ids(&self) -> bool {
         let is_id = match self.numbers() {
             Some((_, written)) => written == Written::Plain && self.shortest >= ID_DIGITS,
@@ -210,19 +215,20 @@ impl ColumnStatistics {
         is_id && self.is_varied() && self.dates().is_none()
     }
 
-    /// Returns whether the values are many different whole numbers of any length, and not dates.
+    /// Returns whether the column holds many distinct integers, of any length, that are not dates.
     pub(super) fn has_varied_whole_numbers(&self) -> bool {
         matches!(self.numbers(), Some((_, Written::Plain))) && self.is_varied() && self.dates().is_none()
     }
 
-    /// Returns the kind of id that this column would be as the person column.
+    /// Returns the kind of identifier that this column would hold if it were the person column.
     pub(super) fn person_kind(&self) -> PersonKind {
         let mut kinds = self.addresses.iter().zip(ADDRESSES);
         let found = kinds.find(|(reading, _)| reading.odd(self.filled).is_some());
         found.map_or(PersonKind::Id, |(_, kind)| kind)
     }
 
-    /// Returns the proposed description, and the number of values that it folds, clamps or empties.
+    /// Returns the proposed column description, and the number of values that it would clamp, empty or replace with the
+    /// `other` choice.
     pub(super) fn propose(&self, from: Option<String>, separator: u8) -> Result<(Column, u64), LeftOut> {
         if self.is_empty() {
             return Err(LeftOut::Empty);
@@ -239,7 +245,7 @@ impl ColumnStatistics {
             return Ok((column, reading.histogram.outside((first, last))));
         }
         if let Some((readings, written)) = self.numbers() {
-            // If the numbers can be read in two ways, the range suits both.
+            // If the number format is ambiguous, propose a range that covers both interpretations.
             let ranges = readings.iter().filter_map(|reading| reading.histogram.numbers());
             let range = ranges.reduce(|one, other| (one.0.min(other.0), one.1.max(other.1)));
             let (least, most) = range.ok_or(LeftOut::FewPeople)?;
@@ -261,14 +267,14 @@ impl ColumnStatistics {
         let common = words.iter().filter(|(_, tally)| tally.people() >= MIN_PEOPLE);
         let kept: u64 = common.clone().map(|(_, tally)| tally.values).sum();
         let mut choices: Vec<String> = common.map(|(word, _)| word.clone()).collect();
-        // In a column of names, a few common names would otherwise be proposed. Rows alone do not show that, because a few people can
-        // have most of them.
+        // Reject a column of mostly rare values, since otherwise a column of names would publish its few common names.
+        // People are counted as well as rows, because a few people can account for most rows.
         let is_mostly_rare = kept * 2 < self.counted && self.people_with_rare_words() * 2 > self.people.different();
         if choices.is_empty() || is_mostly_rare {
             return Err(LeftOut::RareWords);
         }
         choices.sort_unstable();
-        // The choice is added even if no word is rare, because its presence would reveal that one is.
+        // Always add the `other` choice, because adding it only when needed would reveal that a rare value exists.
         let other = other_among(&choices).unwrap_or_else(|| OTHER.to_owned());
         if !choices.contains(&other) {
             choices.push(other.clone());
@@ -294,7 +300,7 @@ impl ColumnStatistics {
         people.different()
     }
 
-    /// Returns the number of values that a proposed description rounds.
+    /// Returns the number of values that the proposed `column` description would round.
     pub(super) fn rounded(&self, column: &Column) -> u64 {
         let Column::Integer { written, .. } = column else {
             return 0;
@@ -307,7 +313,7 @@ impl ColumnStatistics {
         }
     }
 
-    /// Returns warnings about values that may be misread. `header` is the name of the column in the file.
+    /// Returns warnings about values that may be misinterpreted. `header` is the column's header in the file.
     pub(super) fn doubts(&self, header: &str) -> Vec<Warning> {
         let column = || header.to_owned();
         let (values, ambiguity) = match (Reading::best(&self.days, self.filled), self.numbers()) {
@@ -333,10 +339,12 @@ impl ColumnStatistics {
         odd.into_iter().chain(ambiguous).collect()
     }
 
-    /// Returns the reading of the values as days, with their form if they need one.
+    /// Returns the column's interpretation as dates, if any, together with the date format if the description needs
+    /// one.
     fn dates(&self) -> Option<(&Reading, Option<DateForm>)> {
         match Reading::best(&self.days, self.filled) {
-            // If nothing tells day from month, the owner has to. The years are the same either way.
+            // If day and month cannot be distinguished, leave the format for the data owner to set. The years are the
+            // same either way.
             [Some(reading), ..] | [None, Some(reading), Some(_)] => Some((reading, None)),
             [None, Some(reading), None] => Some((reading, Some(DateForm::DayFirst))),
             [None, None, Some(reading)] => Some((reading, Some(DateForm::MonthFirst))),
@@ -344,7 +352,7 @@ impl ColumnStatistics {
         }
     }
 
-    /// Returns the possible readings of the values as whole numbers, and how they are written.
+    /// Returns the column's viable interpretations as integers, together with their number format.
     fn numbers(&self) -> Option<(Vec<&Reading>, Written)> {
         match Reading::best(&self.numbers, self.filled) {
             _ if self.has_leading_zeros => None,
@@ -357,12 +365,13 @@ impl ColumnStatistics {
     }
 }
 
-/// Returns how many values may be odd among others: ten days and one `unknown` are days.
+/// Returns how many unparseable values are tolerated among `filled` values. For example, ten dates and one `unknown`
+/// still count as a date column.
 fn most_odd(filled: u64) -> u64 {
     filled / 100 + u64::from(filled > 10)
 }
 
-/// Reads a number as a description can have it.
+/// Parses a number, and rejects it if a table description could not represent it.
 fn read_number(text: &str, form: Option<NumberForm>) -> Result<WrittenNumber, Reason> {
     let number = WrittenNumber::read(text, form)?;
     match number.decimals {
@@ -372,7 +381,7 @@ fn read_number(text: &str, form: Option<NumberForm>) -> Result<WrittenNumber, Re
     }
 }
 
-/// How the numbers of a column are written.
+/// The number format detected in a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Written {
     Plain,
@@ -381,7 +390,8 @@ enum Written {
 }
 
 impl Written {
-    /// Returns the form for a description. Programs separate fields by semicolons where numbers have a decimal comma.
+    /// Returns the number format to put in the description. An ambiguous format is resolved from the field separator,
+    /// because programs use semicolons in locales with a decimal comma.
     fn of(self, separator: u8) -> Option<NumberForm> {
         match (self, separator) {
             (Self::As(form), _) => Some(form),

@@ -1,4 +1,4 @@
-//! Finds the header line. Column names are published, so a first row of data must not be mistaken for it.
+//! Finds the header row. Column names are published, so the first data row must never be mistaken for a header.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use crate::{
     values::{WrittenDay, WrittenNumber, is_missing},
 };
 
-/// Length from which a field is taken for a hash or a random id if all values below it are equally long.
+/// A field at least this long is treated as a hash or random ID if the values below it have the same length.
 const TOKEN_LENGTH: usize = 20;
 
-/// Finds the separator with which most rows have the same number of fields, and the line with the names above them.
+/// Finds the separator under which most rows have the same number of fields, and the header row above those rows.
 pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileError> {
     let mut best: Option<((usize, usize), Layout)> = None;
     for (separator, rows) in readings {
@@ -23,14 +23,14 @@ pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
         let usual = lengths.into_iter().max_by_key(|(length, count)| (*count, *length));
         let Some((columns, same)) = usual else { continue };
         let filled = |row: &Vec<String>| row.iter().filter(|field| !field.is_empty()).count();
-        // A title has fewer fields than the names below it.
+        // Skip title lines, which have fewer fields than the header row.
         let header = rows
             .iter()
             .position(|row| row.len() >= columns && filled(row) * 2 >= columns);
         let Some((at, row)) = header.and_then(|at| Some((at, rows.get(at)?))) else {
             continue;
         };
-        // One column is no sign of a separator.
+        // A single column is no evidence for a separator, so give it the lowest rank.
         let rank = if columns == 1 { (0, 1) } else { (same, columns) };
         if best.as_ref().is_none_or(|(most, _)| rank > *most) {
             let layout = Layout {
@@ -44,13 +44,14 @@ pub(super) fn find(readings: &[(u8, Vec<Vec<String>>)]) -> Result<Layout, FileEr
     best.map(|(_, layout)| layout).ok_or(FileError::NoHeader)
 }
 
-/// Refuses a header line that resembles the rows below it. `names` are the column names that would be derived from it.
+/// Rejects a header row that resembles the data rows below it. `names` are the column names that would be derived from
+/// the headers.
 pub(super) fn check(headers: &[String], names: &[String], rows: &[Vec<String>]) -> Result<(), FileError> {
     let evidence: Vec<Evidence> = headers
         .iter()
         .enumerate()
         .map(|(at, header)| {
-            // Files that were joined repeat their header line.
+            // Skip copies of the header row, which occur in concatenated files.
             let values = rows.iter().filter(|row| *row != headers).filter_map(|row| row.get(at));
             let values: Vec<&str> = values.map(String::as_str).filter(|value| !is_missing(value)).collect();
             Evidence::of(header, &values)
@@ -65,14 +66,15 @@ pub(super) fn check(headers: &[String], names: &[String], rows: &[Vec<String>]) 
     Ok(())
 }
 
-/// What a field of the first line appears to be.
+/// Whether a field in the first row looks like a column name or a data value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Evidence {
-    /// An email address, a date, a hash, or an id of the same form as the values below it.
+    /// An email address, a date, a hash, or an ID with the same format as the values below it.
     Value,
-    /// A number, or a word that occurs in its own column. `2025` and `smoker` can also be names.
+    /// A number, or a word that also occurs in its own column. Such fields, like `2025` and `smoker`, can still be
+    /// column names.
     MaybeValue,
-    /// A word above values that are not words.
+    /// A word above values that are not words, and therefore a column name.
     Name,
     Unknown,
 }
@@ -116,13 +118,13 @@ fn is_number(text: &str) -> bool {
             .any(|form| WrittenNumber::read(text, Some(form)).is_ok())
 }
 
-/// Returns whether a text is a hash or a UUID.
+/// Returns whether `text` looks like a hex-encoded hash or a UUID.
 fn is_hexadecimal_id(text: &str) -> bool {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     digits.len() >= 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
-/// Replaces each run of digits by one zero, so that `P7` and `P123` have the same shape.
+/// Replaces each run of digits with a single zero, so that `P7` and `P123` have the same shape.
 fn shape(text: &str) -> Vec<char> {
     let mut shape: Vec<char> = text.chars().map(|c| if c.is_ascii_digit() { '0' } else { c }).collect();
     shape.dedup_by(|one, other| *one == '0' && *other == '0');

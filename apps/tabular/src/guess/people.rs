@@ -1,5 +1,5 @@
-//! Finds the person column. A wrong choice makes every count of people worthless, so the owner chooses unless only one column is
-//! plausible.
+//! Finds the person column. A wrong choice invalidates every count of people, so the data owner must choose unless only
+//! one column is plausible.
 
 use super::{
     columns::ColumnStatistics,
@@ -10,7 +10,7 @@ use super::{
 };
 use crate::PersonKind;
 
-/// A column with a usable name.
+/// A column whose header is non-empty and unique.
 pub(super) struct NamedColumn<'a> {
     pub(super) at: usize,
     pub(super) name: &'a str,
@@ -19,11 +19,11 @@ pub(super) struct NamedColumn<'a> {
 
 /// The result of the search for the person column.
 pub(super) struct PersonProposal {
-    /// Position of the proposed column; `None` if the owner has to choose.
+    /// Index of the proposed column, or `None` if the data owner must choose.
     pub(super) column: Option<usize>,
     /// Whether the column is proposed only because no other column is plausible.
     pub(super) is_guess: bool,
-    /// Positions of all columns that could be the person.
+    /// Indices of all columns that could be the person column.
     pub(super) candidates: Vec<usize>,
 }
 
@@ -34,7 +34,8 @@ pub(super) fn find(columns: &[NamedColumn<'_>]) -> PersonProposal {
     let possible: Vec<&NamedColumn<'_>> = others.into_iter().filter(is_possible).collect();
     let proposed = match (ids.as_slice(), possible.as_slice()) {
         ([only], _) if only.is_unmistakable() => Some(only),
-        // Any other id may number the rows, while a column with repeated values identifies the people.
+        // A less obvious ID column might only number the rows, while a column with repeated values identifies the
+        // people. Propose it only if no such column exists.
         ([only], _) if only.values.is_varied() && !possible.iter().any(|other| other.values.repeats()) => Some(only),
         ([], [only]) if names_personal_names(only.name) => Some(only),
         _ => None,
@@ -47,7 +48,8 @@ pub(super) fn find(columns: &[NamedColumn<'_>]) -> PersonProposal {
     }
 }
 
-/// Returns whether a column certainly identifies people. The form of a hash is not enough, because anything can be hashed.
+/// Returns whether a column certainly identifies people. Looking like a hash is not enough, because anything can be
+/// hashed.
 pub(super) fn is_unmistakable(name: &str, kind: PersonKind) -> bool {
     names_person_id(name) || kind == PersonKind::Email
 }
@@ -57,23 +59,25 @@ impl NamedColumn<'_> {
         is_unmistakable(self.name, self.values.person_kind())
     }
 
-    /// Returns whether its values or its name say that it contains ids.
+    /// Returns whether the column's values or name indicate that it contains IDs.
     fn is_id(&self) -> bool {
         if self.values.person_kind() != PersonKind::Id {
             return true;
         }
         let name = self.name;
         let is_named = names_ids(name) || names_person_id(name) || has_any_word(name, &["id", "mrn", "nhs", "ssn"]);
-        // `PAID` and `customer` can be flags. `patient_id` is not one, even if the file begins with only two patients.
+        // Columns named `PAID` or `customer` can be flags. `patient_id` is never a flag, even if the sample contains
+        // only two patients.
         is_named && (!self.values.is_flag() || (mentions_people(name) && names_ids(name)))
     }
 
-    /// Returns whether it could identify people, although nothing says that it contains ids.
+    /// Returns whether the column could identify people, even though nothing marks it as an ID column.
     fn may_identify(&self) -> bool {
         self.values.resembles_ids() || has_any_word(self.name, &["name"]) || names_personal_names(self.name)
     }
 
-    /// Returns whether it could number people from 1. Only the name tells such numbers from ages.
+    /// Returns whether the column could hold sequential person numbers. Only the column name distinguishes such numbers
+    /// from ages.
     fn may_number_people(&self) -> bool {
         self.values.has_varied_whole_numbers() && !names_quantity(self.name)
     }

@@ -1,4 +1,5 @@
-//! Ranges from a fixed ladder. A bound is the step that the 21st most extreme person needs, so it reveals no outlier.
+//! Proposes column ranges whose bounds come from a fixed scale of round values. Each bound is the step that covers the
+//! 21st most extreme person, so it reveals no outlier.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +9,12 @@ use crate::{
     tally::{PersonHash, Tally},
 };
 
-/// Dates that span at least this many years get a range of whole [`YEAR_BLOCK`]s instead of whole years.
+/// Dates that span at least this many years get a range aligned to multiples of [`YEAR_BLOCK`] years instead of single
+/// years.
 const LONG_SPAN: i64 = 10;
 const YEAR_BLOCK: i64 = 5;
 
-/// The values of a column by their step on the ladder: the year of a date, or the [`step`] of a number.
+/// Tallies of a column's values by bucket. The bucket is the year for a date, and the rounded [`step`] for a number.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Histogram(BTreeMap<i64, Tally>);
 
@@ -21,14 +23,16 @@ impl Histogram {
         self.0.entry(step).or_default().add(person);
     }
 
-    /// Returns a range of numbers, or `None` if there are too few people. It always contains 0 and 1, so that a rare flag stays intact.
+    /// Returns the proposed range for a number column, or `None` if there are too few people. The range always includes
+    /// 0 and 1, so that a rarely set flag is not clamped away.
     pub(super) fn numbers(&self) -> Option<(i64, i64)> {
-        // With few people the bounds cross. If they cross at zero, the range could contain none of the values.
+        // With few people, the lower bound can exceed the upper bound. If they cross at zero, the range might contain
+        // none of the values.
         let (least, most) = self.bounds().filter(|(least, most)| *least <= 0 || *most >= 0)?;
         Some((least.min(0), most.max(1)))
     }
 
-    /// Returns the first and the last year of a range of dates, or `None` if there are too few people.
+    /// Returns the first and last year of the proposed date range, or `None` if there are too few people.
     pub(super) fn years(&self) -> Option<(i64, i64)> {
         let (first, last) = self.bounds().filter(|(first, last)| first <= last)?;
         if last - first + 1 < LONG_SPAN {
@@ -37,7 +41,7 @@ impl Histogram {
         Some((first - first % YEAR_BLOCK, last - last % YEAR_BLOCK + YEAR_BLOCK - 1))
     }
 
-    /// Returns the number of values outside a range of steps.
+    /// Returns the number of values whose bucket is outside the given inclusive range.
     pub(super) fn outside(&self, (least, most): (i64, i64)) -> u64 {
         let outside = self.0.iter().filter(|(step, _)| !(least..=most).contains(*step));
         outside.map(|(_, tally)| tally.values).sum()
@@ -48,7 +52,7 @@ impl Histogram {
     }
 }
 
-/// Returns the step at which more than [`MIN_PEOPLE`] different people have been seen.
+/// Returns the first bucket at which the cumulative number of distinct people exceeds [`MIN_PEOPLE`].
 fn first_common<'a>(mut steps: impl Iterator<Item = (&'a i64, &'a Tally)>) -> Option<i64> {
     let mut seen = Tally::default();
     steps.find_map(|(step, tally)| {

@@ -1,4 +1,4 @@
-//! What the name of a column says about its content. The word lists are heuristics for English and German exports.
+//! Infers a column's content from its name. The word lists are heuristics for English and German data exports.
 
 /// Parts of column names that refer to the people in a table.
 const PEOPLE: [&str; 12] = [
@@ -16,7 +16,8 @@ const PEOPLE: [&str; 12] = [
     "versicherte",
 ];
 
-/// Abbreviated and inflected words for people. They count only as a whole, because `pat` is also a part of `pathway`.
+/// Abbreviated and inflected words for people. They match only as whole words, because `pat`, for example, also occurs
+/// in `pathway`.
 const PEOPLE_FORMS: [&str; 7] = [
     "pat",
     "cust",
@@ -27,19 +28,19 @@ const PEOPLE_FORMS: [&str; 7] = [
     "versicherten",
 ];
 
-/// Words that name an id of a person by themselves.
+/// Words that denote a person identifier on their own.
 const PERSON_IDS: [&str; 8] = ["email", "mail", "mrn", "nhs", "ssn", "pid", "pseudonym", "usubjid"];
 
-/// Last words of column names that name an id of anything.
+/// Words that mark a column as an ID of any kind when they end its name.
 const IDS: [&str; 7] = ["id", "no", "num", "key", "uuid", "guid", "identifier"];
 
-/// Endings that name an id even without a separator, as in `Kundennr`.
+/// Suffixes that mark an ID even without a word separator, as in `Kundennr`.
 const ID_ENDINGS: [&str; 3] = ["nr", "number", "nummer"];
 
-/// Words that name an id only beside a word for a person.
+/// Words that mark an ID only when they follow a word for a person.
 const ID_FORMS: [&str; 5] = ["code", "ref", "hash", "hashed", "sha256"];
 
-/// Beginnings of words for events, whose ids are often mistaken for the person's.
+/// Prefixes of words for events, whose IDs are often mistaken for person IDs.
 const EVENTS: [&str; 22] = [
     "visit",
     "encounter",
@@ -65,19 +66,19 @@ const EVENTS: [&str; 22] = [
     "row",
 ];
 
-/// Beginnings of words for staff, who are not the people in a table.
+/// Prefixes of words for staff, who are not the people that a table is about.
 const STAFF: [&str; 7] = ["doctor", "physician", "nurse", "provider", "arzt", "agent", "rep"];
 
-/// Words that make `name` the name of a person, as in `surname` and `name_first`.
+/// Qualifiers that turn `name` into a personal name, as in `surname` and `name_first`.
 const NAME_PARTS: [&str; 15] = [
     "sur", "fore", "first", "middle", "last", "full", "given", "family", "maiden", "nick", "legal", "contact", "vor",
     "nach", "familien",
 ];
 
-/// Column names that stand for a part of a person's name by themselves.
+/// Column names that denote part of a personal name on their own.
 const SHORT_NAMES: [&str; 6] = ["first", "last", "maiden", "fname", "lname", "initials"];
 
-/// Endings of column names for contact details.
+/// Suffixes of column names that denote contact details.
 const CONTACT_DETAILS: [&str; 9] = [
     "address",
     "addr",
@@ -90,13 +91,13 @@ const CONTACT_DETAILS: [&str; 9] = [
     "iban",
 ];
 
-/// Words for numbers that measure something, and so do not identify anybody.
+/// Words for measured quantities, whose values do not identify anyone.
 const QUANTITIES: [&str; 22] = [
     "age", "year", "years", "days", "amount", "cost", "price", "total", "spend", "revenue", "income", "salary",
     "count", "quantity", "score", "value", "weight", "height", "bmi", "dose", "alter", "betrag",
 ];
 
-/// Returns whether a name says that its column contains ids, as `customerId`, `Kundennr` and `MRN` do.
+/// Returns whether a column name indicates IDs, as `customerId`, `Kundennr` and `MRN` do.
 pub(super) fn names_ids(name: &str) -> bool {
     let lower = name.to_lowercase();
     let is_id = |word: &String| IDS.contains(&word.as_str()) || PERSON_IDS.contains(&word.as_str());
@@ -106,9 +107,10 @@ pub(super) fn names_ids(name: &str) -> bool {
         || lower.strip_suffix("id").is_some_and(|start| PEOPLE.contains(&start))
 }
 
-/// Returns whether a name consists of a word for a person, words for an id, and nothing else.
+/// Returns whether a column name consists only of a word for a person and, optionally, a word for an ID.
 ///
-/// `patient`, `PatientID` and `nhs_number` do. `patient_episode_id` does not: any further word can change what is identified.
+/// `patient`, `PatientID` and `nhs_number` match. `patient_episode_id` does not, because any additional word can change
+/// what is being identified.
 pub(super) fn names_person_id(name: &str) -> bool {
     let joined = words(name).concat();
     let joined = joined.strip_prefix("hashed").unwrap_or(&joined);
@@ -124,19 +126,19 @@ pub(super) fn names_person_id(name: &str) -> bool {
     endings.any(|ending| ending.is_empty() || is_id(ending))
 }
 
-/// Returns whether any part of a name refers to people.
+/// Returns whether a column name contains a word for people.
 pub(super) fn mentions_people(name: &str) -> bool {
     let lower = name.to_lowercase();
     PEOPLE.iter().any(|people| lower.contains(people))
 }
 
-/// Returns whether a name refers to an event or to staff.
+/// Returns whether a column name refers to an event or to staff.
 pub(super) fn names_other_subject(name: &str) -> bool {
     let is_other = |word: &String| EVENTS.iter().chain(&STAFF).any(|other| word.starts_with(other));
     words(name).iter().any(is_other)
 }
 
-/// Returns whether a name says that its column contains names of people. `drug_name` does not.
+/// Returns whether a column name indicates personal names. For example, `drug_name` does not.
 pub(super) fn names_personal_names(name: &str) -> bool {
     let stem = stem(name);
     let qualifier = stem.strip_suffix("name").or_else(|| stem.strip_prefix("name"));
@@ -147,14 +149,14 @@ pub(super) fn names_personal_names(name: &str) -> bool {
     qualifier.is_some_and(is_personal) || SHORT_NAMES.contains(&stem.as_str())
 }
 
-/// Returns whether a name says that its column contains names of people or their contact details.
+/// Returns whether a column name indicates personal names or contact details.
 pub(super) fn names_personal_details(name: &str) -> bool {
     let stem = stem(name);
     let stem = stem.trim_end_matches("line").trim_end_matches("name");
     names_personal_names(name) || CONTACT_DETAILS.iter().any(|detail| stem.ends_with(detail))
 }
 
-/// Returns whether a name says that its column contains measurements or amounts.
+/// Returns whether a column name indicates measurements or amounts.
 pub(super) fn names_quantity(name: &str) -> bool {
     has_any_word(name, &QUANTITIES)
 }
@@ -163,7 +165,7 @@ pub(super) fn has_any_word(name: &str, wanted: &[&str]) -> bool {
     words(name).iter().any(|word| wanted.contains(&word.as_str()))
 }
 
-/// Returns a name in lower case, without separators and without a number at its end.
+/// Returns a column name in lower case, without separators or a trailing number.
 fn stem(name: &str) -> String {
     words(name)
         .concat()

@@ -5,10 +5,11 @@ use time::{Date, Month};
 use super::Reason;
 use crate::DateForm;
 
-/// Two-digit years from this one on are of the twentieth century, if no range says otherwise (POSIX `strptime`).
+/// Two-digit years from this value upwards are in the 1900s, unless the column's range determines the century (as in
+/// POSIX `strptime`).
 const LAST_CENTURY: i32 = 69;
 
-/// A day as it is written, with what its form tells of the others in its column.
+/// A date as written in a file, whose year may lack a century.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WrittenDay {
     year: i32,
@@ -18,7 +19,7 @@ pub(crate) struct WrittenDay {
 }
 
 impl WrittenDay {
-    /// Reads a day, with or without a time, which does not count.
+    /// Parses a date, ignoring any time of day that follows it.
     pub(crate) fn read(text: &str, form: Option<DateForm>) -> Result<Self, Reason> {
         let text = without_time(text);
         if let Some((year, month, day)) = compact(text) {
@@ -77,7 +78,7 @@ impl WrittenDay {
         Date::from_calendar_date(year, self.month, self.day).map_err(|_| Reason::NoDay)
     }
 
-    /// Returns the day, in the usual century if it names none.
+    /// Returns the date, using the default century for a two-digit year.
     pub(crate) fn usual(self) -> Result<Date, Reason> {
         let century = match self.has_century {
             true => 0,
@@ -87,7 +88,7 @@ impl WrittenDay {
         self.in_year(century + self.year)
     }
 
-    /// Returns the day if it is in a range. The range decides on the century of a year with two digits.
+    /// Returns the date if it lies within the given range. The range determines the century of a two-digit year.
     pub(crate) fn within(self, least: Date, most: Date) -> Result<Date, Reason> {
         let is_inside = |day: &Date| (least..=most).contains(day);
         if self.has_century {
@@ -104,7 +105,7 @@ impl WrittenDay {
     }
 }
 
-/// Splits a day such as `20250131`.
+/// Splits a compact date such as `20250131` into year, month and day.
 fn compact(text: &str) -> Option<(&str, &str, &str)> {
     let is_compact = text.len() == 8 && text.bytes().all(|byte| byte.is_ascii_digit());
     let (year, rest) = text.split_at_checked(4).filter(|_| is_compact)?;
@@ -112,7 +113,7 @@ fn compact(text: &str) -> Option<(&str, &str, &str)> {
     Some((year, month, day))
 }
 
-/// Removes a time after the day, as in `2025-01-31T12:30:00Z` or `31.01.2025, 12:30`.
+/// Strips the time of day from a value such as `2025-01-31T12:30:00Z` or `31.01.2025, 12:30`.
 fn without_time(text: &str) -> &str {
     let is_time_byte = |byte: u8| byte.is_ascii_digit() || b"T :.,+-ZAPMapm".contains(&byte);
     let mut days = text.match_indices(['T', ' ']).filter_map(|(at, _)| {
@@ -124,7 +125,7 @@ fn without_time(text: &str) -> &str {
     days.next().unwrap_or(text)
 }
 
-/// Reads the English name of a month, or its first three letters.
+/// Parses an English month name or its three-letter abbreviation.
 fn named_month(text: &str) -> Option<Month> {
     let mut months = (1..=12).filter_map(|number| Month::try_from(number).ok());
     months.find(|month| {

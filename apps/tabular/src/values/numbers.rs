@@ -3,20 +3,20 @@
 use super::{Reason, is_shortened};
 use crate::NumberForm;
 
-/// Most digits of a whole number.
+/// Maximum number of digits in an integer.
 const MAX_DIGITS: usize = 16;
 
-/// A number as it is written.
+/// A number parsed from a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WrittenNumber {
-    /// The nearest whole number.
+    /// The value rounded to the nearest integer.
     pub(crate) whole: i64,
-    /// Form of the number if it has decimals.
+    /// The number's format, if it has a fractional part.
     pub(crate) decimals: Option<NumberForm>,
 }
 
 impl WrittenNumber {
-    /// Reads a number with or without separators and a currency sign.
+    /// Parses a number, which can include separators and a currency symbol.
     pub(crate) fn read(text: &str, form: Option<NumberForm>) -> Result<Self, Reason> {
         let is_plain = (1..=MAX_DIGITS).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit());
         if is_plain {
@@ -60,7 +60,7 @@ impl WrittenNumber {
     }
 }
 
-/// Writes out a whole number that a program has written in its short and exact form: R writes 100000 as `1e+05`.
+/// Expands an integer written in exact scientific notation. For example, R writes 100000 as `1e+05`.
 pub(super) fn without_exponent(text: &str) -> Option<String> {
     let (digits, exponent) = text.split_once("e+")?;
     let exponent: usize = exponent.parse().ok().filter(|exponent| *exponent < MAX_DIGITS)?;
@@ -70,7 +70,7 @@ pub(super) fn without_exponent(text: &str) -> Option<String> {
     is_whole.then(|| format!("{whole}{fraction:0<exponent$}"))
 }
 
-/// Returns the character before the decimals of a number, if it has any.
+/// Returns the number's decimal separator, if it has one.
 fn decimal_mark(digits: &str, form: Option<NumberForm>) -> Result<Option<char>, Reason> {
     let mark = match form {
         Some(NumberForm::DecimalComma) => Some(','),
@@ -86,7 +86,7 @@ fn decimal_mark(digits: &str, form: Option<NumberForm>) -> Result<Option<char>, 
     let (before, after) = digits.split_at(last);
     let mark = if after.starts_with(',') { ',' } else { '.' };
     if before.contains(mark) {
-        // As in 1,234,567.
+        // A repeated mark is a thousands separator, as in `1,234,567`.
         return Ok(None);
     }
     let has_groups = before.contains(|c: char| !c.is_ascii_digit());
@@ -97,7 +97,7 @@ fn decimal_mark(digits: &str, form: Option<NumberForm>) -> Result<Option<char>, 
     Ok(Some(mark))
 }
 
-/// Reads a whole number, whose digits may be in groups of three.
+/// Parses an integer whose digits may be grouped in threes.
 fn grouped(text: &str, decimal: Option<char>) -> Result<i64, Reason> {
     let is_separator = |c: char| {
         matches!(
@@ -119,7 +119,7 @@ fn grouped(text: &str, decimal: Option<char>) -> Result<i64, Reason> {
     };
     let is_number = (1..=MAX_DIGITS).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
     let number = digits.parse().ok().filter(|_| is_number);
-    // As in ,5.
+    // An empty integer part means zero, as in `,5`.
     let number = number.or_else(|| (digits.is_empty() && decimal.is_some()).then_some(0));
     number.ok_or(Reason::NoNumber)
 }

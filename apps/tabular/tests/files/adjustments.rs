@@ -1,4 +1,5 @@
-//! A description absorbs outliers and rare words, but a file that it does not fit needs the owner's confirmation.
+//! Tests that a description tolerates outliers and rare values, but that a file which does not match it requires the
+//! data owner's confirmation.
 
 use tabular::{FileError, LeftOut, Table, Warning, convert, convert_leaving_out, guess};
 
@@ -10,7 +11,7 @@ use super::{
 const HEADER: &str = "patient_id,day,amount,ward";
 const USUAL: &str = "2025-03-01,900,heart";
 
-/// Returns a file with three rows for each person, in which the first `changed` people have other values.
+/// Returns a file with three rows per person, in which the first `changed` people get their values from `values`.
 fn claims(people: usize, changed: usize, values: impl Fn(usize) -> String) -> String {
     file(HEADER, 3 * people, |row| match row % people {
         person if person < changed => format!("{person},{}", values(person)),
@@ -82,7 +83,8 @@ fn misfits_and_excessive_changes_are_reported_together() {
 
 #[test]
 fn file_is_accepted_under_the_description_that_was_proposed_for_it() {
-    // The proposal ignores 20 people at each end, and folds half of the wards. No description can list the long text.
+    // The proposed description ignores 20 people at each end of a range, and maps half of the ward values to `other`.
+    // The long string can never be a choice.
     let file = claims(400, 200, |person| match person {
         0..20 => format!("1931-05-04,-70000,ward {}", person / 19),
         20..40 => format!("2044-01-01,2125000,ward {}", person / 19),

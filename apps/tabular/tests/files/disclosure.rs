@@ -1,4 +1,5 @@
-//! A proposed description reveals nothing that only a few people have, and the owner is told what that costs.
+//! Tests that a proposed description reveals nothing that only a few people share, and that the data owner is warned
+//! about the resulting loss of detail.
 
 use serde_json::{Value, json};
 use tabular::{FileError, Guess, LeftOut, Table, Warning, convert, guess};
@@ -28,7 +29,7 @@ fn conversion_warnings(table: &Table, file: &str) -> Vec<Warning> {
 
 #[test]
 fn word_is_proposed_only_if_twenty_people_have_it() {
-    // Each of 100 people has 30 rows, under two spellings of one address.
+    // Each of 100 people has 30 rows, split between two spellings of the same email address.
     let file = file("email,name,drug", 3000, |row| {
         let person = row % 100;
         let drug = match person {
@@ -126,8 +127,8 @@ fn no_range_is_proposed_for_twenty_people() {
 
 #[test]
 fn person_column_has_a_default_only_if_it_is_obvious() {
-    // The columns: a unique number, a number for each of 60 people, an age, a name, a short number for each person, and two kinds of
-    // addresses.
+    // The columns are a unique number, a number for each of 60 people, an age, a name, a short number for each person,
+    // and two kinds of email address.
     let value = |kind: char, row: usize| match kind {
         'u' => format!("{}", 70_000 + row),
         'p' => format!("{}", 5000 + row % 60),
@@ -269,7 +270,7 @@ fn first_row_of_data_is_not_taken_for_column_names() {
         let found = guess(file.as_bytes(), u64::MAX, None);
         assert!(matches!(found, Err(FileError::NoHeader)), "{}", row(0));
     }
-    // Names can resemble values.
+    // Genuine column names can resemble values.
     let file = file("patient_id,smoker,2024,hba1c", 50, |row| {
         format!("{row},smoker,{row},{row}")
     });
