@@ -1,8 +1,9 @@
-//! The record of who did what: a file that only grows, one JSON object a line.
+//! The team portal's audit log: an append-only file with one JSON object per line.
 //!
-//! Each entry has the digest of the line before it, and a signature by the key of the desk. That key is made at each start, and
-//! never leaves the memory: nobody can write earlier entries again, not even with the whole disk. The first entry after a start has
-//! the signature of the member for the new key, so a key in a token signs once, and not for each line.
+//! Each entry contains the hash of the previous line and is signed with the portal's log key. That key is generated at
+//! each start and exists only in memory, so earlier entries cannot be rewritten even with full access to the disk. The
+//! first entry after a start contains the member's signature over the new key. A member key on a hardware token
+//! therefore signs once per start, not once per line.
 
 mod export;
 mod lines;
@@ -34,50 +35,50 @@ pub use verification::{RecordFault, RecordedSignature, Verified, signatures_in, 
 
 use crate::{DeskError, Result, session::Who};
 
-/// Message type of the member's signature for the key of a desk.
+/// Message type of the member's signature over the portal's log key.
 const STATEMENT: &str = "cgs.desk_key";
-/// Longest text of a field, in characters.
+/// Maximum length of a free-text field in an audit log entry.
 pub(crate) const MAX_TEXT_CHARS: usize = 500;
-/// Digest of the line before the first one.
+/// The value of `previous` in the log's first entry.
 const NOTHING: &str = "";
-/// Bytes with which a disk is tried that was full.
+/// Size of the test write that checks whether a full disk has space again.
 const TRIAL_BYTES: usize = 8 << 10;
 
-/// What has happened.
+/// The kind of event that an audit log entry records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Event {
-    /// The desk was started.
+    /// The portal started.
     #[default]
     Started,
     SignedIn,
     SignedOut,
-    /// The provider knows a person no more, or with other groups that have no role.
+    /// The identity provider no longer recognises the user, or none of the user's groups has a role any more.
     Removed,
-    /// A draft or comment was written.
+    /// A draft or comment was saved.
     Drafted,
-    /// A signature waits for a second person.
+    /// A user requested a second approval for a signature.
     Asked,
-    /// A second person has refused.
+    /// The second approver declined.
     Declined,
-    /// A request for a second person has ended without an answer.
+    /// A pending approval was closed without being approved or declined.
     Expired,
-    /// The key of the member is about to be used.
+    /// The member's key is about to be used.
     Signing,
-    /// The service has accepted what was signed.
+    /// The service accepted the signed request.
     Signed,
-    /// The key of a result is about to be fetched.
+    /// A result's key is about to be fetched.
     Opening,
-    /// The service has released the key of a result.
+    /// The service released a result's key.
     Opened,
-    /// The service has not accepted it, or has not answered.
+    /// The service rejected the request or did not respond.
     Failed,
-    /// The desk has refused a form.
+    /// The portal rejected a form.
     Refused,
 }
 
 impl Event {
-    /// Returns it in words, after the name of a person.
+    /// Returns a description of the event, phrased to follow the user's name.
     pub(crate) fn words(self) -> &'static str {
         match self {
             Self::Started => "The team portal started",
@@ -98,61 +99,62 @@ impl Event {
     }
 }
 
-/// An entry. `number`, `time` and `previous` are set when it is written.
+/// An audit log entry. `number`, `time` and `previous` are set when the entry is written.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) number: u64,
-    /// In UTC, as in RFC 3339.
+    /// RFC 3339 timestamp in UTC.
     pub(crate) time: String,
     pub(crate) event: Event,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) person: Option<Who>,
-    /// Who has asked for the signature that this person has confirmed.
+    /// Under dual approval, the user who requested the signature that `person` approved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) asked_by: Option<Who>,
-    /// Id of the request for a second person.
+    /// ID of the related dual approval request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) request: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) act: Option<Act>,
-    /// Address of the form.
+    /// Path to which the form was submitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) form: Option<String>,
-    /// The answer in the form, such as `yes`, `off` or `reject`.
+    /// The decision submitted in the form, such as `yes`, `off` or `reject`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) choice: Option<String>,
-    /// What it is about, in the words of the page: `approve trial`.
+    /// The action as worded on the page, such as `approve trial`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) about: Option<String>,
-    /// Time at which the person had last proven who they are, as the provider says, in UTC. Only desks that limit it ask for it.
+    /// When the user last authenticated according to the identity provider, in UTC. Present only if the portal limits
+    /// the authentication age.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) proven: Option<String>,
-    /// Digest of what the page showed.
+    /// Digest of the content that the page showed the user.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) seen: Option<String>,
-    /// Transactions that the service has answered with.
+    /// Transaction IDs that the service returned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) transactions: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) note: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) key: Option<DeskKey>,
-    /// SHA-256 of the line before, in hexadecimal.
+    /// Hex-encoded SHA-256 hash of the previous line.
     pub(crate) previous: String,
 }
 
-/// The key that signs the entries from here on.
+/// The key that signs the audit log from this entry onwards, endorsed by the member.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct DeskKey {
-    /// Public key, PEM.
+    /// The log's public key, in PEM format.
     public: String,
-    /// Certificate of the member, PEM.
+    /// The member's certificate, in PEM format.
     member: String,
-    /// Signature of the member for a [`Statement`], as COSE Sign1, in base64.
+    /// The member's signature over a [`Statement`], as base64-encoded COSE Sign1.
     signed: String,
 }
 
-/// What the member signs.
+/// The payload that the member signs to endorse a log key at a specific position in the log.
 #[derive(Debug, Serialize, Deserialize, PartialEq, Eq)]
 struct Statement {
     desk_key: String,
@@ -161,19 +163,19 @@ struct Statement {
 
 impl Statement {
     fn to_json(&self) -> Vec<u8> {
-        // Texts always serialize.
+        // Serialising strings cannot fail.
         serde_json::to_vec(self).unwrap_or_default()
     }
 }
 
-/// Returns the certificate without the keys that follow it, PEM.
+/// Extracts the PEM certificate from `member`, dropping any keys that follow it.
 fn certificate(member: &str) -> String {
     let certificate = member.split_inclusive("-----END CERTIFICATE-----\n").next();
     certificate.unwrap_or_default().to_owned()
 }
 
 impl Entry {
-    /// Creates the first entry after a start, with the key for those that follow.
+    /// Creates the first entry after a start, which introduces the key that signs subsequent entries.
     fn introducing(statement: Statement, member: String, signed: &[u8]) -> Self {
         let key = DeskKey {
             public: statement.desk_key,
@@ -186,7 +188,7 @@ impl Entry {
         }
     }
 
-    /// Creates an entry about a person.
+    /// Creates an entry for an event, optionally attributed to a user.
     pub(crate) fn new(event: Event, person: Option<&Who>) -> Self {
         Self {
             event,
@@ -202,7 +204,7 @@ impl Entry {
         }
     }
 
-    /// Shortens the texts of others.
+    /// Truncates externally supplied strings to `MAX_TEXT_CHARS`.
     fn limited(mut self) -> Self {
         let names = self
             .person
@@ -224,7 +226,7 @@ impl Entry {
         self
     }
 
-    /// Returns the words by which it is found, in lower case.
+    /// Returns the lower-case text against which searches are matched.
     fn words(&self) -> String {
         let people = self.person.iter().chain(&self.asked_by);
         let people = people.map(|who| format!("{} {}", who.name, who.id));
@@ -237,18 +239,18 @@ impl Entry {
     }
 }
 
-/// The end of the file.
+/// The open audit log file and the state needed to append the next entry.
 #[derive(Debug)]
 struct End {
     file: File,
     length: u64,
     number: u64,
     previous: String,
-    /// Id of the member who has signed the key of the last entry that was there at the start.
+    /// ID of the member that endorsed the log key of the last entry found at startup.
     member: Option<String>,
 }
 
-/// The record of a desk.
+/// A shared handle to the team portal's audit log.
 #[derive(Debug, Clone)]
 pub(crate) struct Record(Arc<Shared>);
 
@@ -257,15 +259,16 @@ struct Shared {
     path: PathBuf,
     key: SigningKey,
     end: Mutex<End>,
-    /// Whether the last entry could not be written.
+    /// Whether the most recent write failed.
     has_failed: AtomicBool,
 }
 
 impl Record {
-    /// Opens the record, and begins with an entry that the member signs. A last line that a crash has cut off is removed.
+    /// Opens the audit log and appends a startup entry signed by the member. A final line left incomplete by a crash is
+    /// removed.
     ///
     /// # Errors
-    /// [`DeskError::Record`] if the lines do not follow from each other.
+    /// Returns [`DeskError::Record`] if the hash chain is broken.
     pub(crate) async fn open(path: PathBuf, agent: &Agent) -> Result<Self> {
         let reading = path.clone();
         let opened = tokio::task::spawn_blocking(move || End::read(&reading)).await;
@@ -287,7 +290,8 @@ impl Record {
         let signed = signed.map_err(|why| failed(&why.message()))?;
         let mut first = Entry::introducing(statement, certificate(&member.public), &signed);
         if let Some(earlier) = end.member.as_ref().filter(|earlier| **earlier != member.id) {
-            // Right after the key was replaced. Otherwise somebody else has written them.
+            // A different member key is expected right after a key rotation. At any other time, it means that another
+            // party wrote the previous entries.
             first = first.with_note(format!(
                 "the previous entries were signed with a different member key, {earlier}"
             ));
@@ -305,10 +309,10 @@ impl Record {
         Ok(record)
     }
 
-    /// Writes an entry, and returns once it is on the disk. Nothing remains of one that could not be written.
+    /// Appends an entry and waits until it is on disk. A failed write leaves no partial entry.
     ///
     /// # Errors
-    /// A sentence with the reason.
+    /// Returns a user-facing message with the reason.
     pub(crate) async fn append(&self, entry: Entry) -> std::result::Result<(), String> {
         let record = self.clone();
         let writing = tokio::task::spawn_blocking(move || record.write(entry));
@@ -328,7 +332,8 @@ impl Record {
         written
     }
 
-    /// Returns whether entries can be written. After a failure it tries, since somebody may have freed the disk.
+    /// Returns whether the audit log is writable. After a failed write, this probes the file again in case disk space
+    /// has been freed.
     pub(crate) async fn is_writable(&self) -> bool {
         if !self.0.has_failed.load(Ordering::Relaxed) {
             return true;
@@ -345,15 +350,15 @@ impl Record {
         tried.is_ok()
     }
 
-    /// Returns the file.
     pub(crate) fn path(&self) -> &Path {
         &self.0.path
     }
 
-    /// Returns the latest entries with all these words and a number below `before`, newest first. Blocks.
+    /// Returns up to `most` entries that contain all of `words` and are numbered below `before`, newest first. Performs
+    /// blocking I/O.
     ///
     /// # Errors
-    /// Those of the file.
+    /// Fails if the log cannot be read.
     pub(crate) fn find(&self, words: &str, before: Option<u64>, most: usize) -> io::Result<Vec<Entry>> {
         let words: Vec<String> = words.split_whitespace().map(str::to_lowercase).collect();
         let mut found = Vec::new();
@@ -378,8 +383,8 @@ impl Record {
 }
 
 impl End {
-    /// Opens the file for writing. Checks that each line follows from the one before, and the signature of the last one, which is for all
-    /// of them.
+    /// Opens the log for appending. Verifies the hash chain and the last line's signature, which covers all previous
+    /// lines.
     fn read(path: &Path) -> Result<Self> {
         let failed = |why| DeskError::file(path, why);
         let file = OpenOptions::new()
@@ -403,7 +408,7 @@ impl End {
             previous: NOTHING.into(),
             member: None,
         };
-        // The last entry with a key.
+        // The most recent entry that introduced a log key.
         let mut introducing = None;
         let mut lines = Lines::open(path).map_err(failed)?;
         while let Some(line) = lines.next().map_err(failed)? {
@@ -430,7 +435,7 @@ impl End {
             end.length += line.len() as u64 + 1;
             introducing = Some(entry).filter(|entry| entry.key.is_some()).or(introducing);
             if !is_whole {
-                // Editors remove the last line break.
+                // Restore the final newline, which some editors strip.
                 end.file.write_all(b"\n").map_err(failed)?;
                 break;
             }
@@ -446,8 +451,8 @@ impl End {
         Ok(end)
     }
 
-    /// Removes what an earlier failure has left. Fails if somebody has moved, replaced or shortened the file, as programs that rotate
-    /// logs do: what is written then would be lost.
+    /// Removes any partial data left by a failed write. Fails if the file was moved, replaced or truncated, for example
+    /// by log rotation, because new entries would then be lost.
     fn check(&self, path: &Path) -> io::Result<()> {
         let own = self.file.metadata()?;
         let there = fs::metadata(path)?;
@@ -462,7 +467,7 @@ impl End {
         Ok(())
     }
 
-    /// Writes as much as an entry takes, and removes it.
+    /// Tests for free disk space by writing an entry-sized block and then removing it.
     fn try_to_write(&self) -> io::Result<()> {
         let mut file = &self.file;
         let tried = file.write_all(&[b' '; TRIAL_BYTES]).and_then(|()| file.sync_data());
@@ -485,7 +490,7 @@ impl End {
             .write_all(format!("{line}\n").as_bytes())
             .and_then(|()| self.file.sync_data());
         if let Err(why) = written {
-            // It is tried again before the next entry.
+            // If truncation fails, it is retried before the next entry is written.
             let _ = self.file.set_len(self.length);
             return Err(why);
         }
@@ -496,12 +501,12 @@ impl End {
     }
 }
 
-/// Formats a time as the record has it: RFC 3339, in UTC.
+/// Formats an audit log timestamp as RFC 3339 in UTC.
 pub(crate) fn text_of(time: jiff::Timestamp) -> String {
     time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }
 
-/// Creates the directory of the record, for its owner only.
+/// Creates the audit log directory with owner-only permissions.
 pub(crate) fn create_directory(directory: &Path) -> Result<()> {
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(directory);
     created.map_err(|why| DeskError::file(directory, why))

@@ -1,8 +1,8 @@
-//! What a person does with a request: each use of the member's identity passes here. The provider confirms the person once more,
-//! a second person may be needed, and the record has it before the key is used.
+//! Authorises every use of the member's identity by a portal user. Before the key is used, the identity provider
+//! revalidates the user, a second approver may be required, and the action is written to the audit log.
 //!
-//! The label of a form decides what the person is asked for. Each request to the service is then checked by its effect, so a
-//! form with a wrong label is refused.
+//! A form's declared permission determines what is required of the user. Each resulting request to the service is then
+//! checked by its actual effect, so a mislabelled form is rejected.
 
 use std::{pin::Pin, sync::Arc, time::Instant};
 
@@ -21,49 +21,49 @@ use crate::{
     site::{Absent, Desk},
 };
 
-/// How far a request has come.
+/// The state of a user's request as it passes through authorisation and signing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Progress {
-    /// It has signed nothing yet.
+    /// Nothing has been signed yet.
     Begun,
-    /// It waits for a second person.
+    /// The request is waiting for a second approver.
     Held,
-    /// The person has to sign in again before a signature.
+    /// The user must reauthenticate before signing.
     Stale,
-    /// The identity of the member may be used.
+    /// The request is authorised to use the member's identity.
     Admitted,
-    /// The service has accepted it.
+    /// The service accepted the request.
     Done,
-    /// The service has refused it.
+    /// The service rejected the request.
     Failed,
     /// The provider, the record, the service or the approval view was out of reach: it can be tried again.
     Delayed,
 }
 
-/// Path of the form that proposes exactly the actions in its field `actions`.
+/// Path of the form that proposes exactly the actions in its `actions` field.
 pub(crate) const PROPOSE_FORM: &str = "/ui/propose";
-/// Path of the form that restores consents after a rollback. It gives consent by signing the state of the service.
+/// Path of the form that restores consents after a rollback. Submitting it grants consent by signing the service state.
 pub(crate) const ROLLBACK_FORM: &str = "/ui/rollback/confirmation";
 
-/// A request of a person.
+/// Authorises and audits a single HTTP request from a portal user.
 #[derive(Debug)]
 pub(crate) struct FormAuthorization {
     desk: Desk,
     session: Arc<Session>,
-    /// What the record says about it. The act is missing for a page, which signs nothing.
+    /// Template for this request's audit log entries. Its `act` is `None` for a page view, which signs nothing.
     noted: Entry,
-    /// Whether it only stops something. That never waits for a second person.
+    /// Whether the form only stops processing, such as withdrawing consent. Such forms never need a second approver.
     only_stops: bool,
     /// Whether an approval view lists the action. A second approver cannot sign otherwise.
     is_reviewable: bool,
     began: Instant,
     progress: Mutex<Progress>,
-    /// The roles that the provider confirmed when a signature was admitted and recorded. There are none before that.
+    /// The roles that the identity provider confirmed when the signature was authorised and logged. Empty until then.
     signer: Mutex<Roles>,
 }
 
 impl FormAuthorization {
-    /// Creates the guard of a page.
+    /// Creates a guard for a page view, which cannot sign anything.
     pub(crate) fn reading(desk: &Desk, session: &Arc<Session>) -> Self {
         Self {
             desk: desk.clone(),
@@ -77,7 +77,7 @@ impl FormAuthorization {
         }
     }
 
-    /// Creates the guard of a form.
+    /// Creates a guard for a form submission.
     pub(crate) fn of_form(desk: &Desk, session: &Arc<Session>, act: Act, form: &str, fields: &[Field]) -> Self {
         let reading = Self::reading(desk, session);
         Self {
@@ -94,7 +94,7 @@ impl FormAuthorization {
         }
     }
 
-    /// Names the request of a colleague that this person answers.
+    /// Links the audit log entries to the pending approval that this user is confirming or declining.
     pub(crate) fn answering(self, one: &Waiting) -> Self {
         let mut answer = self.about(&one.wants());
         answer.noted.asked_by = Some(one.by.clone());
@@ -110,13 +110,13 @@ impl FormAuthorization {
         }
     }
 
-    /// Says what it signs, in the words of its page.
+    /// Sets the audit log's description of what is being signed, as worded on the form's page.
     pub(crate) fn about(mut self, wants: &str) -> Self {
         self.noted.about = Some(wants.to_owned()).filter(|wants| !wants.is_empty());
         self
     }
 
-    /// Adds a note to its entries.
+    /// Adds a note to this request's audit log entries.
     pub(crate) fn with_note(mut self, note: String) -> Self {
         self.noted.note = Some(note);
         self
@@ -130,7 +130,7 @@ impl FormAuthorization {
         *self.progress.lock() = progress;
     }
 
-    /// Returns an entry of the record about this request.
+    /// Builds an audit log entry for this request.
     pub(crate) fn entry(&self, event: Event) -> Entry {
         Entry {
             event,
@@ -139,7 +139,7 @@ impl FormAuthorization {
     }
 
     async fn admit(&self) -> Result<(), Failure> {
-        // A proposal and the vote for it are one request.
+        // A proposal and the proposer's vote come from one form, so they are authorised only once.
         if matches!(self.progress(), Progress::Admitted | Progress::Done) {
             return Ok(());
         }
@@ -150,7 +150,7 @@ impl FormAuthorization {
                 "There is nothing to sign on this page.",
             ));
         };
-        // An earlier answer of the provider may be about somebody who has left since.
+        // Ignore checks from before this request began: the user may have left the organisation since.
         let standing = self.desk.standing_since(&self.session, self.began).await;
         let roles = standing.map_err(|absent| match absent {
             Absent::SignedOut => Failure::new(403, "SignedOut", "Your session has expired. Sign in again."),
@@ -217,9 +217,9 @@ impl FormAuthorization {
         Ok(())
     }
 
-    /// Returns whether a form that only stops something needs a request with this effect.
+    /// Returns whether this form, which only stops processing, needs to send a service request with the given effect.
     fn stops_with(&self, effect: Act) -> bool {
-        // Software is withdrawn by a proposal and the proposer's vote.
+        // Withdrawing a software version takes a proposal and the proposer's vote.
         self.noted.form.as_deref() == Some(PROPOSE_FORM) && matches!(effect, Act::Proposals | Act::Votes)
     }
 }
@@ -230,7 +230,8 @@ impl RequestFilter for FormAuthorization {
             return Ok(());
         };
         let has_role = self.signer.lock().acts().contains(&effect);
-        // A form that only stops something was admitted without a second person and without a recent sign-in.
+        // A form that only stops processing was authorised without a second approver or a recent sign-in, so restrict
+        // the requests it can send.
         let is_admitted = has_role && (!self.only_stops || self.stops_with(effect));
         let is_alone = self.noted.asked_by.is_none() && !self.only_stops;
         let (code, needs) = if !is_admitted {
@@ -259,13 +260,13 @@ impl RequestFilter for FormAuthorization {
     }
 }
 
-/// Returns whether a form withdraws a consent, an own proposal, or software that one party can stop alone. Clean rooms would go on getting
-/// keys while such a form waits.
+/// Returns whether a form withdraws consent, one of the member's own proposals, or software that a single party can
+/// stop. Such forms must not wait for approval, because clean rooms would keep receiving keys in the meantime.
 fn only_stops(desk: &Desk, act: Act, form: &str, fields: &[Field]) -> bool {
     match (act, choice(act, form, fields)) {
         (Act::Consent, choice) => choice == Some("off"),
         (Act::Proposals, Some("withdraw")) => true,
-        // Other forms ignore this field, so it says nothing about what they sign.
+        // Other forms ignore the `actions` field, so it is no evidence of what they sign.
         (Act::Proposals, _) if form == PROPOSE_FORM => {
             field(fields, "actions").is_some_and(|actions| desk.pages().only_stop(actions))
         }
@@ -289,7 +290,7 @@ impl SigningGuard for FormAuthorization {
             None if is_signature => Event::Signed,
             None if self.noted.act == Some(Act::Prepare) => Event::Opened,
             None if !written.is_empty() => Event::Drafted,
-            // Nothing was saved: it has failed, others have changed the same places, or the draft was like that already.
+            // No draft was saved: the save failed, conflicted with another edit, or changed nothing.
             _ => return Box::pin(async {}),
         };
         if event == Event::Opened {
@@ -297,7 +298,7 @@ impl SigningGuard for FormAuthorization {
         }
         match failure {
             None => self.set(Progress::Done),
-            // The vote for a proposal can fail, which exists then all the same.
+            // The proposal still exists even if the proposer's vote then fails.
             Some(_) if self.progress() == Progress::Done => {}
             Some(why) if why.status() >= 500 => self.set(Progress::Delayed),
             Some(_) => self.set(Progress::Failed),
@@ -307,7 +308,8 @@ impl SigningGuard for FormAuthorization {
             note: failure.map(Failure::message).or_else(|| self.noted.note.clone()),
             ..self.entry(event)
         };
-        // The record has the beginning. While it cannot be written, nothing else is signed.
+        // The audit log already records the start of the signature. While the log is unwritable, nothing else is
+        // signed.
         Box::pin(self.desk.note(entry))
     }
 }

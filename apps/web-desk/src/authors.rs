@@ -1,4 +1,4 @@
-//! Who of the company has written what, from the record: a draft or a comment has only the name of the member for others.
+//! Uses the audit log to find which portal user wrote a draft or comment. Other members see only the member's name.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -13,13 +13,13 @@ use web_ui::{Colleagues, Named};
 
 use crate::audit_log::{Entry, Event, Lines, Record, entry};
 
-/// Most transactions whose authors are known, the latest ones.
+/// Maximum number of recent transactions whose authors are cached.
 const MAX_TRANSACTIONS: usize = 50_000;
 
-/// Most bytes of an old record that are read at the first question, the latest ones.
+/// Maximum number of bytes read from the end of an existing audit log on the first lookup.
 const MAX_PAST_BYTES: u64 = 32 << 20;
 
-/// The authors of transactions, which follow the record.
+/// An index from transaction ID to author, updated by tailing the audit log.
 #[derive(Debug, Clone)]
 pub(crate) struct Authors {
     record: Record,
@@ -28,10 +28,10 @@ pub(crate) struct Authors {
 
 #[derive(Debug, Default)]
 struct KnownAuthors {
-    /// End of the last line that was read; `None` before the first question.
+    /// Offset of the end of the last line read, or `None` before the first lookup.
     read: Option<u64>,
     names: HashMap<String, String>,
-    /// The transactions, the latest last.
+    /// Transaction IDs, oldest first.
     order: VecDeque<String>,
 }
 
@@ -43,7 +43,7 @@ impl Authors {
         }
     }
 
-    /// Reads what was added to the record, and looks up transactions. Blocks.
+    /// Reads any new audit log entries, then looks up the authors of `transactions`. Performs blocking I/O.
     fn find(&self, transactions: &[String]) -> io::Result<Named> {
         let mut known = self.known.lock();
         known.read(self.record.path())?;
@@ -56,7 +56,7 @@ impl Authors {
 }
 
 impl KnownAuthors {
-    /// Reads the lines that were added since.
+    /// Reads the audit log lines appended since the previous call.
     fn read(&mut self, path: &Path) -> io::Result<()> {
         let mut is_first = self.read.is_none();
         let mut end = match self.read {
@@ -66,13 +66,13 @@ impl KnownAuthors {
         let mut lines = Lines::open_at(path, end)?;
         while let Some(line) = lines.next()? {
             let Some(whole) = line.strip_suffix(b"\n") else {
-                // It is being written.
+                // The last line is still being written.
                 break;
             };
             let length = line.len() as u64;
             match entry(whole) {
                 Ok(entry) => self.add(entry),
-                // The rest of a line.
+                // The first read may start in the middle of a line.
                 Err(_) if is_first => {}
                 Err(why) => return Err(why.into()),
             }
@@ -87,7 +87,7 @@ impl KnownAuthors {
         if !matches!(entry.event, Event::Drafted | Event::Signed) {
             return;
         }
-        // A second person has confirmed what the first one wrote.
+        // Under dual approval, the author is the requester rather than the approver.
         let Some(who) = entry.asked_by.or(entry.person) else {
             return;
         };
@@ -153,7 +153,7 @@ mod tests {
             (known.names.get("2.7").map(String::as_str), known.names.len()),
             (Some("Lea"), 1)
         );
-        // The line that was being written is read once it is complete.
+        // A partially written line is read once it is complete.
         write!(file, "{rest}").unwrap();
         known.read(file.path()).unwrap();
         assert_eq!(known.names.get("2.8").map(String::as_str), Some("Lou"));

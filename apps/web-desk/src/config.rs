@@ -1,4 +1,5 @@
-//! The configuration of a desk: `desk.json`. Unknown settings are errors. Relative paths start at the directory of the file.
+//! The team portal's configuration file, `desk.json`. Unknown settings are errors. Relative paths are resolved against
+//! the file's directory.
 
 use std::{
     env, fmt, fs, io,
@@ -16,10 +17,10 @@ use web_ui::Act;
 
 use crate::{DeskError, Result};
 
-/// Longest configuration, and longest file that it names, in bytes.
+/// Maximum size of the configuration file and of each file that it refers to.
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// A configuration to begin with. All values are to be replaced.
+/// An example configuration. Every value is a placeholder.
 pub const EXAMPLE: &str = r#"{
   "profile": "ada",
   "public_url": "https://desk.ada.example",
@@ -45,30 +46,30 @@ pub const EXAMPLE: &str = r#"{
 }
 "#;
 
-/// The settings of a desk.
+/// The team portal's configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// Name of the member's profile, which `cgs login` has made.
+    /// Name of the member's profile, as created by `cgs login`.
     pub profile: String,
-    /// Address at which browsers reach the desk, `https://HOST` or `https://HOST:PORT`.
+    /// The portal's public URL: `https://HOST` or `https://HOST:PORT`.
     pub public_url: String,
-    /// The socket.
+    /// The listening address and TLS settings.
     pub listen: Listen,
-    /// Where people sign in.
+    /// The identity provider with which users sign in.
     pub provider: ProviderSettings,
-    /// Who may do what.
+    /// The mapping from groups to roles.
     pub roles: RoleSettings,
-    /// Acts that need two people.
+    /// Actions that require dual approval.
     #[serde(default)]
     pub two_people: Vec<Act>,
-    /// How long somebody stays signed in.
+    /// Session lifetimes.
     #[serde(default)]
     pub sessions: SessionSettings,
-    /// Who is told what awaits the member, and by when to answer.
+    /// Recipients and deadlines for reminders about the member's pending decisions.
     #[serde(default)]
     pub reminders: Reminders,
-    /// Directory of the record, and of signatures that wait for a second person.
+    /// Directory for the audit log and pending approvals.
     #[serde(default = "default_directory")]
     pub directory: PathBuf,
 }
@@ -77,46 +78,46 @@ fn default_directory() -> PathBuf {
     "desk".into()
 }
 
-/// `listen`
+/// The `listen` section of the configuration.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Listen {
-    /// IP address and port.
     pub address: SocketAddr,
-    /// Certificate chain, PEM. It is read again when it changes, as the key is.
+    /// PEM certificate chain. The chain and its key are reloaded when they change.
     pub certificate_file: Option<PathBuf>,
-    /// Private key of the certificate, PEM.
+    /// PEM private key for the TLS certificate.
     pub key_file: Option<PathBuf>,
-    /// Whether a reverse proxy ends TLS. Then the desk speaks HTTP, and only the proxy may reach it.
+    /// Whether a reverse proxy terminates TLS. If so, the portal serves plain HTTP and must be reachable only from the
+    /// proxy.
     #[serde(default)]
     pub behind_proxy: bool,
 }
 
-/// `provider`: an OpenID Connect provider.
+/// The `provider` section of the configuration: the OpenID Connect provider.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProviderSettings {
-    /// Issuer URL, from which the rest is discovered.
+    /// Issuer URL, used to discover the provider's endpoints and keys.
     pub issuer: String,
-    /// Address of the discovery document, if it is not below the issuer: applications of Entra ID with keys of their own have
-    /// `?appid=ID` there.
+    /// URL of the discovery document, if it differs from the issuer's default. Entra ID applications with custom
+    /// signing keys need `?appid=ID` here.
     pub discovery_url: Option<String>,
-    /// Id of the desk at the provider.
+    /// The portal's OAuth client ID.
     pub client_id: String,
-    /// File with the client secret.
+    /// File that contains the client secret.
     pub client_secret_file: Option<PathBuf>,
-    /// Environment variable with the client secret.
+    /// Environment variable that contains the client secret.
     pub client_secret_variable: Option<String>,
-    /// Requested scopes. `offline_access` gives a refresh token at many providers.
+    /// Scopes to request. Many providers issue a refresh token for `offline_access`.
     #[serde(default = "default_scopes")]
     pub scopes: Vec<String>,
-    /// The parameter `prompt` of sign-ins, for example `consent`.
+    /// The `prompt` parameter for sign-in requests, such as `consent`.
     pub prompt: Option<String>,
-    /// Certificates of a company's own authority, PEM, which count beside those of the system.
+    /// PEM file of private CA certificates to trust in addition to the system roots.
     pub ca_file: Option<PathBuf>,
 }
 
-/// Whether a setting is wrong, its name, and the reason.
+/// The result of validating one setting: `(is_invalid, setting name, reason)`.
 type SettingCheck = (bool, &'static str, &'static str);
 
 impl ProviderSettings {
@@ -151,7 +152,8 @@ impl ProviderSettings {
         ]
     }
 
-    /// Returns issuer and client id in one text. The subjects of people have a meaning only for these.
+    /// Returns the client ID and issuer as a single string. Users' subject identifiers are only meaningful for this
+    /// pair.
     pub(crate) fn registration(&self) -> String {
         format!("{} {}", self.client_id, self.issuer)
     }
@@ -161,29 +163,30 @@ fn default_scopes() -> Vec<String> {
     ["openid", "profile", "email"].map(str::to_owned).to_vec()
 }
 
-/// `roles`: the groups whose people have a role. Everybody with a role may read.
+/// The `roles` section of the configuration: the groups that hold each role. Every role includes read access.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RoleSettings {
-    /// Claim with the groups, by name or as a JSON pointer: `groups`, `/realm_access/roles`.
+    /// The claim that lists a user's groups, given by name (`groups`) or as a JSON pointer (`/realm_access/roles`).
     #[serde(default = "default_claim")]
     pub claim: String,
-    /// Groups that read.
+    /// Groups with read access.
     #[serde(default)]
     pub read: Vec<String>,
-    /// Groups that write drafts and comments.
+    /// Groups that can write drafts and comments.
     #[serde(default)]
     pub draft: Vec<String>,
-    /// Groups that sign for the member.
+    /// Groups that can sign on behalf of the member.
     #[serde(default)]
     pub sign: Vec<String>,
-    /// Groups that store keys of data for clean rooms. Those that sign may do so, too.
+    /// Groups that can store data keys for clean rooms. The `sign` groups can also do this.
     #[serde(default)]
     pub keys: Vec<String>,
-    /// Groups that ask questions which approved analyses allow, and open the answers. Those that sign may do so, too.
+    /// Groups that can run approved analyses and open the answers. The `sign` groups can also do this.
     #[serde(default)]
     pub ask: Vec<String>,
-    /// Groups of which one of two people has to be, where a signature takes two. Without any, all who sign can be both.
+    /// Groups to which at least one of the two users in a dual approval must belong. If empty, any two users who can
+    /// sign are enough.
     #[serde(default)]
     pub signatory: Vec<String>,
 }
@@ -192,18 +195,19 @@ fn default_claim() -> String {
     "groups".into()
 }
 
-/// `sessions`
+/// The `sessions` section of the configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SessionSettings {
-    /// Minutes without a request after which a session ends.
+    /// Minutes of inactivity after which a session expires.
     pub idle_minutes: u32,
-    /// Hours after which a session ends in any case.
+    /// Maximum session lifetime in hours, regardless of activity.
     pub hours: u32,
-    /// Seconds after which the provider is asked again whether somebody is still a colleague, and in which groups. Before a
-    /// signature it always is.
+    /// Interval in seconds at which the user's account and groups are rechecked with the identity provider. They are
+    /// also rechecked before every signature.
     pub check_seconds: u32,
-    /// Minutes after which somebody proves who they are again before a signature. The provider has to say when they have (`auth_time`).
+    /// Minutes after authenticating beyond which a user must reauthenticate in order to sign. The identity provider
+    /// must report `auth_time`.
     pub sign_minutes: Option<u32>,
 }
 
@@ -227,7 +231,7 @@ impl SessionSettings {
         Duration::from_secs(u64::from(self.hours) * 3600)
     }
 
-    /// Returns the seconds for which somebody can sign without a new sign-in, if that has an end.
+    /// Returns how many seconds after authenticating a user can still sign, or `None` if there is no limit.
     pub(crate) fn signing_seconds(self) -> Option<i64> {
         self.sign_minutes.map(|minutes| i64::from(minutes) * 60)
     }
@@ -238,10 +242,10 @@ impl SessionSettings {
 }
 
 impl Config {
-    /// Reads a configuration, and checks all values. Nothing is sent.
+    /// Reads and validates a configuration file, without any network access.
     ///
     /// # Errors
-    /// [`DeskError::Config`] with the setting at fault.
+    /// Returns [`DeskError::Config`], identifying the invalid setting.
     pub fn read(file: &Path) -> Result<Self> {
         let bytes = read_file(file, MAX_FILE_BYTES).map_err(|why| DeskError::file(file, why))?;
         let base = file.parent().unwrap_or(Path::new(""));
@@ -252,7 +256,7 @@ impl Config {
         })
     }
 
-    /// Parses a configuration whose relative paths start at `base`. The error has the name of a setting, and the reason.
+    /// Parses a configuration, resolving relative paths against `base`. Errors are `(setting name, reason)`.
     fn parse(json: &[u8], base: &Path) -> std::result::Result<Self, (String, String)> {
         let document = strict_input::json::from_unique_json(json)
             .map_err(|why| ("the file".to_owned(), format!("is not valid JSON: {why}")))?;
@@ -279,7 +283,7 @@ impl Config {
         Ok(config)
     }
 
-    /// Returns the first setting at fault, and the reason.
+    /// Validates the settings, returning the name of the first invalid setting and the reason.
     fn check(&self) -> std::result::Result<(), (&'static str, &'static str)> {
         let provider = self.provider.faults();
         let mut faults = self.faults().into_iter().chain(provider).chain(self.faults_of_people());
@@ -372,25 +376,27 @@ impl Config {
         ]
     }
 
-    /// Returns whether a second person confirms an act. A proposal casts the member's vote for it as well.
+    /// Returns whether an action requires dual approval. Proposals also require it if votes do, because proposing casts
+    /// the member's vote.
     pub(crate) fn needs_two_people(&self, act: Act) -> bool {
         let has_vote = act == Act::Proposals && self.two_people.contains(&Act::Votes);
         has_vote || self.two_people.contains(&act)
     }
 
-    /// Returns the name of the desk in the browsers.
+    /// Returns the host name from the portal's public URL.
     pub(crate) fn host(&self) -> String {
         let url: Option<Uri> = self.public_url.parse().ok();
         url.and_then(|url| url.host().map(str::to_owned)).unwrap_or_default()
     }
 
-    /// Returns the origin of the desk as browsers send it: `https://HOST`, with the port if it is another than 443.
+    /// Returns the portal's origin as browsers send it: `https://HOST`, plus the port unless it is 443.
     pub(crate) fn origin(&self) -> String {
         origin(&self.public_url).unwrap_or_default()
     }
 }
 
-/// Acts that can wait for a second person. The others bind nobody, or their form has a key, which is not stored.
+/// Actions that support dual approval. The others either are not binding or have a form that contains a key, which must
+/// not be stored.
 const FOR_TWO: [Act; 5] = [
     Act::Votes,
     Act::Proposals,
@@ -399,12 +405,11 @@ const FOR_TWO: [Act; 5] = [
     Act::Confirmations,
 ];
 
-/// Returns whether an act can wait for a second person.
 pub(crate) fn can_wait(act: Act) -> bool {
     FOR_TWO.contains(&act)
 }
 
-/// A text that is never printed.
+/// A string that is redacted from debug output and zeroed on drop.
 pub(crate) struct Secret(pub(crate) Zeroizing<String>);
 
 impl From<String> for Secret {
@@ -428,10 +433,10 @@ impl fmt::Debug for Secret {
 }
 
 impl ProviderSettings {
-    /// Reads the client secret; `None` for a public client.
+    /// Reads the client secret. Returns `None` for a public client.
     ///
     /// # Errors
-    /// The secret is missing where the settings say that it is.
+    /// Fails if the configured file or environment variable does not provide a secret.
     pub(crate) fn client_secret(&self) -> Result<Option<Secret>> {
         let (field, secret) = if let Some(name) = &self.client_secret_variable {
             let field = "provider.client_secret_variable";
@@ -453,10 +458,10 @@ impl ProviderSettings {
         Ok(Some(secret.to_owned().into()))
     }
 
-    /// Reads the certificates of the company's own authority.
+    /// Reads the private CA certificates from `ca_file`.
     ///
     /// # Errors
-    /// The file cannot be read, or has no certificate.
+    /// Fails if the file is unreadable or contains no certificate.
     pub(crate) fn authorities(&self) -> Result<Vec<Certificate>> {
         let Some(file) = &self.ca_file else {
             return Ok(Vec::new());
@@ -468,10 +473,10 @@ impl ProviderSettings {
     }
 }
 
-/// Reads the file that a setting names.
+/// Reads the file specified by the setting `field`.
 ///
 /// # Errors
-/// The name of the setting, and the reason.
+/// Fails if the file is unreadable or too large. The error includes the setting's name.
 pub(crate) fn read_named(field: &str, path: &Path) -> Result<Vec<u8>> {
     read_file(path, MAX_FILE_BYTES).map_err(|why| DeskError::setting(field, format!("{}: {why}", path.display())))
 }
@@ -486,7 +491,7 @@ pub(crate) fn read_file(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
 
-/// Reads a list that the desk keeps in a file of at most `max_bytes`. Without the file it is empty.
+/// Reads a JSON list from a state file of at most `max_bytes`. A missing file yields an empty list.
 pub(crate) fn read_list<T: DeserializeOwned>(path: &Path, max_bytes: u64) -> Result<Vec<T>> {
     let text = match read_file(path, max_bytes) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -495,7 +500,7 @@ pub(crate) fn read_list<T: DeserializeOwned>(path: &Path, max_bytes: u64) -> Res
     serde_json::from_slice(&text).map_err(|why| DeskError::file(path, why.into()))
 }
 
-/// Returns the origin of an address without a path; `None` for others.
+/// Returns the normalised origin of an HTTPS URL, or `None` if the URL is anything more than an origin.
 fn origin(url: &str) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
     let authority = uri.authority().filter(|authority| !authority.as_str().contains('@'))?;
@@ -504,7 +509,7 @@ fn origin(url: &str) -> Option<String> {
     is_origin.then(|| format!("https://{}", host.to_ascii_lowercase()))
 }
 
-/// Returns whether secrets may be sent to a URL: over TLS, or to this machine.
+/// Returns whether it is safe to send secrets to a URL, which must use HTTPS or a loopback host.
 pub(crate) fn is_trusted_url(url: &str) -> bool {
     let Ok(uri) = url.parse::<Uri>() else { return false };
     let host = uri.host().unwrap_or_default();

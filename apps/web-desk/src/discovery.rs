@@ -1,5 +1,5 @@
-//! What the provider says about itself (OpenID Connect Discovery 1.0): its addresses and keys. Both are read again after an hour, and
-//! for a token whose key is unknown.
+//! Fetches the identity provider's endpoints and signing keys (OpenID Connect Discovery 1.0). Both are cached for an
+//! hour, and refreshed early when a token uses an unknown key.
 
 use std::{
     sync::Arc,
@@ -16,12 +16,12 @@ use crate::{
     http_client::{Checked, Fault, HttpClient, falsehood},
 };
 
-/// Time after which addresses and keys are read again.
+/// How long the provider's endpoints and keys are cached.
 const MAX_AGE: Duration = Duration::from_secs(3600);
-/// Time after a failure for which the provider is not asked again.
+/// Minimum delay before retrying a failed discovery request.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// The discovery document (section 3), as far as it is used.
+/// The fields that the portal uses from the discovery document (OpenID Connect Discovery 1.0, section 3).
 #[derive(Debug, Clone, Deserialize)]
 pub(crate) struct Metadata {
     pub(crate) issuer: String,
@@ -30,7 +30,7 @@ pub(crate) struct Metadata {
     pub(crate) userinfo_endpoint: Option<String>,
     jwks_uri: String,
     pub(crate) end_session_endpoint: Option<String>,
-    /// Where tokens are revoked (RFC 8414, section 2).
+    /// The token revocation endpoint (RFC 8414, section 2).
     pub(crate) revocation_endpoint: Option<String>,
     #[serde(default)]
     token_endpoint_auth_methods_supported: Vec<String>,
@@ -39,7 +39,7 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    /// Returns whether the client secret belongs in the form of a request, and not in its header.
+    /// Returns whether the client secret must be sent in the request body rather than the `Authorization` header.
     pub(crate) fn takes_secret_in_form(&self) -> bool {
         let methods = &self.token_endpoint_auth_methods_supported;
         let supports = |name: &str| methods.iter().any(|method| method == name);
@@ -47,7 +47,7 @@ impl Metadata {
     }
 }
 
-/// What is known of the provider.
+/// The identity provider's metadata and signing keys, with the time they were fetched.
 #[derive(Debug)]
 pub(crate) struct ProviderDescription {
     at: Instant,
@@ -55,14 +55,15 @@ pub(crate) struct ProviderDescription {
     pub(crate) keys: Vec<Jwk>,
 }
 
-/// The provider's description, as it was read last.
+/// A cache of the identity provider's metadata and signing keys.
 #[derive(Debug)]
 pub(crate) struct Discovery {
     issuer: String,
     url: String,
     http: HttpClient,
     known: Mutex<Option<Arc<ProviderDescription>>>,
-    /// The last attempt, if it has failed. Held by the one caller who asks.
+    /// The time and error of the last fetch, if it failed. The lock is held while fetching, so only one caller fetches
+    /// at a time.
     failed: tokio::sync::Mutex<Option<(Instant, Fault)>>,
 }
 
@@ -79,12 +80,13 @@ impl Discovery {
         }
     }
 
-    /// Returns what was read last, without asking.
+    /// Returns the cached metadata and keys without contacting the provider.
     pub(crate) fn kept(&self) -> Option<Arc<ProviderDescription>> {
         self.known.lock().clone()
     }
 
-    /// Returns addresses and keys. If they cannot be read again, the earlier ones count.
+    /// Returns the provider's metadata and keys, refreshing them if they are stale. Falls back to the cached copy if
+    /// the provider is unavailable.
     pub(crate) async fn known(&self) -> Checked<Arc<ProviderDescription>> {
         let kept = self.kept();
         if let Some(known) = kept.as_ref().filter(|known| known.at.elapsed() < MAX_AGE) {
@@ -96,8 +98,8 @@ impl Discovery {
         }
     }
 
-    /// Reads addresses and keys, unless that was done less than `age` ago. Concurrent callers share one attempt, and callers soon after
-    /// a failed one its error.
+    /// Fetches the provider's metadata and keys unless the cached copy is newer than `age`. Concurrent callers share
+    /// one fetch, and callers shortly after a failure receive its error.
     pub(crate) async fn renewed(&self, age: Duration) -> Checked<Arc<ProviderDescription>> {
         let mut failed = self.failed.lock().await;
         if let Some(known) = self.kept().filter(|known| known.at.elapsed() < age) {
@@ -127,7 +129,7 @@ impl Discovery {
         }
         let set: Value = self.document(&metadata.jwks_uri).await?;
         let keys = set.get("keys").and_then(Value::as_array).into_iter().flatten();
-        // Keys of a kind that is not known are for others.
+        // Skip keys of unsupported types, which are meant for other clients.
         let keys = keys.filter_map(|key| serde_json::from_value(key.clone()).ok());
         Ok(ProviderDescription {
             at: Instant::now(),

@@ -3,9 +3,9 @@
 use http::Method;
 use web_ui::Act;
 
-/// Returns the act that a request performs, if it is one that needs the role `sign` and can need two people.
+/// Returns the action that a service request performs, if that action needs the `sign` role and may need dual approval.
 ///
-/// Withdrawals of consent and of proposals only stop something, so the role for their form is enough.
+/// Withdrawing consent or a proposal only stops processing, so the role required by the form is sufficient.
 pub(crate) fn act_of(method: &Method, path: &str) -> Option<Act> {
     if matches!(*method, Method::GET | Method::HEAD) {
         return None;

@@ -1,18 +1,19 @@
-//! Decides which requests of browsers are from pages of the desk. Cookies alone do not say that.
+//! Cross-site request protection: verifies that a browser request came from one of the portal's own pages, which
+//! cookies alone do not prove.
 
 use http::{HeaderMap, Method, header};
 
-/// Checks host and origin of a request. Other sites may only lead somebody to a page.
+/// Checks a request's host and origin. Other sites may only link to a page.
 ///
 /// # Errors
-/// A sentence for the person, who is told nothing else.
+/// Returns the message to show the user, who receives no further detail.
 pub(crate) fn check(origin: &str, method: &Method, headers: &HeaderMap) -> Result<(), &'static str> {
     let text = |name: &str| {
         let mut values = headers.get_all(name).iter();
         let value = values
             .next()
             .map(|value| value.to_str().unwrap_or("?").to_ascii_lowercase());
-        // A second one is a trick.
+        // A duplicated header suggests an attack, so treat its value as invalid.
         if values.next().is_some() {
             Some("?".into())
         } else {

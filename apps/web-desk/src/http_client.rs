@@ -1,4 +1,4 @@
-//! Requests to the provider, with limits on time and size, and without redirects; and why it has not confirmed something.
+//! An HTTP client for the identity provider, with time and size limits and no redirects, and its error type.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -12,31 +12,31 @@ use rustls_platform_verifier::Verifier;
 
 use crate::{DeskError, Result, config::is_trusted_url};
 
-/// Time for a request. People wait for it before each signature.
+/// Timeout for each request to the identity provider. Users wait for such a request before every signature.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Longest response, in bytes. Key sets of large providers have some 10 KiB.
+/// Maximum response size. The key sets of large providers are around 10 KiB.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// Why the provider has not confirmed something.
+/// The reason why a sign-in or check with the identity provider failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Fault {
-    /// It cannot be asked now.
+    /// The provider is currently unavailable.
     #[error("{0}")]
     Unanswered(String),
-    /// The settings of the desk, or those of the provider for it, keep everybody out.
+    /// The portal or its client registration is misconfigured, so no user can sign in.
     #[error("{0}")]
     Settings(String),
-    /// It says no: the person is no colleague any more, or has to sign in again.
+    /// The provider rejected the user, who has either left the organisation or must sign in again.
     #[error("{0}")]
     Refused(String),
-    /// The person has to sign in again, which says nothing about whether it is a colleague.
+    /// The user must sign in again. This implies nothing about whether the user still belongs to the organisation.
     #[error("{0}")]
     Ended(String),
-    /// It ends the session of a person, and does not say whether that is still a colleague.
+    /// The provider ended the user's session without saying whether the user still belongs to the organisation.
     #[error("{0}")]
     Unconfirmed(String),
-    /// A token or response is not what it claims to be.
+    /// A token or response failed verification.
     #[error("{0}")]
     False(String),
 }
@@ -47,12 +47,12 @@ pub(crate) fn falsehood(why: impl Into<String>) -> Fault {
 
 pub(crate) type Checked<T> = std::result::Result<T, Fault>;
 
-/// An HTTP client for one provider.
+/// An HTTP client for the identity provider.
 #[derive(Debug, Clone)]
 pub(crate) struct HttpClient(Client);
 
 impl HttpClient {
-    /// Creates a client that trusts these authorities beside those of the system.
+    /// Creates a client that trusts `authorities` in addition to the system roots.
     pub(crate) fn new(authorities: &[Certificate]) -> Result<Self> {
         let failed = |why: &dyn ToString| DeskError::Setting(format!("failed to set up TLS: {}", why.to_string()));
         let provider = Arc::new(aws_lc_rs::default_provider());
@@ -79,7 +79,7 @@ impl HttpClient {
         client.map(Self).map_err(|why| failed(&why))
     }
 
-    /// Requests a document, with an access token if there is one. Returns status and body.
+    /// Sends a GET request with an optional bearer token. Returns the status and body.
     pub(crate) async fn get(&self, url: &str, token: Option<&str>) -> Checked<(u16, Vec<u8>)> {
         let authorization = token.map(|token| format!("Bearer {token}"));
         let mut request = request(url, Vec::new(), authorization.as_deref())?;
@@ -89,7 +89,7 @@ impl HttpClient {
         Ok((response.status().as_u16(), response.into_body()))
     }
 
-    /// Sends a form, with a header that proves who sends it if there is one. Returns the status.
+    /// Posts a form with an optional `Authorization` header. Returns the status.
     pub(crate) async fn post(&self, url: &str, fields: &[(&str, &str)], authorization: Option<&str>) -> Checked<u16> {
         let form = serde_urlencoded::to_string(fields).map_err(|why| Fault::Unanswered(why.to_string()))?;
         let mut request = request(url, form.into_bytes(), authorization)?;
@@ -142,7 +142,7 @@ impl<'c> AsyncHttpClient<'c> for HttpClient {
     }
 }
 
-/// Creates a request to an address that the provider has named.
+/// Builds a request to a URL supplied by the identity provider.
 fn request(url: &str, body: Vec<u8>, authorization: Option<&str>) -> Checked<HttpRequest> {
     let mut request = HttpRequest::new(body);
     *request.uri_mut() = url

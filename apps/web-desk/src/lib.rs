@@ -1,8 +1,10 @@
-//! A desk: the pages of one member for the people of its company, who sign in with the company's OpenID Connect provider.
+//! The team portal, which serves a member's web UI to its staff, who sign in with the organisation's OpenID Connect
+//! provider.
 //!
-//! The key stays with the [`agent`]. The desk decides before a page is served: who asks ([`session`]), what the groups of that
-//! person permit ([`roles`]), and whether a second person has to confirm a signature ([`pending_approvals`]). What people have done is
-//! in the [`audit_log`], without which nothing is signed.
+//! The member's key stays with the [`agent`]. Before serving a page, the portal determines who the user is
+//! ([`session`]), what the user's groups permit ([`roles`]), and whether a signature needs a second approver
+//! ([`pending_approvals`]). User actions are written to the audit log ([`audit_log`]), and nothing is signed unless it
+//! can be logged.
 
 mod audit_log;
 mod authorization;
@@ -36,47 +38,45 @@ pub use config::{Config, EXAMPLE, Listen, ProviderSettings, RoleSettings, Sessio
 pub use server::{listen, serve};
 pub use site::{Desk, check};
 
-/// Why a desk cannot start. The texts name the setting at fault.
+/// An error that prevents the team portal from starting. Messages identify the setting at fault.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeskError {
-    /// A setting is wrong.
+    /// A setting is invalid.
     #[error("{}: {field} {why}", file.display())]
     Config {
-        /// The configuration.
+        /// Path of the configuration file.
         file: PathBuf,
-        /// Name of the setting.
+        /// Name of the invalid setting.
         field: String,
-        /// The reason.
+        /// Why the setting is invalid.
         why: String,
     },
-    /// A file cannot be read or written.
+    /// A file could not be read or written.
     #[error("{}: {source}", path.display())]
     File {
-        /// The file.
         path: PathBuf,
-        /// The error of the file system.
         source: io::Error,
     },
-    /// What a setting names cannot be used.
+    /// A file, variable or other resource that a setting refers to is unusable.
     #[error("{0}")]
     Setting(String),
-    /// The record was changed by others.
+    /// The audit log was modified outside the portal.
     #[error(
         "the audit log {} has been modified: {fault}. Keep the file and investigate who changed it. To start a new \
          log, move the file elsewhere",
         path.display()
     )]
     Record {
-        /// The file.
+        /// Path of the audit log.
         path: PathBuf,
-        /// The first line that does not fit.
+        /// The first line that fails verification.
         fault: RecordFault,
     },
 }
 
 impl DeskError {
-    /// Creates an error about a setting, by its name in the configuration.
+    /// Creates an error for the configuration setting named `field`.
     pub(crate) fn setting(field: &str, why: impl fmt::Display) -> Self {
         Self::Setting(format!("{field}: {why}"))
     }
@@ -89,7 +89,6 @@ impl DeskError {
     }
 }
 
-/// The result of opening a desk.
 pub type Result<T> = std::result::Result<T, DeskError>;
 
 #[cfg(test)]

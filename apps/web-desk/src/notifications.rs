@@ -1,5 +1,5 @@
-//! Signatures that wait for a second person, for the agent of the desk: it reminds people of them, and tells them of those that nobody has
-//! confirmed.
+//! Exposes pending dual approvals to the team portal's member agent, which sends reminders about them and reports those
+//! that ended without a signature.
 
 use std::sync::Arc;
 
@@ -10,12 +10,12 @@ use crate::{
     pending_approvals::{REQUESTS, Requests},
 };
 
-/// The requests, for the agent that tells people of them.
+/// Supplies pending approvals and their outcomes to the member agent for notifications.
 #[derive(Debug)]
 pub(crate) struct Announced {
     pub(crate) requests: Arc<Requests>,
     pub(crate) outcomes: Arc<Outcomes>,
-    /// `https://HOST` of the desk.
+    /// The portal's origin, `https://HOST`.
     pub(crate) origin: String,
 }
 

@@ -1,4 +1,4 @@
-//! What became of signatures for two people, until the person who has asked has read it.
+//! Stores the outcome of each dual approval until the requester has seen it.
 
 use std::{io, path::PathBuf, sync::MutexGuard};
 
@@ -13,47 +13,47 @@ use crate::{
     session::{Account, Session, Who},
 };
 
-/// Most that are kept. A further one replaces the oldest.
+/// Maximum number of stored outcomes. The oldest is evicted to make room.
 const MAX_KEPT: usize = 500;
-/// Longest file with all of them, in bytes.
+/// Maximum size of the outcomes file.
 const MAX_LIST_BYTES: u64 = 4 << 20;
-/// Seconds after which one is forgotten that nobody has read: 30 days.
+/// Seconds after which an unread outcome is discarded (30 days).
 const MAX_AGE: i64 = 30 * 24 * 3600;
 
-/// How a request has ended.
+/// How a pending approval was resolved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum End {
-    /// A second person has confirmed it, and it is signed.
+    /// A second user approved the request, and it was signed.
     Signed {
-        /// Name of that person.
+        /// The approver's name.
         by: String,
     },
     Declined {
         by: String,
         reason: Option<String>,
     },
-    /// Nobody has answered.
+    /// The request was closed before anyone approved or declined it.
     Expired {
         why: String,
     },
 }
 
-/// What became of a request.
+/// The outcome of a dual approval request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Outcome {
-    /// Id of the request.
+    /// ID of the approval request.
     pub(crate) id: String,
-    /// Who has asked.
+    /// The user who requested approval.
     pub(crate) asked_by: Who,
     #[serde(default, skip_serializing_if = "Account::is_empty")]
     account: Account,
-    /// After "wants to".
+    /// The requested action, phrased to follow "wants to".
     pub(crate) wants: String,
-    /// Address of the page on which the form stands.
+    /// URL of the page that contains the form.
     pub(crate) page: String,
     pub(crate) end: End,
-    /// In seconds since 1970.
+    /// When the request was resolved, in Unix seconds.
     pub(crate) at: i64,
 }
 
@@ -70,7 +70,7 @@ impl Outcome {
         }
     }
 
-    /// Returns it as a text without the full stop.
+    /// Describes the outcome in a sentence, without a final full stop.
     pub(crate) fn words(&self) -> String {
         let wants = &self.wants;
         match &self.end {
@@ -92,7 +92,7 @@ impl Outcome {
     }
 }
 
-/// The outcomes that nobody has read yet, in a file that is replaced as a whole.
+/// Unread dual approval outcomes, persisted in a file that is rewritten in full on each change.
 #[derive(Debug)]
 pub(crate) struct Outcomes {
     file: PathBuf,
@@ -100,7 +100,7 @@ pub(crate) struct Outcomes {
 }
 
 impl Outcomes {
-    /// Reads those of an earlier start.
+    /// Loads the outcomes saved by a previous run.
     pub(crate) fn open(file: PathBuf) -> Result<Self> {
         let unread = Mutex::new(read_list(&file, MAX_LIST_BYTES)?);
         Ok(Self { file, unread })
@@ -120,20 +120,20 @@ impl Outcomes {
         self.write(&unread);
     }
 
-    /// Returns those that the person of a session has not read.
+    /// Returns the unread outcomes of requests made by the session's user.
     pub(crate) fn of(&self, session: &Session) -> Vec<Outcome> {
         let unread = self.unread();
         let own = unread.iter().filter(|one| session.is_of(&one.asked_by, &one.account));
         own.cloned().collect()
     }
 
-    /// Returns those without a signature that nobody has read.
+    /// Returns the unread outcomes of requests that ended without a signature.
     pub(crate) fn unsigned(&self) -> Vec<Outcome> {
         let unread = self.unread();
         unread.iter().filter(|one| !one.is_signed()).cloned().collect()
     }
 
-    /// Returns the outcome of a request. Who has asked has read it then.
+    /// Returns the outcome of a request, and marks it as read if the session belongs to the requester.
     pub(crate) fn read(&self, id: &str, session: &Session) -> Option<Outcome> {
         let mut unread = self.unread();
         let place = unread.iter().position(|one| one.id == id)?;
@@ -145,7 +145,8 @@ impl Outcomes {
         Some(outcome)
     }
 
-    /// Writes the list. It only tells people what the record has, so a full disk stops nothing.
+    /// Saves the outcomes. Failure is not fatal, because outcomes only notify users of events that are already in the
+    /// audit log.
     fn write(&self, unread: &[Outcome]) {
         let written = serde_json::to_vec(unread)
             .map_err(io::Error::from)

@@ -1,4 +1,4 @@
-//! The pages of the desk itself, in the frame of those of the member.
+//! The team portal's own pages, rendered in the same layout as the member's web UI.
 
 use std::sync::Arc;
 
@@ -15,19 +15,19 @@ use crate::{
     saved_forms::Written,
 };
 
-/// Entries on a page of the record.
+/// Number of entries per audit log page.
 pub(crate) const ROWS: usize = 50;
 
-/// Something that was not done, and what to do.
+/// An error page that explains what failed and what to do next.
 #[derive(Template)]
 #[template(path = "problem.html")]
 pub(crate) struct Problem<'a> {
     pub(crate) label: &'a str,
     pub(crate) headline: &'a str,
     pub(crate) detail: &'a str,
-    /// The next step: its address and words.
+    /// The URL and label of a link to the next step.
     pub(crate) next: Option<(&'a str, &'a str)>,
-    /// What the reader has written, so that it is not lost.
+    /// The user's form input, shown again so that it is not lost.
     pub(crate) typed: Vec<String>,
 }
 
@@ -49,19 +49,18 @@ impl<'a> Problem<'a> {
         }
     }
 
-    /// Returns the page.
     pub(crate) fn page(&self, person: Option<&Arc<Person>>, status: StatusCode) -> Response {
         show(person, status, self.headline, self)
     }
 }
 
-/// Answers a request that has failed by a mistake of this program, which its log explains.
+/// Returns the error page for an internal error. The details are in the server log.
 pub(crate) fn mistake() -> Response {
     let why = "Check whether your action took effect before you try again. The portal's server log has more details.";
     Problem::new("The team portal encountered an internal error.", why).page(None, StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// Renders a page in the frame of all.
+/// Renders a template in the shared page layout.
 pub(crate) fn show(
     person: Option<&Arc<Person>>,
     status: StatusCode,
@@ -78,22 +77,23 @@ pub(crate) fn show(
     }
 }
 
-/// Lines of the record.
+/// A page of audit log entries.
 #[derive(Template)]
 #[template(path = "record.html")]
 pub(crate) struct RecordPage<'a> {
     find: &'a str,
     rows: Vec<RecordRow>,
-    /// Address of the next page.
+    /// URL of the next page, which shows older entries.
     earlier: Option<String>,
 }
 
 struct RecordRow {
     entry: Entry,
     time: Safe<String>,
-    /// What it is about: in the words of the page, or by the kind of its form if the entry has none.
+    /// The entry's subject, as worded on the form's page, or derived from the kind of form if the entry has no
+    /// description.
     what: Option<String>,
-    /// Page on which the form stands.
+    /// URL of the page that contains the form.
     page: Option<String>,
 }
 
@@ -130,7 +130,7 @@ impl RecordRow {
     }
 }
 
-/// Returns what an entry of the record is about, after its words.
+/// Returns a noun phrase for the subject of an audit log entry, to follow the event's description.
 fn subject(act: Act, form: &str) -> &'static str {
     match act {
         Act::Prepare if form.contains("/results/") => "a result",
@@ -139,7 +139,7 @@ fn subject(act: Act, form: &str) -> &'static str {
     }
 }
 
-/// What has become of a request for a second person.
+/// The page that shows the outcome of a dual approval request.
 #[derive(Template)]
 #[template(path = "outcome.html")]
 pub(crate) struct OutcomePage<'a> {
@@ -156,51 +156,52 @@ impl<'a> OutcomePage<'a> {
     }
 }
 
-/// Signatures that wait for a second person.
+/// The page that lists pending approvals.
 #[derive(Template)]
 #[template(path = "requests.html")]
 pub(crate) struct RequestsPage {
     pub(crate) rows: Vec<Waiting>,
 }
 
-/// One of them, with what it is about.
+/// The page that shows one pending approval and what it would sign.
 #[derive(Template)]
 #[template(path = "request.html")]
 pub(crate) struct RequestPage<'a> {
     pub(crate) one: &'a Waiting,
-    /// What is to be signed, after "wants to".
+    /// The action to be signed, phrased to follow "wants to".
     pub(crate) wants: String,
-    /// What follows from it.
+    /// The consequences of signing.
     pub(crate) follows: Option<String>,
     pub(crate) digest: String,
     pub(crate) is_own: bool,
-    /// Whether the first person has no session, so that the provider cannot be asked about them.
+    /// Whether the requester has no session, in which case the identity provider cannot revalidate the requester.
     pub(crate) is_absent: bool,
     pub(crate) may_sign: bool,
-    /// Whether this person could be the second one, who may have to be a signatory.
+    /// Whether this user qualifies as the second approver, who may have to be a signatory.
     pub(crate) may_confirm: bool,
     pub(crate) has_changed: bool,
-    /// Whether `reading` is that page. Otherwise it says why that cannot be shown.
+    /// Whether `reading` contains the page that the requester saw, rather than an explanation of why it cannot be
+    /// shown.
     pub(crate) is_readable: bool,
     /// Whether the approval view of the page lists the requested action.
     pub(crate) is_offered: bool,
-    /// Whether the reader has to open a file before.
+    /// Whether the approver must open a file before approving.
     pub(crate) must_open: bool,
-    /// The page that the first person has read, without the forms that sign.
+    /// The page that the requester saw, with its signing forms removed.
     pub(crate) reading: Safe<String>,
 }
 
-/// A form that came after the end of a session.
+/// The page that restores a form submitted after the user's session expired.
 #[derive(Template)]
 #[template(path = "written.html")]
 pub(crate) struct WrittenPage<'a> {
     form: &'a str,
-    /// Page on which it stood.
+    /// URL of the page that contained the form.
     page: &'a str,
     form_token: &'a str,
     may_save: bool,
     texts: Vec<&'a Field>,
-    /// The fields that nobody has to see.
+    /// The form fields that need not be displayed.
     others: Vec<&'a Field>,
 }
 
@@ -218,25 +219,26 @@ impl<'a> WrittenPage<'a> {
     }
 }
 
-/// What somebody wanted to sign before a new sign-in.
+/// The page that shows what a user was about to sign before having to reauthenticate.
 #[derive(Template)]
 #[template(path = "again.html")]
 pub(crate) struct AgainPage<'a> {
-    /// What its form signs; `None` if the page does not say that any more.
+    /// What the form signs, or `None` if the original page no longer describes it.
     pub(crate) intent: Option<&'a Intent>,
-    /// Whether `reading` is that page, or there is none any more. Otherwise it says why that cannot be shown.
+    /// True if `reading` contains the original page or that page no longer exists. Otherwise `reading` explains why the
+    /// page cannot be shown.
     pub(crate) is_readable: bool,
     pub(crate) form: &'a str,
-    /// Page on which it stood.
+    /// URL of the page that contained the form.
     pub(crate) page: &'a str,
     pub(crate) form_token: &'a str,
     pub(crate) fields: &'a [Field],
     pub(crate) texts: Vec<String>,
-    /// The page, without the forms that sign.
+    /// The original page, with its signing forms removed.
     pub(crate) reading: Safe<&'a str>,
 }
 
-/// Leads to the provider with a form, to sign out there.
+/// A page with a form that signs the user out at the identity provider.
 #[derive(Template)]
 #[template(path = "leave.html")]
 pub(crate) struct LeavePage<'a> {

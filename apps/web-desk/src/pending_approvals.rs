@@ -1,5 +1,5 @@
-//! Signatures that wait for a second person. Each is the form that the first one has sent, with the digest of what the page showed;
-//! the same form is sent again once a second person has read the same and confirms it.
+//! Pending dual approvals. Each stores the form that the requester submitted and a digest of the page content. The form
+//! is resubmitted once a second user has reviewed the same content and approved it.
 
 use std::{
     borrow::Borrow,
@@ -22,50 +22,53 @@ use crate::{
     session::{Account, Who},
 };
 
-/// Path of the page with all requests. The id of one follows it.
+/// Path of the page that lists pending approvals. Append an ID to get the page for a single approval.
 pub(crate) const REQUESTS: &str = "/desk/requests";
-/// Most requests that wait. Further ones are refused.
+/// Maximum number of pending approvals. Further requests are rejected.
 const MAX_WAITING: usize = 100;
-/// Longest form, in bytes.
+/// Maximum size of a form that can be held for approval.
 const MAX_FORM_BYTES: usize = 256 << 10;
-/// Longest file with all of them, in bytes.
+/// Maximum size of the pending approvals file.
 const MAX_LIST_BYTES: u64 = 32 << 20;
-/// Seconds after which a request ends without an answer: two weeks.
+/// Seconds after which a pending approval expires (two weeks).
 const MAX_AGE: i64 = 14 * 24 * 3600;
 
-/// Name and value of a field.
+/// A form field's name and value.
 pub(crate) type Field = (String, String);
 
-/// The fields of a form, in their order.
+/// A form's fields, in submission order.
 pub(crate) type Fields = Vec<Field>;
 
-/// A signature that waits for a second person.
+/// A signature that is waiting for a second approver.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Waiting {
     pub(crate) id: String,
     pub(crate) act: Act,
-    /// Address to which the form was sent.
+    /// Path to which the form was submitted.
     pub(crate) form: String,
-    /// Headline of the page that the first person has read, as HTML without elements.
+    /// Headline of the page that the requester saw, as escaped HTML without tags.
     #[serde(default)]
     pub(crate) about: String,
-    /// What the button of the form signs, after "wants to"; empty in requests of earlier releases.
+    /// The action that the form's button signs, phrased to follow "wants to". Empty in requests saved by older
+    /// versions.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     wants: String,
-    /// Without the token, which is another one after a restart.
+    /// The form's fields, excluding the form token, which changes on restart.
     pub(crate) fields: Fields,
-    /// Who has asked.
+    /// The requester.
     pub(crate) by: Who,
-    /// Recognizes the same person under another subject.
+    /// Identifies the requester even if their subject identifier changes.
     #[serde(default, skip_serializing_if = "Account::is_empty")]
     account: Account,
-    /// How the desk was registered at the provider. Subjects of another registration can have another meaning.
+    /// The portal's client registration when the request was made. Subject identifiers may mean something else under
+    /// another registration.
     #[serde(default)]
     registration: String,
-    /// Whether that person was a signatory, if one of the two has to be; true in requests of earlier releases.
+    /// Whether the requester was a signatory, for portals that require one of the two users to be. Defaults to true in
+    /// requests saved by older versions.
     #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
     is_signatory: bool,
-    /// In seconds since 1970.
+    /// When the request was made, in Unix seconds.
     pub(crate) at: i64,
 }
 
@@ -73,7 +76,7 @@ fn yes() -> bool {
     true
 }
 
-/// Who asks for a second signature.
+/// The user who requests a second approval.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Asking<'a> {
     pub(crate) by: &'a Who,
@@ -81,7 +84,8 @@ pub(crate) struct Asking<'a> {
     pub(crate) is_signatory: bool,
 }
 
-/// What a form says about itself: the headline of its page, as HTML without elements, and what its button signs, after "wants to".
+/// A summary of a form: its page's headline (escaped HTML without tags) and the action that its button signs (phrased
+/// to follow "wants to").
 #[derive(Debug, Clone, Default)]
 pub(crate) struct About {
     pub(crate) headline: String,
@@ -89,7 +93,7 @@ pub(crate) struct About {
 }
 
 impl Waiting {
-    /// Returns what is to be signed, after "wants to": `approve trial`.
+    /// Returns the action to be signed, phrased to follow "wants to", such as `approve trial`.
     pub(crate) fn wants(&self) -> String {
         if !self.wants.is_empty() {
             return self.wants.clone();
@@ -98,7 +102,7 @@ impl Waiting {
         format!("sign {}{}", what(self.act), choice.unwrap_or_default())
     }
 
-    /// Returns whether a signatory has asked.
+    /// Returns whether the requester was a signatory.
     pub(crate) fn has_signatory(&self) -> bool {
         self.is_signatory
     }
@@ -107,17 +111,17 @@ impl Waiting {
         &self.account
     }
 
-    /// Returns a field; `None` for an empty one.
+    /// Returns a form field's value, or `None` if it is missing or empty.
     pub(crate) fn field(&self, name: &str) -> Option<&str> {
         field(&self.fields, name)
     }
 
-    /// Returns the answer in the form, in words.
+    /// Returns the decision submitted in the form, such as `yes` or `reject`.
     pub(crate) fn choice(&self) -> Option<&str> {
         choice(self.act, &self.form, &self.fields)
     }
 
-    /// Returns the reason that the other parties will read. Where a form has none, such a field has no effect.
+    /// Returns the reason that the other parties will see. Returns `None` for forms that ignore a `reason` field.
     pub(crate) fn reason(&self) -> Option<&str> {
         let has_reason = match self.act {
             Act::Votes | Act::Proposals => {
@@ -128,29 +132,28 @@ impl Waiting {
         self.field("reason").filter(|_| has_reason)
     }
 
-    /// Returns the time at which it ends if nobody answers, in seconds since 1970.
+    /// Returns when the pending approval expires, in Unix seconds.
     pub(crate) fn end(&self) -> i64 {
         self.at + MAX_AGE
     }
 
-    /// Returns whether nobody has answered for so long that it ends.
     pub(crate) fn is_old(&self, now: i64) -> bool {
         self.end() < now
     }
 
-    /// Returns the digest by which a confirmation names the request.
+    /// Returns the digest that binds an approval to this exact request.
     pub(crate) fn digest(&self) -> String {
         let text = serde_json::to_vec(self).unwrap_or_default();
         hex::encode(sha256(&text))
     }
 }
 
-/// Returns whether a text can be the id of a request.
+/// Returns whether `text` has the format of a pending approval ID.
 pub(crate) fn is_request_id(text: &str) -> bool {
     text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Returns the page on which a form stands.
+/// Returns the path of the page that contains a form.
 pub(crate) fn page_of(form: &str) -> &str {
     if form == "/ui/restart" {
         return form;
@@ -158,14 +161,14 @@ pub(crate) fn page_of(form: &str) -> &str {
     form.rsplit_once('/').map_or("/ui", |(page, _)| page)
 }
 
-/// Returns a field of a form; `None` for an empty one.
+/// Returns a form field's value, or `None` if it is missing or empty.
 pub(crate) fn field<'a>(fields: &'a [Field], name: &str) -> Option<&'a str> {
     let found = fields.iter().find(|(field, _)| field == name);
     found.map(|(_, value)| value.as_str()).filter(|value| !value.is_empty())
 }
 
-/// Returns the answer that a form signs: a field that its page reads, or the last step of its address. Other fields have no effect, so
-/// they are not shown to anybody as the answer.
+/// Returns the decision that a form signs, taken from the field that its handler reads or from the last path segment.
+/// Other fields have no effect, so they must never be displayed as the decision.
 pub(crate) fn choice<'a>(act: Act, form: &'a str, fields: &'a [Field]) -> Option<&'a str> {
     let step = form.rsplit('/').next().unwrap_or_default();
     match act {
@@ -177,7 +180,7 @@ pub(crate) fn choice<'a>(act: Act, form: &'a str, fields: &'a [Field]) -> Option
     }
 }
 
-/// A request that one person answers. Others can once it is dropped.
+/// An exclusive claim on a pending approval while one user approves or declines it. Dropping the claim releases it.
 #[derive(Debug)]
 pub(crate) struct Answering<'a> {
     requests: &'a Requests,
@@ -190,11 +193,11 @@ impl Drop for Answering<'_> {
     }
 }
 
-/// The requests, in a file that is replaced as a whole.
+/// The pending approvals, persisted in a file that is rewritten in full on each change.
 #[derive(Debug)]
 pub(crate) struct Requests {
     file: PathBuf,
-    /// How the desk is registered at the provider.
+    /// The portal's current client registration with the identity provider.
     registration: String,
     state: Mutex<RequestsState>,
 }
@@ -202,17 +205,18 @@ pub(crate) struct Requests {
 #[derive(Debug, Default)]
 struct RequestsState {
     waiting: Vec<Waiting>,
-    /// Ids of those that are being signed.
+    /// IDs of the pending approvals that are currently being signed.
     busy: BTreeSet<String>,
-    /// Time at which somebody has looked last whether their texts have changed.
+    /// When the pending approvals were last checked for changed page content.
     checked: Option<Instant>,
 }
 
 impl Requests {
-    /// Reads the requests of an earlier start. `registration` says how the desk is registered at the provider now.
+    /// Loads the pending approvals saved by a previous run. `registration` is the portal's current client registration
+    /// with the identity provider.
     pub(crate) fn open(file: PathBuf, registration: String) -> Result<Self> {
         let mut waiting: Vec<Waiting> = read_list(&file, MAX_LIST_BYTES)?;
-        // Earlier releases did not note it. It has to be known before it changes.
+        // Older versions did not store the registration. Save it now, so that a later change can be detected.
         let unnoted = waiting.iter_mut().filter(|one| one.registration.is_empty());
         let count = unnoted.map(|one| one.registration.clone_from(&registration)).count();
         let requests = Self {
@@ -233,7 +237,8 @@ impl Requests {
         self.state.lock()
     }
 
-    /// Changes the list, on the disk first. Fails if the next start could not read it.
+    /// Replaces the list, on disk first and then in memory. Fails if the file would be too large to load at the next
+    /// start.
     fn change(&self, state: &mut RequestsState, waiting: Vec<Waiting>) -> io::Result<()> {
         let text = serde_json::to_vec(&waiting)?;
         if text.len() as u64 > MAX_LIST_BYTES {
@@ -245,10 +250,10 @@ impl Requests {
         Ok(())
     }
 
-    /// Keeps a form until a second person answers.
+    /// Stores a form until a second user approves or declines it.
     ///
     /// # Errors
-    /// A sentence for the person.
+    /// Returns a user-facing message.
     pub(crate) fn add(
         &self,
         act: Act,
@@ -293,17 +298,18 @@ impl Requests {
         Ok(one)
     }
 
-    /// Returns all requests, the oldest first.
+    /// Returns all pending approvals, oldest first.
     pub(crate) fn all(&self) -> Vec<Waiting> {
         self.state().waiting.clone()
     }
 
-    /// Returns something of each request, the oldest first.
+    /// Applies a function to each pending approval, oldest first.
     pub(crate) fn each<T>(&self, of: impl Fn(&Waiting) -> T) -> Vec<T> {
         self.state().waiting.iter().map(of).collect()
     }
 
-    /// Returns the first requests, if nobody has looked at them during a time.
+    /// Returns up to `most` of the oldest pending approvals to check for changes, or none if the last check was less
+    /// than `pause` ago.
     pub(crate) fn to_check(&self, pause: Duration, most: usize) -> Vec<Waiting> {
         let mut state = self.state();
         if state.waiting.is_empty() || state.checked.is_some_and(|at| at.elapsed() < pause) {
@@ -313,12 +319,11 @@ impl Requests {
         state.waiting.iter().take(most).cloned().collect()
     }
 
-    /// Returns a request.
     pub(crate) fn get(&self, id: &str) -> Option<Waiting> {
         self.state().waiting.iter().find(|one| one.id == id).cloned()
     }
 
-    /// Returns a request for the same signature: the same answer to the same text. Reasons may differ.
+    /// Finds a pending approval for the same decision on the same content. The stated reasons may differ.
     pub(crate) fn like(&self, act: Act, form: &str, fields: &[Field]) -> Option<Waiting> {
         let is_same = |one: &&Waiting| {
             let has_same = |name: &str| one.field(name) == field(fields, name);
@@ -327,7 +332,8 @@ impl Requests {
         self.state().waiting.iter().find(is_same).cloned()
     }
 
-    /// Returns a request that nobody else answers now. It stays on the disk until [`Self::end`].
+    /// Claims a pending approval, unless another user is already handling it. The approval remains on disk until
+    /// [`Self::end`].
     pub(crate) fn answer(&self, id: &str) -> Option<Answering<'_>> {
         let mut state = self.state();
         let one = state.waiting.iter().find(|one| one.id == id).cloned()?;
@@ -337,12 +343,12 @@ impl Requests {
         Some(Answering { requests: self, one })
     }
 
-    /// Removes the requests for which `is_over` holds, and returns them.
+    /// Removes and returns the pending approvals that match `is_over`.
     pub(crate) fn end(&self, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
         self.end_in(self.state(), is_over)
     }
 
-    /// As [`Self::end`], without those that somebody answers now.
+    /// Like [`Self::end`], but skips approvals that a user is currently handling.
     pub(crate) fn end_unanswered(&self, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
         let state = self.state();
         let busy = state.busy.clone();
@@ -350,7 +356,7 @@ impl Requests {
     }
 
     fn end_in(&self, mut state: MutexGuard<'_, RequestsState>, is_over: impl Fn(&Waiting) -> bool) -> Vec<Waiting> {
-        // Each request of a browser looks for old ones, and mostly there are none.
+        // Fast path: every browser request checks for expired approvals, and usually there are none.
         if !state.waiting.iter().any(&is_over) {
             return Vec::new();
         }
@@ -359,27 +365,27 @@ impl Requests {
             state.busy.remove(&one.id);
         }
         if let Err(why) = self.change(&mut state, left.clone()) {
-            // A later confirmation fails, since what was signed has changed.
+            // If a closed request reappears, approving it fails, because the content to be signed has changed.
             tracing::warn!(%why, "failed to save pending requests; a closed request may reappear after a restart");
             state.waiting = left;
         }
         ended
     }
 
-    /// Removes the requests from before the desk was registered anew, and returns them: a person could confirm an own one under the new
-    /// subject.
+    /// Removes and returns the pending approvals made under a different client registration. Subject identifiers may
+    /// have changed, which would let a user approve their own request.
     pub(crate) fn end_of_other_registrations(&self) -> Vec<Waiting> {
         self.end(|one| one.registration != self.registration)
     }
 
-    /// Removes the requests that nobody has answered for long, and returns them.
+    /// Removes and returns the expired pending approvals.
     pub(crate) fn end_old(&self) -> Vec<Waiting> {
         let now = client::now();
         self.end_unanswered(|one| one.is_old(now))
     }
 }
 
-/// Returns what an act is about, after "sign".
+/// Returns a noun phrase for the object of an action, to follow "sign".
 pub(crate) fn what(act: impl Borrow<Act>) -> &'static str {
     match act.borrow() {
         Act::Look | Act::Prepare => "a form",
@@ -470,7 +476,7 @@ mod tests {
                 .is_empty()
         );
 
-        // Long ones are read again as well.
+        // Maximum-size forms can also be reloaded.
         for _ in 0..5 {
             let fields = vec![("actions".into(), "x".repeat(MAX_FORM_BYTES - 7))];
             requests

@@ -1,6 +1,6 @@
-//! The OpenID Connect provider of the company: authorization code flow with PKCE, and the question whether somebody is still a
-//! colleague. `oauth2` speaks the protocol. The nonce, and the issuer of a response (RFC 9207), are checked here, and all else about a
-//! token in [`token`](crate::token).
+//! The OpenID Connect client: the authorisation code flow with PKCE, and later checks that a user still belongs to the
+//! organisation. The `oauth2` crate implements the protocol. This module checks the nonce and the response issuer (RFC
+//! 9207), and [`token`](crate::token) performs all other token validation.
 
 use std::{
     fmt,
@@ -36,32 +36,32 @@ use crate::{
     token::{Distrust, SKEW, check_access_token, check_age, subject, text, verify},
 };
 
-/// Time after which keys are read again for a token that none of them has signed.
+/// Minimum age of the cached keys before a token signed by an unknown key triggers a refresh.
 const MIN_AGE: Duration = Duration::from_secs(2);
-/// Longest ID token that names the session in an address when a person signs out, in bytes. Servers refuse longer addresses, but not
-/// forms, which every provider takes (OpenID Connect RP-Initiated Logout 1.0, section 2).
+/// Maximum size of an ID token sent as `id_token_hint` in a logout URL. Servers reject overlong URLs, so larger tokens
+/// are posted as a form, which every provider accepts (OpenID Connect RP-Initiated Logout 1.0, section 2).
 const MAX_HINT_BYTES: usize = 4 << 10;
-/// Claims that an ID token must have.
 const OF_ID_TOKENS: [&str; 4] = ["exp", "iss", "aud", "sub"];
-/// Errors that ask a person to sign in again (OpenID Connect Core 1.0, section 3.1.2.6).
+/// Error codes that require the user to sign in again (OpenID Connect Core 1.0, section 3.1.2.6).
 const FOR_PEOPLE: [&str; 4] = [
     "interaction_required",
     "login_required",
     "consent_required",
     "account_selection_required",
 ];
-/// Errors of the authorization endpoint about the request, which the desk makes from its settings (RFC 6749, section 4.1.2.1).
+/// Authorisation endpoint errors that indicate a bad request, and therefore a portal misconfiguration (RFC 6749,
+/// section 4.1.2.1).
 const OF_SETTINGS: [&str; 4] = [
     "invalid_request",
     "invalid_scope",
     "unauthorized_client",
     "unsupported_response_type",
 ];
-/// The code with which Entra ID begins its explanation if a client has asked too often.
+/// The code at the start of Entra ID's error description when it throttles a client.
 const ENTRA_IS_BUSY: &str = "AADSTS50196";
-/// Longest explanation of an error, in characters.
+/// Maximum length of an error description from the provider.
 const MAX_EXPLANATION_CHARS: usize = 300;
-/// The event of a logout token (OpenID Connect Back-Channel Logout 1.0, section 2.4).
+/// The event type that identifies a logout token (OpenID Connect Back-Channel Logout 1.0, section 2.4).
 const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
 
 /// The ID token in a token response.
@@ -96,25 +96,25 @@ type Client = oauth2::Client<
     EndpointSet,
 >;
 
-/// The tokens by which the provider is asked about a person. They are in memory only.
+/// The OAuth tokens used to revalidate a user with the identity provider. They are never written to disk.
 #[derive(Debug, Clone)]
 pub(crate) struct Grant {
     access: AccessToken,
-    /// End of the access token, if the provider has named it.
+    /// When the access token expires, if the provider specified a lifetime.
     ends: Option<Instant>,
     refresh: Option<RefreshToken>,
-    /// Scopes that the next refresh asks for. Entra ID gives an ID token only if `openid` is among them (Microsoft identity platform,
-    /// authorization code flow, "Refresh the access token").
+    /// Scopes to request on the next refresh. Entra ID returns an ID token only if they include `openid` (Microsoft
+    /// identity platform, authorization code flow, "Refresh the access token").
     scopes: Vec<Scope>,
-    /// Whether the groups of the person were in an ID token.
+    /// Whether an ID token contained the user's groups.
     has_groups: bool,
 }
 
 impl Grant {
-    /// `asked` are the scopes of the request.
+    /// Creates a grant from a token response. `asked` lists the scopes that were requested.
     fn new(tokens: &Tokens, asked: &[Scope], has_groups: bool) -> Self {
-        // A refresh may ask for no other scopes than those that were granted (RFC 6749, section 6). Answers do not always list these two,
-        // whose tokens they have.
+        // A refresh may request only scopes that were granted (RFC 6749, section 6). Responses do not always list
+        // `openid` and `offline_access`, even when they include the corresponding tokens.
         let is_granted = |scope: &&Scope| {
             let granted = tokens.scopes().is_none_or(|granted| granted.contains(scope));
             granted || ["openid", "offline_access"].contains(&scope.as_str())
@@ -129,18 +129,18 @@ impl Grant {
     }
 }
 
-/// The values by which a sign-in is recognised.
+/// The values that bind the provider's response to a sign-in attempt.
 #[derive(Debug)]
 pub(crate) struct Begun {
-    /// Comes back with the response.
+    /// The OAuth `state` parameter, which the provider echoes in the callback.
     pub(crate) state: String,
-    /// Comes back in the ID token.
+    /// The nonce that the provider must echo in the ID token.
     pub(crate) nonce: String,
-    /// Proves to the provider that the same desk completes it (RFC 7636).
+    /// The PKCE verifier, which proves that the portal completing the sign-in also started it (RFC 7636).
     pub(crate) verifier: Secret,
 }
 
-/// The response of the provider, which the browser brings.
+/// The authorisation response that the browser delivers to the callback URL.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub(crate) struct Callback {
     pub(crate) code: Option<String>,
@@ -150,74 +150,73 @@ pub(crate) struct Callback {
     error_description: Option<String>,
 }
 
-/// A person who has signed in.
+/// A user who has completed sign-in.
 #[derive(Debug)]
 pub(crate) struct SignedIn {
     pub(crate) subject: String,
     pub(crate) name: String,
-    /// Session at the provider, which a logout token can name.
+    /// The provider's session ID, which a logout token can refer to.
     pub(crate) sid: Option<String>,
     pub(crate) claims: Claims,
-    /// Time at which the person has proven who they are, in seconds since 1970.
+    /// When the user last authenticated, in Unix seconds.
     pub(crate) proven: i64,
     pub(crate) grant: Grant,
-    /// Names the session when the person signs out.
+    /// Sent as `id_token_hint` to identify the session at sign-out.
     pub(crate) id_token: Secret,
 }
 
-/// How a person signs out of the provider.
+/// A request that signs a user out at the identity provider.
 pub(crate) struct Leaving {
     pub(crate) endpoint: String,
     pub(crate) fields: [(&'static str, String); 3],
-    /// Whether the fields are too long for an address.
+    /// Whether the fields are too long for a URL and must be posted as a form.
     pub(crate) is_long: bool,
 }
 
 impl Leaving {
-    /// Returns the address with the fields.
+    /// Returns the logout URL with the fields as query parameters.
     pub(crate) fn address(&self) -> Option<String> {
         let mut url = oauth2::url::Url::parse(&self.endpoint).ok()?;
         url.query_pairs_mut().extend_pairs(&self.fields);
         Some(url.into())
     }
 
-    /// Returns the origin of the provider's page, for the policy of a page whose form leads there.
+    /// Returns the logout endpoint's origin, for the Content Security Policy of the page whose form posts to it.
     pub(crate) fn origin(&self) -> Option<String> {
         let url = oauth2::url::Url::parse(&self.endpoint).ok()?;
         Some(url.origin().ascii_serialization())
     }
 }
 
-/// Whom the provider has signed out.
+/// The user or session that a back-channel logout token identifies.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SignedOut {
     pub(crate) subject: Option<String>,
     pub(crate) sid: Option<String>,
-    /// Identifies the message.
+    /// The logout token's unique ID (`jti`).
     pub(crate) id: String,
 }
 
-/// The provider, as this desk knows it.
+/// The portal's OpenID Connect client for its identity provider.
 #[derive(Debug)]
 pub(crate) struct Provider {
     settings: ProviderSettings,
-    /// The client secret, as it was read last.
+    /// The most recently loaded client secret.
     secret: Mutex<Option<Arc<Secret>>>,
-    /// Claim with the groups.
+    /// The claim that lists a user's groups.
     groups: String,
     callback: String,
-    /// Seconds for which a proof of who somebody is counts, if that has an end.
+    /// Maximum authentication age in seconds, if limited.
     proof_seconds: Option<i64>,
-    /// Whether the client secret belongs elsewhere in a request than the discovery document lets expect.
+    /// Whether to send the client secret by the other method (header or form) than the discovery document suggests.
     is_secret_elsewhere: AtomicBool,
     http: HttpClient,
     discovery: Discovery,
 }
 
 impl Provider {
-    /// Prepares requests. `groups` is the claim with the groups, and `callback` the address of the desk to which the provider sends
-    /// browsers back.
-    /// A proof of who somebody is counts for `proof_seconds`.
+    /// Creates the client. `groups` is the claim that lists a user's groups, `callback` is the portal's redirect URL,
+    /// and `proof_seconds` is the maximum authentication age.
     pub(crate) fn new(
         settings: &ProviderSettings,
         groups: &str,
@@ -238,12 +237,12 @@ impl Provider {
         })
     }
 
-    /// Reads the description of the provider.
+    /// Checks that the provider's discovery document and keys can be loaded.
     pub(crate) async fn check(&self) -> Checked<()> {
         self.discovery.known().await.map(drop)
     }
 
-    /// Returns the client secret. It is read for each use, since it can be replaced without a restart.
+    /// Returns the client secret, reloading it on each use so that it can be rotated without a restart.
     fn secret(&self) -> Option<Arc<Secret>> {
         let mut kept = self.secret.lock();
         match self.settings.client_secret() {
@@ -261,8 +260,9 @@ impl Provider {
         metadata.takes_secret_in_form() != self.is_secret_elsewhere.load(Ordering::Relaxed)
     }
 
-    /// Sends a request to the token endpoint. The place of the client secret is a property of the registered client (OpenID Connect Dynamic
-    /// Client Registration 1.0, `token_endpoint_auth_method`), which nothing tells the desk: after a refusal it tries the other one.
+    /// Sends a request to the token endpoint. Whether the client secret goes in the header or the form depends on the
+    /// client registration (OpenID Connect Dynamic Client Registration 1.0, `token_endpoint_auth_method`), which the
+    /// portal cannot see. If the client is rejected, this retries with the other method.
     async fn exchange<R>(&self, metadata: &Metadata, send: impl Fn(Client) -> R) -> Checked<Exchanged>
     where
         R: Future<Output = Exchanged>,
@@ -278,7 +278,7 @@ impl Provider {
         self.is_secret_elsewhere.fetch_xor(true, Ordering::Relaxed);
         let second = send(self.client(metadata)?).await;
         if is_refused(&second) {
-            // The secret itself is wrong.
+            // Both methods failed, so the secret itself is wrong.
             self.is_secret_elsewhere.fetch_xor(true, Ordering::Relaxed);
         }
         Ok(second)
@@ -304,7 +304,7 @@ impl Provider {
         })
     }
 
-    /// Returns the address of the provider at which a browser signs in.
+    /// Returns the provider URL to which the browser is redirected to sign in.
     pub(crate) async fn begin(&self, begun: &Begun) -> Checked<String> {
         let known = self.discovery.known().await?;
         let client = self.client(&known.metadata)?;
@@ -315,8 +315,9 @@ impl Provider {
             .add_extra_param("nonce", begun.nonce.clone())
             .set_pkce_challenge(PkceCodeChallenge::from_code_verifier_sha256(&verifier));
         if let Some(seconds) = self.proof_seconds {
-            // The provider asks those again whose proof is older, and says when they have given it (OpenID Connect Core 1.0, section 3.1.2.1).
-            // Its clock may be behind: then it would take a proof for new that is too old here, and lead people in a circle.
+            // With `max_age`, the provider reauthenticates users whose last authentication is older, and reports
+            // `auth_time` (OpenID Connect Core 1.0, section 3.1.2.1). Allow for a slow provider clock, or the provider
+            // could accept an authentication that the portal considers stale, causing a redirect loop.
             let age = seconds - SKEW.min(seconds / 2);
             request = request.add_extra_param("max_age", age.to_string());
         }
@@ -327,7 +328,7 @@ impl Provider {
         Ok(url.into())
     }
 
-    /// Completes a sign-in with the response that the browser has brought.
+    /// Completes a sign-in from the authorisation response delivered by the browser.
     pub(crate) async fn finish(&self, callback: Callback, begun: Begun) -> Checked<SignedIn> {
         let known = self.discovery.known().await?;
         let metadata = &known.metadata;
@@ -378,7 +379,7 @@ impl Provider {
         let claims = if grant.refresh.is_some() {
             self.with_groups(claims, &grant, &subject, metadata).await?
         } else {
-            // This is how it is asked later.
+            // Later checks will use the UserInfo endpoint, so verify now that it works.
             let told = self.with_groups(Claims::new(), &grant, &subject, metadata).await?;
             let is_mute = claim(&claims, &self.groups).is_some() || metadata.userinfo_endpoint.is_none();
             if is_mute && claim(&told, &self.groups).is_none() {
@@ -402,7 +403,7 @@ impl Provider {
         })
     }
 
-    /// Returns the time at which somebody has proven who they are, in seconds since 1970.
+    /// Returns when the user last authenticated, in Unix seconds.
     fn proven(&self, claims: &Claims) -> Checked<i64> {
         let now = client::now();
         let Some(seconds) = self.proof_seconds else {
@@ -421,10 +422,11 @@ impl Provider {
         Ok(proven.min(now))
     }
 
-    /// Asks whether a person is still a colleague, and in which groups.
+    /// Checks that a user still belongs to the organisation, and returns claims with the user's current groups.
     ///
     /// # Errors
-    /// [`Fault::Refused`] if it is none; [`Fault::Ended`] and [`Fault::Unconfirmed`] if the person has to sign in again.
+    /// Returns [`Fault::Refused`] if the user no longer belongs to it, and [`Fault::Ended`] or [`Fault::Unconfirmed`]
+    /// if the user must sign in again.
     pub(crate) async fn ask(&self, grant: &mut Grant, person: &str) -> Checked<Claims> {
         let known = self.discovery.known().await?;
         let Some(refresh) = grant.refresh.clone() else {
@@ -435,7 +437,7 @@ impl Provider {
             .as_ref()
             .is_err_and(|why| is_error(why, &BasicErrorResponseType::InvalidScope))
         {
-            // The refresh token is still valid, and its scopes are those of the sign-in.
+            // The refresh token is still valid. Omitting the scopes requests those granted at sign-in.
             grant.scopes.clear();
             answer = self.refreshed(&refresh, &[], &known.metadata).await?;
         }
@@ -462,7 +464,6 @@ impl Provider {
         Ok(claims)
     }
 
-    /// Asks for new tokens.
     async fn refreshed(&self, refresh: &RefreshToken, scopes: &[Scope], metadata: &Metadata) -> Checked<Exchanged> {
         let send = |client: Client| async move {
             let request = client.exchange_refresh_token(refresh).add_scopes(scopes.to_vec());
@@ -471,7 +472,7 @@ impl Provider {
         self.exchange(metadata, send).await
     }
 
-    /// Adds the claims of the user information, unless the groups are known already.
+    /// Adds the claims from the UserInfo endpoint, unless `claims` already includes the groups.
     async fn with_groups(
         &self,
         mut claims: Claims,
@@ -510,7 +511,7 @@ impl Provider {
         Ok(claims)
     }
 
-    /// Reads a logout token (OpenID Connect Back-Channel Logout 1.0, section 2.6).
+    /// Verifies and parses a logout token (OpenID Connect Back-Channel Logout 1.0, section 2.6).
     pub(crate) async fn signed_out(&self, token: &str) -> Checked<SignedOut> {
         let claims = self.verified(token, &["iss", "aud"]).await?;
         let events = claims.get("events").and_then(Value::as_object);
@@ -530,7 +531,8 @@ impl Provider {
         Ok(signed_out)
     }
 
-    /// Returns how a person signs out of the provider, which then leads to `back`; `None` if it has no such page.
+    /// Builds a request that signs the user out at the provider and then redirects to `back`. Returns `None` if the
+    /// provider has no logout endpoint.
     pub(crate) fn end_of_session(&self, id_token: &str, back: &str) -> Option<Leaving> {
         let known = self.discovery.kept()?;
         let endpoint = known.metadata.end_session_endpoint.clone()?;
@@ -546,7 +548,7 @@ impl Provider {
         })
     }
 
-    /// Has the provider revoke the tokens of a person who has signed out here (RFC 7009), if it supports that.
+    /// Revokes the tokens of a user who signed out of the portal, if the provider supports revocation (RFC 7009).
     pub(crate) async fn revoke(&self, grant: &Grant) -> Checked<()> {
         let known = self.discovery.known().await?;
         let Some(endpoint) = &known.metadata.revocation_endpoint else {
@@ -573,7 +575,7 @@ impl Provider {
         }
     }
 
-    /// Verifies a token for this desk. Keys are read again if the provider has replaced them.
+    /// Verifies a token issued to this portal, refetching the provider's keys if they have been rotated.
     async fn verified(&self, token: &str, required: &[&str]) -> Checked<Claims> {
         let client = &self.settings.client_id;
         let known = self.discovery.known().await?;
@@ -587,14 +589,14 @@ impl Provider {
     }
 }
 
-/// Returns the header by which a client proves itself (RFC 6749, section 2.3.1).
+/// Builds the HTTP Basic header value for client authentication (RFC 6749, section 2.3.1).
 fn basic(client: &str, secret: &str) -> Secret {
     let encoded = |text: &str| byte_serialize(text.as_bytes()).collect::<String>();
     let pair = Zeroizing::new(format!("{}:{}", encoded(client), encoded(secret)));
     format!("Basic {}", STANDARD.encode(pair.as_bytes())).into()
 }
 
-/// Returns an error of the provider with its explanation, in the characters that RFC 6749 allows.
+/// Formats a provider error code and its description, keeping only the characters that RFC 6749 allows.
 fn explained(code: &str, description: Option<&String>) -> String {
     let plain = |text: &str| -> String {
         let characters = text.chars().filter(|c| c.is_ascii_graphic() || *c == ' ');
@@ -608,12 +610,12 @@ fn explained(code: &str, description: Option<&String>) -> String {
     }
 }
 
-/// Returns whether the provider has answered with this error.
+/// Returns whether the provider responded with the given OAuth error.
 fn is_error(why: &RequestTokenError<Fault, BasicErrorResponse>, error: &BasicErrorResponseType) -> bool {
     matches!(why, RequestTokenError::ServerResponse(answer) if answer.error() == error)
 }
 
-/// Explains an error of the token endpoint. Only some are about the person.
+/// Classifies a token endpoint error. Only some errors say anything about the user.
 fn refused(why: RequestTokenError<Fault, BasicErrorResponse>) -> Fault {
     match why {
         RequestTokenError::ServerResponse(answer) => {
@@ -621,19 +623,20 @@ fn refused(why: RequestTokenError<Fault, BasicErrorResponse>) -> Fault {
             let code = answer.error_description().and_then(|text| text.split(':').next());
             let is_busy = code == Some(ENTRA_IS_BUSY);
             match answer.error() {
-                // Entra ID stops clients that ask too often with the error that stands for an ended sign-in (Microsoft identity platform,
-                // breaking changes, AADSTS50196).
+                // Entra ID throttles clients with `invalid_grant`, which normally means that the sign-in has expired
+                // (Microsoft identity platform, breaking changes, AADSTS50196).
                 BasicErrorResponseType::InvalidGrant if is_busy => Fault::Unanswered(why),
-                // The token was revoked, has ended, or was replaced in an answer that was lost (RFC 6749, section 5.2).
+                // The refresh token was revoked, has expired, or was rotated in a response that was lost (RFC 6749,
+                // section 5.2).
                 BasicErrorResponseType::InvalidGrant => Fault::Unconfirmed(why),
                 BasicErrorResponseType::Extension(code) if FOR_PEOPLE.contains(&code.as_str()) => Fault::Ended(why),
-                // Such as `temporarily_unavailable`.
+                // Other extension errors, such as `temporarily_unavailable`, are treated as transient.
                 BasicErrorResponseType::Extension(_) => Fault::Unanswered(why),
                 _ => Fault::Settings(format!("{why}. Check provider.client_id and the client secret")),
             }
         }
         RequestTokenError::Request(why) => why,
-        // The text of the answer may have a token.
+        // Omit the response body from the error, because it may contain a token.
         _ => Fault::Unanswered("the identity provider's token endpoint returned an invalid response".into()),
     }
 }

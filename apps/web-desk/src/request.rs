@@ -1,4 +1,4 @@
-//! A request of a person who is signed in: pages, forms, and the record.
+//! Handles a signed-in user's requests for pages, forms and the audit log.
 
 mod dual_approval;
 mod reauthentication;
@@ -28,20 +28,21 @@ use crate::{
     site::Desk,
 };
 
-/// Longest form without files, in bytes. Long proposals are sent back by their page.
+/// Maximum size of a form without file uploads. It is large because a proposal's page submits the whole proposal back.
 const MAX_FORM_BYTES: usize = 9 << 20;
-/// Refusals of a session that the record has. Further ones are in the log.
+/// Maximum number of rejected forms written to the audit log per session. The rest go only to the server log.
 const MAX_REFUSALS: usize = 50;
-/// Rows of a download that wait for the browser.
+/// Number of rows buffered while streaming an audit log download.
 const QUEUE: usize = 64;
 const URLENCODED: &str = "application/x-www-form-urlencoded";
 const RECORD: &str = "/desk/record";
-/// A page asks for it while somebody writes.
+/// Pages poll this path while the user is typing, to keep the session alive.
 const HERE: &str = "/desk/here";
-/// Time for reading what a form is about. Without an answer, the record has its address alone.
+/// Timeout for rendering a form's page to obtain its description. On timeout, the audit log records only the form's
+/// path.
 const READING_TIME: Duration = Duration::from_secs(3);
 
-/// A person, with the present roles.
+/// A signed-in user and their current roles, for the duration of one request.
 #[derive(Debug)]
 pub(crate) struct Visitor<'a> {
     desk: &'a Desk,
@@ -60,7 +61,7 @@ impl<'a> Visitor<'a> {
         }
     }
 
-    /// Answers a request.
+    /// Routes the user's request to its handler.
     pub(crate) async fn respond(self, request: Request<Body>) -> Response {
         if !self.roles.read {
             let why = "You are signed in, but none of your groups has a role in this team portal. Ask your \
@@ -97,7 +98,7 @@ impl<'a> Visitor<'a> {
         }
     }
 
-    /// Returns the guard of a page, which signs nothing.
+    /// Returns a guard for page views, which cannot sign anything.
     fn reading(&self) -> Arc<FormAuthorization> {
         Arc::new(FormAuthorization::reading(self.desk, &self.session))
     }
@@ -106,7 +107,7 @@ impl<'a> Visitor<'a> {
         self.person_on("", guard)
     }
 
-    /// Returns the person for a page of the member.
+    /// Builds the user details passed to the web UI when it renders `page`.
     fn person_on(&self, page: &str, guard: Arc<dyn SigningGuard>) -> Arc<Person> {
         let mut person = Person {
             member: self.desk.pages().member(),
@@ -132,7 +133,7 @@ impl<'a> Visitor<'a> {
         }
     }
 
-    /// Returns the signatures for two people that concern this one.
+    /// Returns the dual approvals that involve this user.
     fn errands(&self) -> Vec<Errand> {
         let waiting = self.desk.requests().each(|one| {
             let is_own = self.session.is_of(&one.by, one.account());
@@ -168,7 +169,7 @@ impl<'a> Visitor<'a> {
         waiting.into_iter().chain(ended).collect()
     }
 
-    /// Returns the person for the frame of a page of the desk.
+    /// Builds the user details shown in the layout of the portal's own pages.
     fn framed(&self) -> Arc<Person> {
         self.person(self.reading())
     }
@@ -185,7 +186,7 @@ impl<'a> Visitor<'a> {
         )
     }
 
-    // Forms.
+    // Form handling.
 
     async fn form(&self, path: &str, request: Request<Body>) -> Response {
         let Some(act) = self.desk.pages().forms.act(path) else {
@@ -202,7 +203,7 @@ impl<'a> Visitor<'a> {
             .map(|kind| kind.as_bytes().to_vec());
         let has_fields = kind.is_some_and(|kind| kind.starts_with(URLENCODED.as_bytes()));
         if !has_fields && can_wait(act) {
-            // The record and a second person would not see what it says.
+            // In any other encoding, the form's fields would be hidden from the audit log and the second approver.
             let why = "The form was not submitted in the expected format.";
             return self.refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Nothing was signed.", why);
         }
@@ -239,8 +240,8 @@ impl<'a> Visitor<'a> {
         }
     }
 
-    /// Returns the fields of a form as they can be sent again: without the token, and with long actions, which are in memory under their
-    /// digest.
+    /// Prepares a form's fields for later resubmission. Removes the form token, and expands long `actions` values,
+    /// which are otherwise held in memory under their digest.
     fn complete(&self, mut fields: Fields) -> Fields {
         fields.retain(|(name, _)| name != "form_token");
         for (_, value) in fields.iter_mut().filter(|(name, _)| name == "actions") {
@@ -251,7 +252,7 @@ impl<'a> Visitor<'a> {
         fields
     }
 
-    /// Returns what a form says about itself, on its page.
+    /// Renders a form's page to obtain its headline and a description of what the form signs.
     async fn about(&self, path: &str, fields: &[Field]) -> About {
         let page = tokio::time::timeout(READING_TIME, self.read(path, fields)).await;
         let Ok((StatusCode::OK, view)) = page else {
@@ -268,7 +269,7 @@ impl<'a> Visitor<'a> {
     ///
     /// A page that supplies no view yields an empty one, which allows no confirmation.
     async fn read(&self, form: &str, fields: &[Field]) -> (StatusCode, ApprovalView) {
-        // What these two forms sign is in their fields, so their pages are rendered from the fields.
+        // These two forms carry what they sign in their fields, so render their pages from those fields.
         let request = if form == PROPOSE_FORM {
             post("/ui/propose/shown", &self.with_token(fields))
         } else if let Some(page) = form.strip_suffix("/describe") {
@@ -278,7 +279,8 @@ impl<'a> Visitor<'a> {
             *request.uri_mut() = page_of(form).parse().unwrap_or(Uri::from_static("/ui"));
             request
         };
-        // Everybody sees the digests of what would be signed, whose forms are left out.
+        // Render with all roles, so that every form's digest is present. The forms themselves are removed before
+        // display.
         let reading = self.reading();
         let person = Person {
             is_approval: true,
@@ -296,7 +298,7 @@ impl<'a> Visitor<'a> {
         std::iter::once(token).chain(fields.iter().cloned()).collect()
     }
 
-    /// Shows a form that waited for a new sign-in, to be sent again.
+    /// Shows a form that was saved while the user signed in again, so that it can be resubmitted.
     async fn written(&self, id: &str) -> Response {
         let Some(written) = self.desk.written().get(id) else {
             let why = "Unsaved text is kept for one hour, or until the team portal restarts.";
@@ -306,13 +308,14 @@ impl<'a> Visitor<'a> {
             return self.sign_after_all(&written).await;
         }
         let act = self.desk.pages().forms.act(&written.form);
-        // Only what binds nobody is sent from here: a signature stands below its text.
+        // Only drafts can be resubmitted from this page. Anything binding must be signed alongside the content that it
+        // covers.
         let may_save = act == Some(Act::Draft) && self.roles.acts().contains(&Act::Draft);
         let page = WrittenPage::new(&written, may_save, self.desk.pages().form_token());
         show(Some(&self.framed()), StatusCode::OK, "Your unsaved text", &page)
     }
 
-    /// Refuses a form that the person's pages do not have, and gives back what was `typed`.
+    /// Rejects a form that the user's roles do not permit, showing the `typed` input again so that it is not lost.
     async fn refuse_act(&self, act: Act, path: &str, typed: Vec<String>) -> Response {
         if self.session.count_refusal() < MAX_REFUSALS {
             let authorization = FormAuthorization::of_form(self.desk, &self.session, act, path, &[]);
@@ -343,7 +346,7 @@ impl<'a> Visitor<'a> {
         page.page(Some(&self.framed()), StatusCode::FORBIDDEN)
     }
 
-    // The record.
+    // Audit log pages.
 
     async fn record(&self, uri: &Uri) -> Response {
         let query: Fields = serde_urlencoded::from_str(uri.query().unwrap_or_default()).unwrap_or_default();
@@ -361,7 +364,8 @@ impl<'a> Visitor<'a> {
         }
     }
 
-    /// Returns the latest entries with these words and a number below `before`, newest first; `None` if the record cannot be read.
+    /// Returns the latest audit log entries that match `words` and are numbered below `before`, newest first. Returns
+    /// `None` if the log cannot be read.
     async fn find(&self, words: &str, before: Option<u64>) -> Option<Vec<Entry>> {
         let record = self.desk.record().clone();
         let words = words.to_owned();
@@ -373,13 +377,13 @@ impl<'a> Visitor<'a> {
     }
 }
 
-/// Returns whether the page of a form does not have what somebody has read on it, by the digest in the form.
+/// Returns whether a form's page has changed since the user saw it, according to the form's `seen` digest.
 fn has_changed(seen: Option<&str>, status: StatusCode, view: &ApprovalView) -> bool {
     status == StatusCode::NOT_FOUND || status == StatusCode::OK && seen.is_some_and(|seen| !view.has_digest(seen))
 }
 
-/// Has the pages of the member answer. `authorization` checks each request that they send to the service. A panic ends the
-/// page alone.
+/// Dispatches a request to the member's web UI. `authorization` checks every request that the UI sends to the service.
+/// A panic fails only this request.
 async fn run(
     desk: &Desk,
     mut request: Request<Body>,
@@ -398,7 +402,7 @@ async fn run(
     }
 }
 
-/// Creates a request with the fields of a form.
+/// Builds a URL-encoded POST request from form fields.
 fn post(path: &str, fields: &[Field]) -> Request<Body> {
     let mut request = Request::new(Body::from(serde_urlencoded::to_string(fields).unwrap_or_default()));
     *request.method_mut() = Method::POST;
@@ -408,7 +412,7 @@ fn post(path: &str, fields: &[Field]) -> Request<Body> {
     request
 }
 
-/// Sends the record as a file, row by row.
+/// Streams the audit log as a file download, row by row.
 fn download(desk: &Desk, kind: &'static str, name: &str, is_csv: bool) -> Response {
     let path = desk.record().path().to_path_buf();
     let (sender, receiver) = mpsc::channel::<io::Result<Bytes>>(QUEUE);
@@ -420,7 +424,8 @@ fn download(desk: &Desk, kind: &'static str, name: &str, is_csv: bool) -> Respon
             write_lines(&path, write)
         };
         if let Err(why) = written {
-            // The browser sees that the file is incomplete, unless it has left.
+            // Abort the stream so that the browser sees an incomplete download. Sending fails only if the browser has
+            // disconnected.
             let _ = sender.blocking_send(Err(why));
         }
     });

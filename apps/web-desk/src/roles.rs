@@ -1,14 +1,14 @@
-//! What people may do, by the groups that the provider names.
+//! Maps the groups reported by the identity provider to user roles and permissions.
 
 use serde_json::{Map, Value};
 use web_ui::Act;
 
 use crate::config::RoleSettings;
 
-/// Claims about a person.
+/// OpenID Connect claims about a user.
 pub(crate) type Claims = Map<String, Value>;
 
-/// The roles of a person. Everybody with a role may read.
+/// A user's roles. Every role includes read access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Roles {
     pub(crate) read: bool,
@@ -16,12 +16,12 @@ pub(crate) struct Roles {
     pub(crate) sign: bool,
     pub(crate) keys: bool,
     pub(crate) ask: bool,
-    /// Whether the person can be the one of two people who has to be from a chosen group.
+    /// Whether the user can act as the signatory that a dual approval requires.
     pub(crate) signatory: bool,
 }
 
 impl Roles {
-    /// Returns the roles of the groups in these claims.
+    /// Returns the roles granted by the groups in `claims`.
     pub(crate) fn of(claims: &Claims, settings: &RoleSettings) -> Self {
         let groups = groups(claims, settings);
         let is_in = |named: &[String]| named.iter().any(|name| groups.contains(&name.as_str()));
@@ -39,7 +39,7 @@ impl Roles {
         }
     }
 
-    /// Returns the roles of a reader who sees all that can be signed.
+    /// Returns every role, for rendering a page with all of its signing forms.
     pub(crate) fn all() -> Self {
         Self {
             read: true,
@@ -51,13 +51,13 @@ impl Roles {
         }
     }
 
-    /// Returns what forms may do that a person with these roles sends.
+    /// Returns the form actions that these roles permit.
     pub(crate) fn acts(self) -> Vec<Act> {
         let mut acts = Vec::new();
         if self.read {
             acts.push(Act::Look);
         }
-        // Who asks opens the answers.
+        // Users who can ask questions must also be able to open the answers.
         if self.draft || self.ask {
             acts.push(Act::Prepare);
         }
@@ -84,7 +84,7 @@ impl Roles {
     }
 }
 
-/// Returns the groups that the provider names: a list, or a single one.
+/// Returns the user's groups from the groups claim, which may be a list or a single string.
 fn groups<'a>(claims: &'a Claims, settings: &RoleSettings) -> Vec<&'a str> {
     match claim(claims, &settings.claim) {
         Some(Value::Array(groups)) => groups.iter().filter_map(Value::as_str).collect(),
@@ -93,10 +93,10 @@ fn groups<'a>(claims: &'a Claims, settings: &RoleSettings) -> Vec<&'a str> {
     }
 }
 
-/// Most groups that some providers name. Okta leaves out the others of somebody who is in more, without a sign.
+/// Maximum number of groups that some providers report. Okta silently omits the rest.
 const MAX_NAMED_GROUPS: usize = 100;
 
-/// Returns what may be wrong with the groups of a person, for those who run the desk.
+/// Returns warnings for the portal's administrators about likely problems with a user's groups.
 pub(crate) fn doubts(claims: &Claims, settings: &RoleSettings) -> Vec<String> {
     let groups = groups(claims, settings);
     let mut doubts = Vec::new();
@@ -128,13 +128,13 @@ pub(crate) fn doubts(claims: &Claims, settings: &RoleSettings) -> Vec<String> {
     doubts
 }
 
-/// Returns why nobody with these claims can have a role, if that is a mistake of the provider's settings.
+/// Returns an explanation if the groups claim is missing, which indicates a misconfigured identity provider.
 pub(crate) fn missing_groups(claims: &Claims, settings: &RoleSettings) -> Option<String> {
     let name = &settings.claim;
     if claim(claims, name).is_some() {
         return None;
     }
-    // Microsoft Entra ID leaves out the groups of people who have more than 200.
+    // Microsoft Entra ID omits the groups claim for users in more than 200 groups.
     let has_too_many =
         claims.contains_key("hasgroups") || claims.get("_claim_names").and_then(|names| names.get(name)).is_some();
     Some(if has_too_many {
@@ -147,12 +147,12 @@ pub(crate) fn missing_groups(claims: &Claims, settings: &RoleSettings) -> Option
     })
 }
 
-/// Returns whether an act binds the member.
+/// Returns whether an action is binding on the member.
 pub(crate) fn is_signature(act: Act) -> bool {
     !matches!(act, Act::Look | Act::Prepare | Act::Draft)
 }
 
-/// Returns a claim by its name, or by a JSON pointer.
+/// Looks up a claim by name or by JSON pointer.
 pub(crate) fn claim<'a>(claims: &'a Claims, name: &str) -> Option<&'a Value> {
     let Some(pointer) = name.strip_prefix('/') else {
         return claims.get(name);

@@ -1,5 +1,5 @@
-//! Forms that came after the end of a session, or too long after the sign-in of who signs them. They are in memory until their people
-//! have signed in again.
+//! Forms that were submitted after the session expired, or when the signer's authentication was too old. They are held
+//! in memory while the user signs in again.
 
 use std::{
     collections::VecDeque,
@@ -12,23 +12,23 @@ use supervisor::Mutex;
 
 use crate::pending_approvals::Fields;
 
-/// Path of the page with a kept form. Its id follows.
+/// Path prefix of the page that restores a saved form. The form's ID is appended.
 pub(crate) const WRITTEN: &str = "/desk/written";
-/// Most forms that are kept. A further one replaces the oldest.
+/// Maximum number of saved forms. The oldest is evicted to make room.
 const MAX_FORMS: usize = 200;
-/// Most bytes of all texts.
+/// Maximum total size of all saved forms.
 const MAX_BYTES: usize = 32 << 20;
-/// Time for signing in again.
+/// How long a form is saved while the user signs in again.
 const MAX_AGE: Duration = Duration::from_secs(3600);
 
-/// A form that was not accepted.
+/// A form that was not processed because the user first had to sign in again.
 #[derive(Debug, Clone)]
 pub(crate) struct Written {
-    /// Address to which it was sent.
+    /// Path to which the form was submitted.
     pub(crate) form: String,
-    /// Without the token.
+    /// The form's fields, excluding the form token.
     pub(crate) fields: Fields,
-    /// Id of the person who wanted to sign it; `None` if it came after the end of a session.
+    /// ID of the user who tried to sign the form, or `None` if it was submitted after the session expired.
     pub(crate) signer: Option<String>,
 }
 
@@ -45,7 +45,7 @@ struct Kept {
     written: Written,
 }
 
-/// The kept forms, the oldest first.
+/// The saved forms, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct WrittenForms(Mutex<VecDeque<Kept>>);
 
@@ -56,7 +56,8 @@ impl WrittenForms {
         kept
     }
 
-    /// Keeps a form. Returns the address of its page, which nobody can guess; `None` for one that is too long.
+    /// Saves a form and returns the unguessable URL of the page that restores it. Returns `None` if the form is too
+    /// large.
     pub(crate) fn keep(&self, written: Written) -> Option<String> {
         let bytes = written.bytes();
         let id = hex::encode(random_bytes::<16>().ok()?);

@@ -1,4 +1,4 @@
-//! The sockets of a desk with their limits, and the way of a request to those who answer it.
+//! The team portal's HTTP server: connection limits and request routing.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -24,20 +24,21 @@ use crate::{
 
 const SIGN_IN: &str = "/desk/sign-in";
 const SIGN_OUT: &str = "/desk/sign-out";
-/// Answers load balancers.
+/// Readiness endpoint for load balancers.
 const READY: &str = "/ready";
 
-/// Notice on a page that was open when the session ended.
+/// Notice shown on a page that was still open when the session ended.
 const SIGNED_OUT_MEANWHILE: &str = r#"You have been signed out, and this page is no longer updating. To save what you have written here, <a href="/ui" target="_blank">sign in again in a new tab</a>."#;
 
-/// Time for which people read on while the provider does not answer.
+/// How long users keep read access while the identity provider is unavailable.
 const READING_TIME: Duration = Duration::from_secs(900);
-/// Longest form whose texts are given back to somebody who is not signed in, in bytes. Anybody can send one.
+/// Maximum size of a form whose input is restored for a signed-out user. Unauthenticated callers can send such forms.
 const MAX_TYPED_BYTES: usize = 256 << 10;
 
-/// Time for the handshake of TLS, and for the headers of a request.
+/// Timeout for the TLS handshake and for reading request headers.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time for a request, without that for a long body. A token can wait for a touch.
+/// Timeout for a request, excluding the time needed to receive a large body. It allows for a hardware token waiting to
+/// be touched.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(180);
 const LIMITS: ConnectionLimits = ConnectionLimits {
     connections: 512,
@@ -45,13 +46,13 @@ const LIMITS: ConnectionLimits = ConnectionLimits {
     request: REQUEST_TIMEOUT,
     grace: Duration::from_secs(10),
 };
-/// Time for the last pins at shutdown.
+/// Time allowed for pinning the last receipts at shutdown.
 const PIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Serves a desk, and watches the service, until `stop` completes. Then pending requests are answered.
+/// Serves the portal and monitors the service until `stop` completes, then finishes in-flight requests.
 ///
 /// # Errors
-/// TLS cannot be set up.
+/// Fails if TLS cannot be set up.
 pub async fn serve(listener: TcpListener, desk: Desk, stop: impl Future<Output = ()>) -> Result<()> {
     let identity = desk.identity();
     let acceptor = match &identity {
@@ -93,7 +94,7 @@ async fn greet(stream: TcpStream, connection: Connection, desk: Desk, acceptor: 
     }
 }
 
-/// Answers a request within the time. Browsers open the desk by HTTPS only from then on.
+/// Handles a request with a timeout, and adds an HSTS header so that browsers use only HTTPS from then on.
 async fn respond(desk: &Desk, request: Request<Body>) -> Response {
     let answering = answer_within(REQUEST_TIMEOUT, request, |request| desk.respond(request));
     let mut response = answering.await.unwrap_or_else(|| {
@@ -105,20 +106,20 @@ async fn respond(desk: &Desk, request: Request<Body>) -> Response {
     response
 }
 
-/// Listens at the address of the configuration. Do so before [`Desk::open`], which has the member sign.
+/// Binds the configured listening address. Call this before [`Desk::open`], which requires a signature from the member.
 ///
 /// # Errors
-/// The address is taken, or needs more rights.
+/// Fails if the address is in use or needs more privileges.
 pub async fn listen(config: &Config) -> Result<TcpListener> {
     let address = config.listen.address;
     let failed = |why: io::Error| DeskError::setting("listen.address", format!("cannot listen on {address}: {why}"));
     TcpListener::bind(address).await.map_err(failed)
 }
 
-// Who answers a request.
+// Request routing.
 
 impl Desk {
-    /// Answers a request.
+    /// Routes a request to its handler.
     pub(crate) async fn respond(&self, request: Request<Body>) -> Response {
         let path = request.uri().path();
         if path == READY {
@@ -159,8 +160,8 @@ impl Desk {
                 _ => Redirect::to("/ui").into_response(),
             };
         }
-        // It is completed even if the browser leaves: the provider has replaced a refresh token then, and what was begun has to be in the
-        // record.
+        // Run in a separate task so that the request completes even if the browser disconnects. The provider may
+        // already have rotated the refresh token, and any action that has started must reach the audit log.
         let desk = self.clone();
         let visiting = tokio::spawn(async move { desk.visit(session, request).await });
         visiting.await.unwrap_or_else(|why| {
@@ -169,12 +170,12 @@ impl Desk {
         })
     }
 
-    /// Answers a person whom the provider still confirms.
+    /// Serves a signed-in user, after checking that the identity provider still confirms the user.
     async fn visit(&self, session: Arc<Session>, request: Request<Body>) -> Response {
         let standing = self.standing(&session).await;
         let roles = match standing {
             Ok(roles) => roles,
-            // Mostly the provider signs in again without a question.
+            // The identity provider usually signs the user back in without prompting.
             Err(Absent::SignedOut) => return self.stranger(request).await,
             Err(Absent::Removed) if is_part(&request) => return ended(SIGNED_OUT_MEANWHILE),
             Err(Absent::Removed) => {
@@ -205,7 +206,7 @@ impl Desk {
         Visitor::new(self, session, roles, notice).respond(request).await
     }
 
-    /// Answers a browser in which nobody is signed in.
+    /// Responds to a request that has no session.
     async fn stranger(&self, request: Request<Body>) -> Response {
         if is_part(&request) {
             return ended(SIGNED_OUT_MEANWHILE);
@@ -219,13 +220,14 @@ impl Desk {
         Redirect::to(&sign_in(to)).into_response()
     }
 
-    /// Returns a page that leads to the sign-in, and gives back the long texts of a form: on the page, and once the person has signed in.
+    /// Returns a page that links to sign-in and preserves the form's long text fields, both on the page itself and for
+    /// restoring after sign-in.
     async fn with_written(&self, page: Problem<'_>, request: Request<Body>, status: StatusCode) -> Response {
         let form = request.uri().path().to_owned();
         let fields = web_ui::text_fields(request, MAX_TYPED_BYTES).await;
         let typed = web_ui::long_texts_of(&fields);
         let kept = match (typed.is_empty(), self.pages().forms.act(&form)) {
-            // Other forms have keys and passphrases.
+            // Other forms may contain keys or passphrases, so they are never stored.
             (false, Some(Act::Draft | Act::Votes | Act::Results | Act::Proposals)) => {
                 let fields = fields.into_iter().filter(|(name, _)| name != "form_token").collect();
                 self.written().keep(Written {
@@ -247,13 +249,13 @@ impl Desk {
     }
 }
 
-/// Returns the address that leads through the sign-in to a page.
+/// Returns a sign-in URL that redirects to the page `to` afterwards.
 pub(crate) fn sign_in(to: &str) -> String {
     let query = serde_urlencoded::to_string([("to", to)]).unwrap_or_default();
     format!("{SIGN_IN}?{query}")
 }
 
-/// Returns whether a part of an open page asks for itself.
+/// Returns whether the request is an htmx refresh of a fragment of an open page.
 fn is_part(request: &Request<Body>) -> bool {
     *request.method() == Method::GET && request.headers().contains_key("hx-request")
 }

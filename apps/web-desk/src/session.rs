@@ -1,5 +1,5 @@
-//! Who is signed in. Sessions are in memory only: after a restart of the desk people sign in again, which the provider mostly does
-//! without a question.
+//! User sessions. Sessions are held only in memory, so users must sign in again after the portal restarts, which the
+//! identity provider usually allows without prompting.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -20,42 +20,46 @@ use crate::{
     token::text,
 };
 
-/// Cookie of a session. With this prefix no other host can set it, and it is sent over TLS only (RFC 6265bis section 4.1.3.2).
+/// Name of the session cookie. The `__Host-` prefix prevents other hosts from setting it and restricts it to TLS (RFC
+/// 6265bis section 4.1.3.2).
 const SESSION: &str = "__Host-cgs-desk";
-/// Cookie of the browser that has begun to sign in.
+/// Name of the cookie that binds a sign-in attempt to the browser that started it.
 const BROWSER: &str = "__Host-cgs-sign-in";
-/// Time for a sign-in at the provider.
+/// Time allowed for signing in at the identity provider.
 const SIGN_IN_TIME: Duration = Duration::from_secs(900);
-/// Most sign-ins of which something is kept: the page that was asked for, and that they are completed. A further one replaces the oldest,
-/// which then leads to the first page. The provider refuses a second use of its code in any case.
+/// Maximum number of sign-ins for which the return page and completion status are remembered. The oldest is evicted,
+/// and then redirects to the home page instead. Eviction does not allow replay, because the provider rejects a reused
+/// authorisation code.
 const MAX_SIGN_INS: usize = 10_000;
-/// Longest address of a page that is kept, in bytes.
+/// Maximum length of the return URL stored for a sign-in.
 const MAX_PAGE_BYTES: usize = 1000;
-/// Length of what is new in each state: its time in seconds, and 16 random bytes, in hexadecimal.
+/// Length of the unique prefix of each OAuth `state`: a timestamp in seconds and 16 random bytes, hex-encoded.
 const STATE_CHARS: usize = 48;
-/// Most sessions. A further one replaces that which was not used for the longest time.
+/// Maximum number of sessions. The least recently used session is evicted.
 const MAX_SESSIONS: usize = 2000;
-/// Time after which it is looked again whether the sessions of a person have ended by themselves.
+/// Interval for polling whether a user's sessions have expired.
 const LOOK_TIME: Duration = Duration::from_secs(60);
-/// Time for which forms count.
+/// Sliding window over which a user's form submissions are counted.
 const FORMS_TIME: Duration = Duration::from_secs(300);
-/// Forms of that time for each of which the provider is asked. It is also asked each minute about a reader.
+/// Number of form submissions per window that each trigger a check with the identity provider. These are in addition to
+/// the check made every minute while the user browses.
 const FREE_FORMS: usize = 7;
-/// Most results of which a session knows that they were opened.
+/// Maximum number of opened results that a session remembers.
 const MAX_OPENED: usize = 1000;
-/// Most logout tokens that are remembered.
+/// Maximum number of logout token IDs remembered to detect replays.
 const MAX_NOTICES: usize = 1000;
 
-/// A person, as the record names it.
+/// A user as identified in the audit log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Who {
-    /// Subject at the provider.
+    /// The user's subject identifier at the identity provider.
     pub(crate) id: String,
     pub(crate) name: String,
 }
 
-/// Claims besides the subject that only one person has. They recognize a person whose subject has changed: it can differ between
-/// clients of a provider (OpenID Connect Core 1.0, section 8), and an account that was deleted and made anew has another one.
+/// Claims other than the subject that uniquely identify a user, so that the user is still recognised if the subject
+/// changes. Subjects can differ between a provider's clients (OpenID Connect Core 1.0, section 8), and a deleted and
+/// recreated account gets a new subject.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Account(BTreeSet<String>);
@@ -63,7 +67,7 @@ pub(crate) struct Account(BTreeSet<String>);
 impl Account {
     pub(crate) fn of(claims: &Claims) -> Self {
         let value = |name: &str| text(claims, name).map(|value| value.trim().to_lowercase());
-        // Entra ID has the same `oid` for all applications of a tenant.
+        // Entra ID uses the same `oid` for a user across all of a tenant's applications.
         let object = value("oid")
             .zip(value("tid"))
             .map(|(object, tenant)| format!("{tenant}/{object}"));
@@ -72,48 +76,48 @@ impl Account {
         Self(names.filter(|name| !name.is_empty()).collect())
     }
 
-    /// Returns whether nothing is known.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Returns whether both are of one person.
+    /// Returns whether the two accounts share an identifier, and so belong to the same user.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         !self.0.is_disjoint(&other.0)
     }
 }
 
-/// What the provider has said last about a person.
+/// The result of the identity provider's latest check of a user.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Standing {
     pub(crate) roles: Roles,
-    /// Time of the last answer.
+    /// Time of the provider's last response.
     pub(crate) at: Instant,
-    /// End of the pause after a question without an answer.
+    /// End of the back-off period after the provider failed to respond.
     pub(crate) silent_until: Option<Instant>,
 }
 
-/// A browser in which somebody is signed in.
+/// A user's signed-in browser session.
 #[derive(Debug)]
 pub(crate) struct Session {
     key: Digest,
     pub(crate) who: Who,
     pub(crate) account: Account,
     sid: Option<String>,
-    /// Names the session at the provider.
+    /// Identifies this session to the identity provider at sign-out.
     pub(crate) id_token: Secret,
     began: Instant,
-    /// Time at which the person has proven who they are, in seconds since 1970.
+    /// When the user last authenticated, in Unix seconds.
     proven: i64,
     used: Mutex<Instant>,
     standing: Mutex<Standing>,
-    /// Held by the one request that asks the provider: it replaces refresh tokens, and takes a second use of one for theft.
+    /// Locked while a request contacts the identity provider, because the provider rotates refresh tokens and treats
+    /// reuse as theft.
     pub(crate) grant: tokio::sync::Mutex<Grant>,
-    /// Number of refusals in the record.
+    /// Number of rejected requests counted for the audit log.
     refusals: Mutex<usize>,
-    /// Times at which the person has signed or saved something lately.
+    /// Times of the user's recent signatures and saves.
     forms: Mutex<VecDeque<Instant>>,
-    /// Addresses of the forms that have opened results for this person.
+    /// Paths of the forms through which this user has opened results.
     opened: Mutex<BTreeSet<String>>,
 }
 
@@ -122,13 +126,14 @@ impl Session {
         self.used.lock().elapsed() > limits.idle() || self.began.elapsed() > limits.longest()
     }
 
-    /// Returns whether a person is that of this session, under the same subject or another one.
+    /// Returns whether this session belongs to the given user, even under a different subject identifier.
     pub(crate) fn is_of(&self, who: &Who, account: &Account) -> bool {
         who.id == self.who.id || account.is_same(&self.account)
     }
 
-    /// Notes that the person signs or saves something, and returns whether that is frequent. A provider may stop answering then: Entra ID
-    /// refuses the 15th equal request of five minutes (Microsoft identity platform, breaking changes, AADSTS50196).
+    /// Records that the user is signing or saving, and returns whether the user is doing so frequently. Frequent checks
+    /// risk throttling: Entra ID rejects the 15th identical request within five minutes (Microsoft identity platform,
+    /// breaking changes, AADSTS50196).
     pub(crate) fn note_form(&self) -> bool {
         let mut forms = self.forms.lock();
         forms.retain(|at| at.elapsed() < FORMS_TIME);
@@ -136,37 +141,37 @@ impl Session {
         forms.len() > FREE_FORMS
     }
 
-    /// Returns the time at which the person has last proven who they are, in seconds since 1970.
+    /// Returns when the user last authenticated, in Unix seconds.
     pub(crate) fn proven(&self) -> i64 {
         self.proven
     }
 
-    /// Returns whether the person has proven who they are within this time, in seconds.
+    /// Returns whether the user authenticated within the last `seconds`.
     pub(crate) fn is_proven_within(&self, seconds: i64) -> bool {
         client::now() - self.proven < seconds
     }
 
-    /// Says that the person is there, and writes.
+    /// Records user activity, which resets the idle timeout.
     pub(crate) fn note_use(&self) {
         *self.used.lock() = Instant::now();
     }
 
-    /// Notes that a form has opened a result.
+    /// Records that the user opened a result through `form`.
     pub(crate) fn note_opened(&self, form: &str) {
         let mut opened = self.opened.lock();
         if opened.len() >= MAX_OPENED {
-            // Who has opened so many can open one again.
+            // Clearing the set is harmless: at worst the user has to open a result again.
             opened.clear();
         }
         opened.insert(form.to_owned());
     }
 
-    /// Returns whether a form has opened a result for this person.
+    /// Returns whether the user has opened a result through `form`.
     pub(crate) fn has_opened(&self, form: &str) -> bool {
         self.opened.lock().contains(form)
     }
 
-    /// Makes it look as if nobody had used it for a time.
+    /// Moves the last-use time back by `time` to simulate inactivity.
     #[cfg(test)]
     pub(crate) fn rest(&self, time: Duration) {
         let mut used = self.used.lock();
@@ -183,7 +188,7 @@ impl Session {
         *self.standing.lock() = standing;
     }
 
-    /// Counts a refusal, and returns how many there were before.
+    /// Counts a rejected request and returns the previous count.
     pub(crate) fn count_refusal(&self) -> usize {
         let mut refusals = self.refusals.lock();
         *refusals += 1;
@@ -191,31 +196,32 @@ impl Session {
     }
 }
 
-/// All sessions, and the sign-ins that become some.
+/// All sessions and in-progress sign-ins.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     limits: SessionSettings,
-    /// The values of a sign-in follow from this key and the cookie of its browser. They are not stored, so a flood of sign-ins keeps
-    /// nobody out.
+    /// The key from which a sign-in's state, nonce and PKCE verifier are derived, together with the browser's cookie.
+    /// Those values are not stored, so a flood of sign-ins cannot lock users out.
     key: Secret,
     started: Instant,
-    /// Pages that were asked for, by the digest of the state, the oldest first.
+    /// The page to return to after each sign-in, keyed by the digest of its `state`, oldest first.
     pages: Mutex<VecDeque<(Digest, String)>>,
-    /// Digests of the states that were used.
+    /// Digests of the `state` values that have already been used.
     completed: Mutex<VecDeque<Digest>>,
     open: Mutex<HashMap<Digest, Arc<Session>>>,
-    /// Wakes those who wait for the end of a session.
+    /// Wakes tasks that are waiting for a session to end.
     ended: Notify,
     notices: Mutex<Vec<String>>,
-    /// Ids of people whose session the provider has ended without saying whether they are still colleagues.
+    /// IDs of users whose session the identity provider ended without saying whether they still belong to the
+    /// organisation.
     unconfirmed: Mutex<BTreeSet<String>>,
 }
 
 impl Sessions {
-    /// Creates the list.
+    /// Creates an empty session store.
     ///
     /// # Errors
-    /// The system has no random numbers.
+    /// Fails if the system's random number generator is unavailable.
     pub(crate) fn new(limits: SessionSettings) -> crypto::Result<Self> {
         Ok(Self {
             limits,
@@ -230,11 +236,11 @@ impl Sessions {
         })
     }
 
-    /// Begins a sign-in that leads to the page `to`. Returns its values, and the cookie that binds it to this browser, which keeps one that
-    /// it has: a person can open several pages at once.
+    /// Starts a sign-in that returns to the page `to`. Returns the sign-in values and a cookie that binds them to this
+    /// browser. An existing cookie is reused, because a user may open several pages concurrently.
     ///
     /// # Errors
-    /// The system has no random numbers.
+    /// Fails if the system's random number generator is unavailable.
     pub(crate) fn begin(&self, to: String, headers: &HeaderMap) -> crypto::Result<(Begun, HeaderValue)> {
         let browser = match cookie(headers, BROWSER) {
             Some(known) if known.len() == 64 => Zeroizing::new(known.to_owned()),
@@ -252,7 +258,7 @@ impl Sessions {
         Ok((begun, set_cookie(BROWSER, &browser, Some(SIGN_IN_TIME))))
     }
 
-    /// Returns the values of the sign-in of a browser whose state begins with `made`.
+    /// Derives the state, nonce and PKCE verifier from the state prefix `made` and the browser's cookie.
     fn begun(&self, made: &str, browser: &str) -> Begun {
         let value = |name: &str| {
             let message = Zeroizing::new(format!("{name} {made} {browser}"));
@@ -265,11 +271,12 @@ impl Sessions {
         }
     }
 
-    /// Returns the sign-in that a browser completes, and the page that was asked for. Each is returned once.
+    /// Consumes the sign-in that this browser is completing, returning its values and the page to return to. Each
+    /// sign-in can be consumed only once.
     pub(crate) fn take(&self, state: &str, headers: &HeaderMap) -> Option<(Begun, String)> {
         let made = state.get(..STATE_CHARS)?;
         let begun = self.begun(made, cookie(headers, BROWSER)?);
-        // Digests, so that the time of the comparison tells nothing.
+        // Compare digests so that the comparison's timing reveals nothing.
         let digest = sha256(state.as_bytes());
         if digest != sha256(begun.state.as_bytes()) {
             return None;
@@ -290,10 +297,10 @@ impl Sessions {
         Some((begun, page.map_or_else(|| "/ui".to_owned(), |(_, to)| to)))
     }
 
-    /// Opens a session in place of the one that the browser has. Returns it with its cookie.
+    /// Creates a session, replacing any that the browser already has. Returns the session and its cookie.
     ///
     /// # Errors
-    /// The system has no random numbers.
+    /// Fails if the system's random number generator is unavailable.
     pub(crate) fn open(
         &self,
         signed_in: SignedIn,
@@ -337,7 +344,7 @@ impl Sessions {
         Ok((session, set_cookie(SESSION, &secret, None)))
     }
 
-    /// Returns the session of a request, unless it has ended. Parts of a page that ask for themselves do not prolong it.
+    /// Returns the request's session, unless it has expired. Background htmx requests do not reset the idle timeout.
     pub(crate) fn of(&self, headers: &HeaderMap) -> Option<Arc<Session>> {
         let key = sha256(cookie(headers, SESSION)?.as_bytes());
         let mut open = self.open.lock();
@@ -352,12 +359,12 @@ impl Sessions {
         Some(session)
     }
 
-    /// Returns whether a session has not ended.
     pub(crate) fn is_open(&self, session: &Session) -> bool {
         self.open.lock().contains_key(&session.key)
     }
 
-    /// Returns the session of a person that was used last. Ended ones are removed, since their browsers may never come back.
+    /// Returns a user's most recently used session. Also removes all expired sessions, since their browsers may never
+    /// return.
     pub(crate) fn of_person(&self, person: &str) -> Option<Arc<Session>> {
         let mut open = self.open.lock();
         open.retain(|_, session| !session.is_over(self.limits));
@@ -365,13 +372,14 @@ impl Sessions {
         own.max_by_key(|session| *session.used.lock()).cloned()
     }
 
-    /// Ends a session. Its cookie is worth nothing from now on.
+    /// Ends a session, invalidating its cookie.
     pub(crate) fn end(&self, session: &Session) {
         self.open.lock().remove(&session.key);
         self.ended.notify_waiters();
     }
 
-    /// Notes that the provider has ended a session, and does not say whether the person is still a colleague.
+    /// Records that the identity provider ended a user's session without saying whether the user still belongs to the
+    /// organisation.
     pub(crate) fn doubt(&self, person: &str) {
         let mut unconfirmed = self.unconfirmed.lock();
         if unconfirmed.len() >= MAX_SESSIONS {
@@ -380,12 +388,13 @@ impl Sessions {
         unconfirmed.insert(person.to_owned());
     }
 
-    /// Returns whether nobody knows if a person is still a colleague: the provider has ended a session, and there is no other.
+    /// Returns whether it is unknown if a user still belongs to the organisation, because the provider ended one
+    /// session and the user has no other.
     pub(crate) fn is_unconfirmed(&self, person: &str) -> bool {
         self.unconfirmed.lock().contains(person) && self.of_person(person).is_none()
     }
 
-    /// Waits until a person is signed in nowhere.
+    /// Waits until the user has no sessions left.
     pub(crate) async fn wait_for_last(&self, person: &str) {
         loop {
             let ended = self.ended.notified();
@@ -396,7 +405,8 @@ impl Sessions {
         }
     }
 
-    /// Ends the sessions that the provider has ended, and returns their people. A repeated message has no effect.
+    /// Ends the sessions identified by a back-channel logout token, and returns their users. A replayed token has no
+    /// effect.
     pub(crate) fn end_signed_out(&self, signed_out: &SignedOut) -> Vec<Who> {
         let mut notices = self.notices.lock();
         if notices.contains(&signed_out.id) {
@@ -408,7 +418,7 @@ impl Sessions {
         notices.push(signed_out.id.clone());
         let is_meant = |session: &Session| match (&signed_out.sid, &session.sid) {
             (Some(ended), Some(own)) => ended == own,
-            // Nothing tells the sessions of the person apart.
+            // Without a session ID on both sides, end all of the user's sessions.
             _ => signed_out.subject.as_ref() == Some(&session.who.id),
         };
         let mut open = self.open.lock();
@@ -423,7 +433,7 @@ impl Sessions {
     }
 }
 
-/// Returns the header that removes the cookie of a session.
+/// Returns a `Set-Cookie` value that clears the session cookie.
 pub(crate) fn forget_cookie() -> HeaderValue {
     set_cookie(SESSION, "", Some(Duration::ZERO))
 }
@@ -432,11 +442,12 @@ fn secret() -> crypto::Result<Zeroizing<String>> {
     Ok(Zeroizing::new(hex::encode(random_bytes::<32>()?)))
 }
 
-/// Returns the header for a cookie. `Lax` lets links in messages lead to a page, and nothing else.
+/// Builds a `Set-Cookie` value. `SameSite=Lax` lets links in messages open a page, but withholds the cookie from other
+/// cross-site requests.
 fn set_cookie(name: &str, value: &str, age: Option<Duration>) -> HeaderValue {
     let age = age.map_or_else(String::new, |age| format!("; Max-Age={}", age.as_secs()));
     let cookie = format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{age}");
-    // Names and values are ASCII.
+    // Cookie names and values are always ASCII, so this cannot fail.
     let mut cookie = HeaderValue::from_str(&cookie).unwrap_or(HeaderValue::from_static(""));
     cookie.set_sensitive(true);
     cookie

@@ -1,4 +1,4 @@
-//! The desk: who may come in, and whether the provider still confirms that.
+//! The team portal's shared state, and revalidation of signed-in users with the identity provider.
 
 mod signing_in;
 
@@ -32,35 +32,36 @@ use crate::{
 
 pub(crate) const CALLBACK: &str = "/desk/callback";
 pub(crate) const SIGNED_OUT: &str = "/desk/signed-out";
-/// Takes the logout tokens of the provider.
+/// Endpoint that receives back-channel logout tokens from the identity provider.
 pub(crate) const LOGOUT: &str = "/desk/back-channel-logout";
 
-/// Pause after the provider has not answered, to which twice the time is added that somebody has waited for it. Meanwhile nobody does.
+/// Base back-off after the identity provider fails to respond. Twice the duration of the failed request is added. No
+/// request waits for the provider during the back-off.
 const PROVIDER_PAUSE: Duration = Duration::from_secs(3);
-/// Time for which an answer of the provider counts for somebody who signs or saves often.
+/// How long a provider check is reused for a user who signs or saves frequently.
 const LONGEST_CONFIRMATION: Duration = Duration::from_secs(60);
-/// Longest list of groups in the log, in characters.
+/// Maximum length of a group list in the server log.
 const MAX_LOGGED_CHARS: usize = 1000;
 
-/// Why a person may not sign now.
+/// The reason why a user could not be revalidated, and so cannot sign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Absent {
     /// The session has ended.
     SignedOut,
-    /// The provider refuses: the person is no colleague any more, or has to sign in again.
+    /// The provider rejected the user, who has either left the organisation or must sign in again.
     Removed,
-    /// The provider does not answer.
+    /// The identity provider is not responding.
     Unanswered,
 }
 
-/// A desk. Clones share its state.
+/// A team portal. Clones share the same state.
 #[derive(Debug, Clone)]
 pub struct Desk(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     config: Config,
-    /// `https://HOST`, as browsers send it.
+    /// `https://HOST`, as browsers send it in the `Origin` header.
     origin: String,
     agent: Agent,
     pages: web_ui::Desk,
@@ -70,17 +71,17 @@ struct Shared {
     requests: Arc<Requests>,
     outcomes: Arc<Outcomes>,
     written: WrittenForms,
-    /// Beginning of an hour, and the number of refused sign-ins since then.
+    /// The start of the current one-hour window, and the number of sign-ins rejected in it.
     refusals: Mutex<(Instant, usize)>,
-    /// `None` behind a proxy.
+    /// The TLS certificate and key, or `None` behind a reverse proxy.
     identity: Option<Arc<Identity>>,
 }
 
-/// Checks what the settings name: certificate, key, secret, authorities, and, with `is_online`, the provider. Returns what was found, a
-/// sentence each.
+/// Checks the configured certificate, key, client secret and CA certificates, and also the identity provider if
+/// `is_online` is set. Returns one message per finding.
 ///
 /// # Errors
-/// The first setting at fault.
+/// Returns an error for the first invalid setting.
 pub async fn check(config: &Config, is_online: bool) -> Result<Vec<String>> {
     let mut found = Vec::new();
     match Identity::read(&config.listen)? {
@@ -109,7 +110,7 @@ pub async fn check(config: &Config, is_online: bool) -> Result<Vec<String>> {
     Ok(found)
 }
 
-/// Returns a warning if browsers refuse the certificate for its name.
+/// Returns a warning if the TLS certificate does not cover the portal's host name.
 fn misnamed(config: &Config, identity: &Identity) -> Option<String> {
     let host = config.host();
     let is_wrong = !identity.is_for(&host);
@@ -131,7 +132,7 @@ fn provider(config: &Config) -> Result<Provider> {
 }
 
 impl Desk {
-    /// Opens the desk of an agent, which speaks for the member. The member signs the key of its record.
+    /// Opens a portal on top of a member agent, which acts for the member. The member signs the audit log's new key.
     ///
     /// # Errors
     /// See [`DeskError`].
@@ -149,7 +150,7 @@ impl Desk {
         let outcomes = Arc::new(Outcomes::open(config.directory.join("outcomes.json"))?);
         let pages = web_ui::desk(agent.clone(), tools).map_err(|why| DeskError::Setting(why.to_string()))?;
         let sessions = Sessions::new(config.sessions).map_err(|why| DeskError::Setting(why.to_string()))?;
-        // Last, since the member signs each start.
+        // Open the audit log last, because doing so requires a signature from the member.
         let record = Record::open(config.directory.join("record.jsonl"), &agent).await?;
         pages.introduce(Arc::new(Authors::new(record.clone())));
         agent.tell_of(Arc::new(Announced {
@@ -201,12 +202,12 @@ impl Desk {
         &self.0.outcomes
     }
 
-    /// Returns the forms that came after the end of a session.
+    /// Returns the store of forms that were submitted after their session ended.
     pub(crate) fn written(&self) -> &WrittenForms {
         &self.0.written
     }
 
-    /// Returns the address of the desk as browsers send it: `https://HOST`.
+    /// Returns the portal's origin as browsers send it: `https://HOST`.
     pub(crate) fn origin(&self) -> &str {
         &self.0.origin
     }
@@ -215,23 +216,24 @@ impl Desk {
         &self.0.sessions
     }
 
-    /// Returns the pages of the member.
+    /// Returns the member's web UI.
     pub(crate) fn pages(&self) -> &web_ui::Desk {
         &self.0.pages
     }
 
-    /// Returns whether somebody signs without a new sign-in.
+    /// Returns whether the user can sign without reauthenticating.
     pub(crate) fn may_sign_still(&self, session: &Session) -> bool {
         let seconds = self.0.config.sessions.signing_seconds();
         seconds.is_none_or(|seconds| session.is_proven_within(seconds))
     }
 
-    /// Returns the number of minutes after a sign-in within which people sign; 0 without a limit.
+    /// Returns how many minutes after signing in a user can still sign, or 0 if there is no limit.
     pub(crate) fn signing_minutes(&self) -> u32 {
         self.0.config.sessions.sign_minutes.unwrap_or_default()
     }
 
-    /// Returns the time at which a person has last proven who they are, for the record; `None` if the provider is not asked for it.
+    /// Formats the user's last authentication time for the audit log. Returns `None` if the portal does not request
+    /// that time from the provider.
     pub(crate) fn proof_of(&self, session: &Session) -> Option<String> {
         self.0.config.sessions.signing_seconds()?;
         let time = jiff::Timestamp::from_second(session.proven()).ok()?;
@@ -242,15 +244,15 @@ impl Desk {
         self.0.config.needs_two_people(act)
     }
 
-    /// Returns the session of a person that was used last; `None` if the person is not signed in.
+    /// Returns a user's most recently used session, or `None` if the user is not signed in.
     pub(crate) fn session_of(&self, person: &Who) -> Option<Arc<Session>> {
         self.0.sessions.of_person(&person.id)
     }
 
-    // Whether the provider still confirms a person.
+    // Revalidation of users with the identity provider.
 
-    /// Returns the roles of a person. The provider is asked again after `check_seconds`, and each time about somebody without a role, who
-    /// may have got one.
+    /// Returns a user's roles, rechecking with the identity provider after `check_seconds`. A user without a role is
+    /// rechecked every time, in case one has just been granted.
     pub(crate) async fn standing(&self, session: &Session) -> std::result::Result<Roles, Absent> {
         let longest = self.0.config.sessions.check();
         let is_new = |standing: &Standing| standing.roles.read && standing.at.elapsed() < longest;
@@ -258,8 +260,8 @@ impl Desk {
         self.follow(&session.who, standing).await
     }
 
-    /// Returns the roles of a person by an answer of the provider that is newer than a time, or not much older for somebody who signs or
-    /// saves often.
+    /// Returns a user's roles from a provider check made no earlier than `time`. A slightly older check is accepted for
+    /// a user who signs or saves frequently.
     pub(crate) async fn standing_since(&self, session: &Session, time: Instant) -> std::result::Result<Roles, Absent> {
         let is_frequent = session.note_form();
         let is_new =
@@ -268,8 +270,9 @@ impl Desk {
         self.follow(&session.who, standing).await
     }
 
-    /// Ends the requests of a person whose session the provider refuses, unless it confirms another one: it also ends sessions of
-    /// colleagues, for example after a time.
+    /// Closes a user's pending approvals if the provider rejected this session and confirms none of the user's other
+    /// sessions. One rejection is not conclusive, because providers also end valid users' sessions, for example on a
+    /// timeout.
     async fn follow(
         &self,
         who: &Who,
@@ -284,12 +287,12 @@ impl Desk {
         standing
     }
 
-    /// Returns the present roles of a colleague, by any session that the provider still confirms. `None` without a session, since the
-    /// provider cannot be asked then.
+    /// Returns another user's current roles, using any of that user's sessions that the provider still confirms.
+    /// Returns `None` if the user has no session, because the provider cannot be queried without one.
     pub(crate) async fn standing_of(&self, who: &Who) -> Option<std::result::Result<Roles, Absent>> {
         let time = Instant::now();
         let mut is_removed = false;
-        // A refused session ends, so the next one is another.
+        // A rejected session is removed, so each iteration tries a different session.
         while let Some(session) = self.session_of(who) {
             match self.ask(&session, |standing| standing.at >= time).await {
                 Err(Absent::Removed) => is_removed = true,
@@ -316,7 +319,7 @@ impl Desk {
             return known;
         }
         let mut grant = session.grant.lock().await;
-        // Another request may have asked meanwhile.
+        // A concurrent request may have checked with the provider in the meantime.
         if let Some(known) = known() {
             return known;
         }
@@ -355,7 +358,7 @@ impl Desk {
                     .await;
                 Err(Absent::SignedOut)
             }
-            // A false answer confirms nobody.
+            // A response that fails verification does not confirm the user.
             Err(Fault::Unanswered(why) | Fault::Settings(why) | Fault::False(why)) => {
                 tracing::warn!(%why, "failed to verify the user with the identity provider; signing is disabled");
                 session.set_standing(Standing {
@@ -367,7 +370,8 @@ impl Desk {
         }
     }
 
-    /// Returns why a person with these claims has no role. The groups are in the log only, in the spelling of the provider.
+    /// Explains why these claims grant no role. The user's groups, spelled as the provider sent them, appear only in
+    /// the server log.
     fn why_no_role(&self, claims: &Claims) -> String {
         let settings = &self.0.config.roles;
         if let Some(why) = missing_groups(claims, settings) {
@@ -383,26 +387,27 @@ impl Desk {
         "none of the user's groups has a role".into()
     }
 
-    /// Writes an entry whose absence keeps nobody from reading. The failure is logged, and nothing is signed until it is over.
+    /// Appends an audit log entry, ignoring failure so that users keep read access. A failure is logged, and signing is
+    /// disabled until the audit log is writable again.
     pub(crate) async fn note(&self, entry: Entry) {
         let _ = self.0.record.append(entry).await;
     }
 
-    /// Ends the requests for a second person of somebody who may not sign any more.
+    /// Closes the pending approvals requested by a user who is no longer allowed to sign.
     pub(crate) async fn end_requests_of(&self, who: &Who) {
         for one in self.0.requests.end(|one| one.by.id == who.id) {
             self.note_end(&one, "the requester is no longer allowed to sign").await;
         }
     }
 
-    /// Notes that a request has ended without an answer, and tells who has asked.
+    /// Logs that a pending approval closed without a decision, and notifies the requester.
     pub(crate) async fn note_end(&self, one: &Waiting, why: &str) {
         self.outcomes()
             .add(Outcome::new(one, End::Expired { why: why.to_owned() }));
         self.record_end(one, why).await;
     }
 
-    /// Notes in the record only that a request has ended without an answer.
+    /// Logs that a pending approval closed without a decision, but does not notify the requester.
     pub(crate) async fn record_end(&self, one: &Waiting, why: &str) {
         let entry = Entry {
             request: Some(one.id.clone()),
@@ -417,7 +422,7 @@ impl Desk {
     }
 }
 
-/// Returns the groups of a person for the log, in the spelling of the provider.
+/// Formats a user's groups for the server log, spelled as the provider sent them.
 fn listed_groups(claims: &Claims, settings: &RoleSettings) -> String {
     let groups = claim(claims, &settings.claim)
         .map(ToString::to_string)
@@ -425,7 +430,8 @@ fn listed_groups(claims: &Claims, settings: &RoleSettings) -> String {
     groups.chars().take(MAX_LOGGED_CHARS).collect()
 }
 
-/// Answers while the provider does not. `typed` is what the reader has written.
+/// Returns the error page shown while the identity provider is unavailable. `typed` is the user's form input, which the
+/// page shows again.
 pub(crate) fn silent(typed: Vec<String>) -> Response {
     let why = "Your organisation's sign-in service is not responding. Try again in a minute, and contact your \
          administrator if the problem continues.";

@@ -1,4 +1,5 @@
-//! The desk as a whole, with a provider that can lie. Its service does not answer: signatures are tested up to that point.
+//! End-to-end tests of the portal, using a mock identity provider that can misbehave. The cgs service is unreachable,
+//! so signing is tested only up to the request to the service.
 
 mod colleagues;
 mod company;
@@ -26,7 +27,7 @@ use crate::{
 
 const ORIGIN: &str = "https://desk.ada.example";
 
-/// A desk, its provider, and the directory of its files.
+/// A test portal with its mock identity provider and temporary directory.
 struct Stage {
     desk: Desk,
     company: Company,
@@ -45,7 +46,7 @@ impl Stage {
         Self { desk, company, folder }
     }
 
-    /// Returns all that a desk needs.
+    /// Creates the configuration, member agent, mock provider and directory needed to open a portal.
     async fn prepare() -> (Config, Agent, Company, tempfile::TempDir) {
         let company = Company::start(&[
             ("lea", &["legal"]),
@@ -94,7 +95,7 @@ impl Stage {
         (config, agent, company, folder)
     }
 
-    /// Has a person ask for a second signature.
+    /// Creates a pending approval on behalf of the session's user.
     fn ask(&self, session: &Session, act: Act, form: &str, fields: &[(&str, &str)]) -> Waiting {
         let fields = fields
             .iter()
@@ -126,7 +127,7 @@ impl Stage {
         self.desk.session_of(&who).unwrap()
     }
 
-    /// Asks for the permission to use the key of the member. Returns the code of a refusal.
+    /// Requests authorisation to use the member's key, returning the error code if it is denied.
     async fn admit(&self, session: &Arc<Session>, act: Act) -> Result<(), String> {
         let authorization = FormAuthorization::of_form(&self.desk, session, act, "/ui/proposals/1/vote", &[]);
         authorization
@@ -148,7 +149,7 @@ struct Answer {
     text: String,
 }
 
-/// A browser with its cookies.
+/// A simulated browser with a cookie jar.
 #[derive(Default, Clone)]
 struct Browser {
     cookies: Vec<(String, String)>,
@@ -197,7 +198,7 @@ impl Browser {
         self.send(stage, request, body.into()).await
     }
 
-    /// Goes to the provider and back. Returns the address with which the browser comes back.
+    /// Signs in at the provider and returns the callback URL, without following it.
     async fn callback(&mut self, stage: &Stage, person: &str) -> String {
         let asked = self.get(stage, "/ui/contracts?find=a").await;
         assert_eq!(asked.location, "/desk/sign-in?to=%2Fui%2Fcontracts%3Ffind%3Da");
@@ -232,7 +233,7 @@ async fn groups_decide_what_a_person_may_send() {
         page.text
     );
 
-    // Each form of each page, by each role.
+    // Submit every form with every role.
     let expected = |person: &str, act: Act| match act {
         Act::Look => true,
         Act::MemberKey => false,
@@ -313,7 +314,7 @@ async fn what_came_after_the_end_of_a_session_is_there_after_the_sign_in() {
         assert!(page.contains(part), "{part}: {page}");
     }
     assert!(!page.contains(r#"value="old""#));
-    // Who may not write drafts reads the text, and sends nothing.
+    // A user without the draft role can read the restored text but not submit it.
     let page = Browser::sign_in(&stage, "sam").await.get(&stage, &to).await.text;
     assert!(
         page.contains(" readonly>\nThree") && !page.contains("/edit\""),
@@ -360,7 +361,7 @@ async fn who_has_asked_reads_what_became_of_it() {
     let ask = || stage.ask(&stage.session("lea"), Act::Votes, "/ui/proposals/1/vote", &vote);
     let one = ask();
     let address = format!("/desk/requests/{}", one.id);
-    // The service does not answer, so nobody can confirm it, but everybody can end it.
+    // The service is unreachable, so the request can be declined but not approved.
     let page = lou.get(&stage, &address).await.text;
     assert!(
         page.contains("cannot be confirmed right now") && !page.contains("/confirm") && page.contains("/decline"),
@@ -415,7 +416,7 @@ async fn the_record_has_what_was_saved_and_opened() {
     let eve = stage.session("eve");
     let draft = FormAuthorization::of_form(&stage.desk, &eve, Act::Draft, "/ui/contracts/trial/edit", &[]);
     draft.before().await.unwrap();
-    // Others have changed the same places, so nothing was written.
+    // Simulate a conflicting edit, where nothing is saved.
     draft.after(&[], None).await;
     assert!(!stage.record().contains("drafted"));
     draft.after(&[TxId::new(2, 45)], None).await;
@@ -468,11 +469,11 @@ async fn a_signature_for_two_waits_for_a_second_person() {
         list.contains("lea of ada") && list.contains("wants to remove Birch"),
         "{list}"
     );
-    // The service does not answer, so it can be tried again.
+    // The service is unreachable, so the approval stays pending and can be retried.
     assert!(other.post(&stage, &confirm, &digest).await.status.is_server_error());
     assert!(stage.desk.requests().get(&one.id).is_some());
 
-    // It ends with the role of the first person.
+    // The pending approval is closed when the requester loses the signing role.
     stage.company.behaviour().groups.insert("lea".into(), vec!["staff"]);
     assert_eq!(
         other.post(&stage, &confirm, &digest).await.status,
@@ -497,10 +498,10 @@ async fn one_person_with_two_accounts_is_one_person() {
     assert_eq!(refused.status, StatusCode::FORBIDDEN, "{}", refused.text);
     called("lou@ada.example");
     let mut colleague = Browser::sign_in(&stage, "lou").await;
-    // Only the service is missing.
+    // A different user passes authorisation, and fails only because the service is unreachable.
     assert!(colleague.post(&stage, &confirm, &digest).await.status.is_server_error());
 
-    // An account without an address that was made anew has only the name, and the earlier one is not signed in.
+    // A recreated account without an email address shares only its name with the old account, which is not signed in.
     stage.company.behaviour().lies = json!({ "name": "lea of ada" });
     let mut namesake = Browser::sign_in(&stage, "lou").await;
     assert!(namesake.post(&stage, &confirm, &digest).await.status.is_server_error());
@@ -534,7 +535,7 @@ async fn requests_end_when_the_desk_is_registered_anew() {
     let asked = asked.unwrap();
     drop(desk);
 
-    // An earlier release has not noted the registration.
+    // Simulate a file from an older version, which did not store the registration.
     let file = folder.path().join("desk/requests.json");
     let mut stored: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     stored[0].as_object_mut().unwrap().remove("registration").unwrap();

@@ -1,4 +1,4 @@
-//! The certificate of the desk, which is read again when its files change.
+//! The portal's TLS certificate, which is reloaded when its files change.
 
 use std::{
     fmt,
@@ -22,13 +22,13 @@ use crate::{
     config::{Listen, read_named},
 };
 
-/// Time between two looks at the files.
+/// Interval for checking whether the certificate files have changed.
 const LOOK_INTERVAL: Duration = Duration::from_secs(30);
-/// Seconds before its end from which a certificate is reported, at each start and then once a day.
+/// Seconds before certificate expiry at which warnings begin. They are logged at startup and then daily.
 const WARNING_TIME: i64 = 14 * 24 * 3600;
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// The files, and what they had last.
+/// The TLS certificate and key files, and their most recently loaded contents.
 #[derive(Debug)]
 pub(crate) struct Identity {
     certificate_file: PathBuf,
@@ -38,17 +38,17 @@ pub(crate) struct Identity {
 
 #[derive(Debug, Clone)]
 struct Presented {
-    /// Digest of both files.
+    /// Digest of the certificate and key files, used to detect changes.
     digest: crypto::Digest,
     key: Arc<CertifiedKey>,
     certificate: Certificate,
 }
 
 impl Identity {
-    /// Reads the files; `None` behind a proxy.
+    /// Loads the certificate and key. Returns `None` behind a reverse proxy.
     ///
     /// # Errors
-    /// The name of the file that cannot be used.
+    /// Fails if either file is unusable. The error identifies the file.
     pub(crate) fn read(listen: &Listen) -> Result<Option<Arc<Self>>> {
         let (Some(certificate_file), Some(key_file)) = (&listen.certificate_file, &listen.key_file) else {
             return Ok(None);
@@ -72,24 +72,23 @@ impl Identity {
         }
     }
 
-    /// Returns the end of the certificate, in seconds since 1970.
+    /// Returns when the certificate expires, in Unix seconds.
     fn ends(&self) -> i64 {
         self.presented().certificate.not_after()
     }
 
-    /// Returns whether the certificate has ended, so that browsers refuse it.
     pub(crate) fn has_ended(&self) -> bool {
         self.ends() < client::now()
     }
 
-    /// Says when the certificate ends, or has ended.
+    /// Returns "expires on DATE" or "expired on DATE".
     pub(crate) fn end_in_words(&self) -> String {
         let day = jiff::Timestamp::from_second(self.ends()).map(|at| at.strftime("%Y-%m-%d").to_string());
         let verb = if self.has_ended() { "expired" } else { "expires" };
         format!("{verb} on {}", day.unwrap_or_default())
     }
 
-    /// Returns whether browsers accept the certificate for a host, apart from its issuer.
+    /// Returns whether the certificate is valid for the name `host`. The issuer is not checked.
     pub(crate) fn is_for(&self, host: &str) -> bool {
         let presented = self.presented();
         let certificate = presented.key.cert.first().map(ParsedCertificate::try_from);
@@ -103,7 +102,8 @@ impl Identity {
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Takes renewed files. While they do not fit each other, the earlier ones count. Never returns.
+    /// Reloads the certificate whenever its files change, and never returns. The previous certificate stays in use
+    /// while the new certificate and key do not match.
     pub(crate) async fn follow(&self) {
         let mut told = String::new();
         let mut warned = Instant::now();
@@ -125,7 +125,6 @@ impl Identity {
         }
     }
 
-    /// Takes the files if they have changed.
     fn renew(&self) -> Result<()> {
         let new = Presented::read(&self.certificate_file, &self.key_file)?;
         if new.digest != self.presented().digest {
@@ -135,10 +134,10 @@ impl Identity {
         Ok(())
     }
 
-    /// Returns the configuration of the server.
+    /// Builds the rustls server configuration.
     ///
     /// # Errors
-    /// The provider of cryptography lacks something.
+    /// Fails if the cryptography provider does not support the default protocol versions.
     pub(crate) fn server(self: Arc<Self>) -> Result<Arc<ServerConfig>> {
         let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
             .with_safe_default_protocol_versions()

@@ -1,5 +1,5 @@
-//! Verification of the provider's tokens. `jsonwebtoken` verifies signature, audience, issuer and times. What OpenID Connect adds is
-//! checked here: `azp`, `at_hash`, and the age of a token.
+//! Verifies tokens from the identity provider. `jsonwebtoken` checks the signature, audience, issuer and validity
+//! period. This module adds the OpenID Connect checks: `azp`, `at_hash` and token age.
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use crypto::Curve;
@@ -16,18 +16,17 @@ use crate::{
     roles::Claims,
 };
 
-/// Tolerated difference of the clocks, in seconds.
+/// Allowed clock skew between the portal and the identity provider, in seconds.
 pub(crate) const SKEW: i64 = 60;
-/// Longest age of an ID token at its first use, in seconds.
+/// Maximum age of an ID token when it is first used, in seconds.
 const MAX_TOKEN_AGE: i64 = 600;
-/// Longest token, in bytes.
 const MAX_TOKEN_BYTES: usize = 64 << 10;
 
-/// Why a token is refused.
+/// The reason why a token was rejected.
 pub(crate) enum Distrust {
-    /// No key that is known has signed it. The provider may have replaced its keys.
+    /// The token was not signed by any known key. The provider may have rotated its keys.
     Key(String),
-    /// It is not what it claims to be.
+    /// The token is malformed or fails validation.
     False(String),
 }
 
@@ -39,7 +38,8 @@ impl From<Distrust> for Fault {
     }
 }
 
-/// Returns the claims of a token of this provider for a client. `required` are those that it must have.
+/// Verifies a token that the provider issued to `client`, and returns its claims. `required` lists the claims that must
+/// be present.
 pub(crate) fn verify(
     token: &str,
     known: &ProviderDescription,
@@ -51,7 +51,7 @@ pub(crate) fn verify(
     }
     let malformed = |why: Error| Distrust::False(format!("the token is not a valid JWT: {why}"));
     let header = decode_header(token).map_err(malformed)?;
-    // The key of such a token would be a secret, which a published key is not.
+    // Reject HMAC algorithms: they need a secret key, and the provider's keys are public.
     let is_symmetric = matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512);
     if is_symmetric || header.crit.is_some() {
         let why = format!("tokens with the header {:?} are not accepted", header.alg);
@@ -80,7 +80,7 @@ pub(crate) fn verify(
     Ok(claims)
 }
 
-/// Checks that a token for several clients was issued to this one (OpenID Connect Core 1.0, section 3.1.3.7).
+/// Checks that a token with several audiences was issued to this client (OpenID Connect Core 1.0, section 3.1.3.7).
 fn check_party(claims: &Claims, client: &str) -> Result<(), &'static str> {
     let is_for_several = claims
         .get("aud")
@@ -93,7 +93,8 @@ fn check_party(claims: &Claims, client: &str) -> Result<(), &'static str> {
     }
 }
 
-/// Returns the key that a token names; without a name, the only one for signatures.
+/// Returns the signing key that matches the token's `kid`. Without a `kid`, the key set must contain exactly one
+/// signing key.
 fn key<'a>(keys: &'a [Jwk], header: &Header) -> Option<&'a Jwk> {
     let mut signing = keys
         .iter()
@@ -104,7 +105,7 @@ fn key<'a>(keys: &'a [Jwk], header: &Header) -> Option<&'a Jwk> {
     }
 }
 
-/// Checks that a token was issued just now.
+/// Checks that a token was issued recently, according to its `iat` claim.
 pub(crate) fn check_age(claims: &Claims) -> Checked<()> {
     let issued = claims.get("iat").and_then(Value::as_f64);
     let now = client::now();
@@ -119,7 +120,8 @@ pub(crate) fn check_age(claims: &Claims) -> Checked<()> {
     }
 }
 
-/// Checks that the access token belongs to the ID token (OpenID Connect Core 1.0, section 3.1.3.6), if that says so.
+/// Checks that the access token matches the ID token's `at_hash`, if present (OpenID Connect Core 1.0, section
+/// 3.1.3.6).
 pub(crate) fn check_access_token(id_token: &str, claims: &Claims, access: &str) -> Checked<()> {
     let Some(expected) = text(claims, "at_hash") else {
         return Ok(());
@@ -139,7 +141,7 @@ pub(crate) fn check_access_token(id_token: &str, claims: &Claims, access: &str) 
     }
 }
 
-/// Returns the person whom claims are about.
+/// Returns the `sub` claim, which identifies the user.
 pub(crate) fn subject(claims: &Claims) -> Checked<String> {
     let subject = text(claims, "sub").filter(|subject| !subject.is_empty() && subject.len() <= 255);
     subject
@@ -147,7 +149,7 @@ pub(crate) fn subject(claims: &Claims) -> Checked<String> {
         .ok_or_else(|| falsehood("the identity provider did not identify the user (sub)"))
 }
 
-/// Returns a claim that is a text.
+/// Returns a claim's value if it is a string.
 pub(crate) fn text<'a>(claims: &'a Claims, name: &str) -> Option<&'a str> {
     claims.get(name).and_then(Value::as_str)
 }

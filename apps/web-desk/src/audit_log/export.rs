@@ -1,4 +1,4 @@
-//! The record as a file for spreadsheets, and as it is.
+//! Exports the audit log as CSV or in its raw format.
 
 use std::{io, path::Path};
 
@@ -9,10 +9,10 @@ use super::{
     lines::{Lines, entry},
 };
 
-/// Writes the record as CSV (RFC 4180), for spreadsheets, up to a line that is being written. Blocks.
+/// Writes the audit log as CSV (RFC 4180), omitting a final line that is still being written. Performs blocking I/O.
 ///
 /// # Errors
-/// Those of the file, and of `write`.
+/// Fails if the log cannot be read or `write` fails.
 pub(crate) fn write_csv(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<()> {
     let names = [
         "number",
@@ -55,13 +55,13 @@ pub(crate) fn write_csv(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Resul
     Ok(())
 }
 
-/// Writes the lines of the record as they are. Blocks.
+/// Writes the audit log's lines verbatim. Performs blocking I/O.
 ///
 /// # Errors
-/// As [`write_csv`].
+/// See [`write_csv`].
 pub(crate) fn write_lines(path: &Path, mut write: impl FnMut(Vec<u8>) -> io::Result<()>) -> io::Result<()> {
     let mut lines = Lines::open(path)?;
-    // One that is being written is left out.
+    // Omit a final line that is still being written.
     while let Some(line) = lines.next()?.filter(|line| line.ends_with(b"\n")) {
         write(line.to_owned())?;
     }

@@ -1,4 +1,4 @@
-//! The lines of a record: `{"entry": …, "signature": …}`, each of limited length.
+//! Reads audit log lines, which have the form `{"entry": …, "signature": …}` and a bounded length.
 
 use std::{
     fs::File,
@@ -12,17 +12,16 @@ use serde_json::value::RawValue;
 
 use super::Entry;
 
-/// Longest line, in bytes.
 const MAX_LINE_BYTES: usize = 64 << 10;
-/// Bytes that are read at a time from the end.
+/// Block size for reading the log backwards.
 const BLOCK_BYTES: usize = 64 << 10;
 
-/// A line.
+/// One audit log line: an entry and its signature.
 #[derive(Deserialize)]
 pub(super) struct Line<'a> {
     #[serde(borrow)]
     pub(super) entry: &'a RawValue,
-    /// Signature of the entry as it is written, r ‖ s, in base64.
+    /// Base64-encoded signature (r ‖ s) over the entry's exact bytes.
     pub(super) signature: String,
 }
 
@@ -30,13 +29,13 @@ fn too_long() -> io::Error {
     io::Error::other("the audit log contains a line that cgs did not write")
 }
 
-/// Returns the entry of a line without checking it.
+/// Parses the entry from a line without verifying it.
 pub(crate) fn entry(line: &[u8]) -> serde_json::Result<Entry> {
     let line: Line<'_> = serde_json::from_slice(line)?;
     serde_json::from_str(line.entry.get())
 }
 
-/// Parses a line, and checks that it follows the one before.
+/// Parses a line and checks that its number and hash link it to the previous line.
 pub(super) fn follow(line: &[u8], number: u64, previous: &str) -> Result<Entry, String> {
     let entry = entry(line).map_err(|why| format!("is not a valid entry: {why}"))?;
     if entry.previous != previous {
@@ -48,7 +47,7 @@ pub(super) fn follow(line: &[u8], number: u64, previous: &str) -> Result<Entry, 
     Ok(entry)
 }
 
-/// The lines from the first one on, with their line breaks.
+/// Reads audit log lines from first to last, including their newlines.
 pub(crate) struct Lines {
     file: BufReader<File>,
     line: Vec<u8>,
@@ -59,7 +58,7 @@ impl Lines {
         Self::open_at(path, 0)
     }
 
-    /// Begins at a byte of the file.
+    /// Opens the log for reading from the byte offset `start`.
     pub(crate) fn open_at(path: &Path, start: u64) -> io::Result<Self> {
         let mut file = File::open(path)?;
         file.seek(SeekFrom::Start(start))?;
@@ -80,12 +79,12 @@ impl Lines {
     }
 }
 
-/// The lines from the last one on. One that is being written is left out.
+/// Reads audit log lines from last to first, skipping a final line that is still being written.
 pub(super) struct Latest {
     file: File,
-    /// Number of bytes before `text`.
+    /// File offset at which `text` starts.
     start: u64,
-    /// What was read and not returned yet.
+    /// Bytes that have been read but not yet returned.
     text: Vec<u8>,
 }
 
@@ -119,7 +118,7 @@ impl Latest {
         }
     }
 
-    /// Reads the block before the text.
+    /// Prepends the preceding block of the file to the buffer.
     fn read(&mut self) -> io::Result<()> {
         if self.text.len() > MAX_LINE_BYTES {
             return Err(too_long());

@@ -2,7 +2,7 @@ use crypto::{cose::sign_governance, issue};
 
 use super::*;
 
-/// Opens a record as a new start of the desk does, with a member of its own.
+/// Opens an audit log as the portal does at startup, using a newly generated member key.
 fn open(path: &Path) -> Record {
     let end = End::read(path).unwrap();
     let member = SigningKey::generate(Curve::P384).unwrap();
@@ -76,7 +76,7 @@ fn a_changed_or_missing_line_is_found_by_everybody() {
         start.contains("line 2 does not match") && start.contains("To start a new log"),
         "{start}"
     );
-    // A desk adds nothing to an end that none has signed.
+    // The portal refuses to append to a log whose last line has an invalid signature.
     write(&[lines[0], lines[1], lines[2], &lines[3].replace("2.45", "2.46")]);
     let start = End::read(&copy).unwrap_err().to_string();
     assert!(start.contains("line 4 is not signed by the team portal"), "{start}");
@@ -86,10 +86,10 @@ fn a_changed_or_missing_line_is_found_by_everybody() {
     drop(end);
     fs::write(&copy, "").unwrap();
     assert_eq!((fault(&copy).0, End::read(&copy).unwrap().number), (1, 0));
-    // A key that nobody has signed.
+    // Corrupt the member's signature over the log key.
     write(&[&lines[0].replace("\"signed\":\"0", "\"signed\":\"1")]);
     assert_eq!(fault(&copy).0, 1);
-    // The end alone can be cut off, which the digest of an earlier copy shows.
+    // A log truncated at the end still verifies, but its digest differs from the full copy's.
     write(&lines[..3]);
     assert_ne!(verify_record(&copy).unwrap().digest, verified.digest);
 }
@@ -104,16 +104,16 @@ fn a_crash_or_a_full_disk_leaves_whole_lines() {
     assert!(second.contains("another team portal is writing"), "{second}");
     drop(record);
     let whole = fs::read(&path).unwrap();
-    // An editor has removed the last line break, and no entry.
+    // If an editor strips the final newline, no entry is lost.
     fs::write(&path, whole.trim_ascii_end()).unwrap();
     assert_eq!(End::read(&path).unwrap().number, 2);
     assert_eq!(fs::read(&path).unwrap(), whole);
-    // In the middle of a letter.
+    // Simulate a crash in the middle of a multi-byte character.
     fs::write(&path, [whole.as_slice(), b"{\"entry\":{\"name\":\"J\xc3"].concat()).unwrap();
     let record = open(&path);
     assert_eq!(verify_record(&path).unwrap().entries, 3);
 
-    // A file that takes nothing, as on a full disk.
+    // Simulate a full disk with a read-only file handle.
     let writable = {
         let mut end = record.0.end.lock();
         std::mem::replace(&mut end.file, File::open(&path).unwrap())
@@ -122,13 +122,13 @@ fn a_crash_or_a_full_disk_leaves_whole_lines() {
     assert!(record.write(signed("/b")).is_err() && has_failed());
     assert!(!record.try_again() && has_failed());
     record.0.end.lock().file = writable;
-    // Somebody has freed the disk, and nobody has written an entry since.
+    // Once the disk has space again, the probe succeeds without a new entry being written.
     assert!(record.try_again() && !has_failed());
     assert_eq!(verify_record(&path).unwrap().entries, 3);
     record.write(signed("/c")).unwrap();
     assert_eq!(verify_record(&path).unwrap().entries, 4);
 
-    // As a program that rotates logs does.
+    // Simulate log rotation.
     fs::rename(&path, folder.path().join("record.1")).unwrap();
     assert!(record.write(signed("/d")).is_err());
     fs::write(&path, "").unwrap();
@@ -151,7 +151,7 @@ fn entries_are_found_by_words_newest_first() {
     assert_eq!(numbers("ADA signed", Some(5)), [4, 3]);
     assert_eq!(numbers("proposals/0", None), [2]);
     assert!(numbers("birch", None).is_empty());
-    // More than is read at a time, and a line that is being written.
+    // Cover a log larger than one read block, and an incomplete final line.
     let long = Some("界".repeat(MAX_TEXT_CHARS));
     for _ in 0..40 {
         let entry = Entry {

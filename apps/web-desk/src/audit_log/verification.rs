@@ -1,4 +1,4 @@
-//! Verification of a record by others, from the file alone.
+//! Independent verification of an audit log, using only the log file.
 
 use std::{fmt, path::Path};
 
@@ -13,12 +13,12 @@ use crate::{DeskError, Result};
 
 const NOT_SIGNED: &str = "is not signed by the team portal";
 
-/// The first line of a record that is wrong.
+/// The first audit log line that fails verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordFault {
-    /// Number of the line, from 1.
+    /// One-based line number.
     pub line: u64,
-    /// The reason.
+    /// Why the line fails verification.
     pub why: String,
 }
 
@@ -28,48 +28,48 @@ impl fmt::Display for RecordFault {
     }
 }
 
-/// A record in which everything is signed.
+/// A summary of an audit log whose signatures are all valid.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Verified {
-    /// Number of entries.
     pub entries: u64,
-    /// Ids of the members who have signed the keys of the desk; mostly one.
+    /// IDs of the members that endorsed the portal's log keys. There is usually only one.
     pub members: Vec<String>,
-    /// Times of the first and the last entry.
+    /// Timestamp of the first entry.
     pub from: String,
-    /// See `from`.
+    /// Timestamp of the last entry.
     pub until: String,
-    /// Digest of the last line. A later copy that has it at the same place has lost nothing.
+    /// Digest of the last line. If a later copy has this digest at the same position, none of these entries has been
+    /// lost.
     pub digest: String,
 }
 
-/// A signature for the member, as the record has it.
+/// A signature made on the member's behalf, as recorded in the audit log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RecordedSignature {
-    /// The transactions with which the service has answered.
+    /// Transaction IDs that the service returned.
     pub transactions: Vec<String>,
-    /// Name of the person.
+    /// Name of the user who signed.
     pub name: String,
-    /// Id of the person at the provider.
+    /// The user's subject identifier at the identity provider.
     pub id: String,
-    /// Name of the person who had asked for it, if it took two.
+    /// Name of the requester, if the signature needed dual approval.
     pub asked_by: Option<String>,
-    /// Time at which the person had last proven who they are, if the desk limits that.
+    /// When the user last authenticated, if the portal limits the authentication age.
     pub proven: Option<String>,
 }
 
-/// Verifies all signatures of a record, and that no line is missing between two others. Blocks.
+/// Verifies every signature in an audit log, and that no line is missing between two others. Performs blocking I/O.
 ///
 /// # Errors
-/// [`DeskError::Record`] with the first wrong line, and errors of the file.
+/// Returns [`DeskError::Record`] with the first invalid line, or an error if the file cannot be read.
 pub fn verify_record(path: &Path) -> Result<Verified> {
     read(path, |_| {})
 }
 
-/// As [`verify_record`], and returns who has signed what.
+/// Verifies an audit log like [`verify_record`], and also returns which user signed which transactions.
 ///
 /// # Errors
-/// As [`verify_record`].
+/// See [`verify_record`].
 pub fn signatures_in(path: &Path) -> Result<(Verified, Vec<RecordedSignature>)> {
     let mut signatures = Vec::new();
     let verified = read(path, |entry| {
@@ -130,8 +130,8 @@ fn read(path: &Path, mut each: impl FnMut(&Entry)) -> Result<Verified> {
     Ok(verified)
 }
 
-/// Checks the signature of the last line. Since a line has the digest of the one before, that covers the whole record, however long it is.
-/// `introducing` is the last entry with a key. Returns the id of the member who has signed that.
+/// Verifies the last line's signature, which covers the whole log through the hash chain. `introducing` is the most
+/// recent entry that introduced a log key. Returns the ID of the member that endorsed that key.
 pub(super) fn check_end(
     last: &[u8],
     number: u64,
@@ -149,7 +149,7 @@ pub(super) fn check_end(
     }
 }
 
-/// Returns a new key of the desk, and the id of the member who has signed it.
+/// Verifies the member's endorsement of a new log key. Returns the key and the member's ID.
 fn introduced(key: &DeskKey, previous: &str) -> std::result::Result<(PublicKey, String), String> {
     let wrong = |why: &dyn fmt::Display| format!("contains a key that the member did not sign: {why}");
     let member = Certificate::from_pem(&key.member).map_err(|why| wrong(&why))?;

@@ -1,4 +1,4 @@
-//! Signatures for two people: the first one asks, and the second one reads the same and confirms it.
+//! Dual approval: one user requests a signature, and a second user reviews the same content and approves it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,15 +21,15 @@ use crate::{
     site::Absent,
 };
 
-/// Longest form with a reason, in bytes.
+/// Maximum size of the form that gives a reason for declining.
 const MAX_REASON_BYTES: usize = 64 << 10;
-/// Time after which it is looked again whether the text of a request has changed.
+/// Minimum interval between checks for pending approvals whose content has changed.
 const CHECK_PAUSE: Duration = Duration::from_secs(60);
-/// Most requests that are looked at together.
+/// Maximum number of pending approvals examined in one check for changes.
 const MAX_CHECKED: usize = 20;
 
 impl Visitor<'_> {
-    /// Keeps a form for a second person.
+    /// Stores a form as a pending approval for a second user.
     pub(super) async fn hold(
         &self,
         authorization: &FormAuthorization,
@@ -39,7 +39,7 @@ impl Visitor<'_> {
         fields: Fields,
     ) -> Response {
         if let Some(same) = self.desk.requests().like(act, path, &fields) {
-            // A colleague waits for exactly this signature, or the form was sent twice.
+            // Another user has already requested this exact signature, or the form was submitted twice.
             return Redirect::to(&format!("{REQUESTS}/{}", same.id)).into_response();
         }
         let Session { who, account, .. } = &*self.session;
@@ -61,7 +61,7 @@ impl Visitor<'_> {
         }
     }
 
-    /// Shows or answers requests.
+    /// Routes requests to list, view, approve or decline pending approvals.
     pub(super) async fn for_two(&self, steps: &[&str], is_post: bool, body: Body) -> Response {
         match steps {
             [""] if !is_post => {
@@ -75,7 +75,8 @@ impl Visitor<'_> {
         }
     }
 
-    /// Ends the requests whose text has changed, so that nobody waits for them. It looks once in a while.
+    /// Closes pending approvals whose content has changed, so that requesters do not wait in vain. The check runs at
+    /// most once per `CHECK_PAUSE`.
     pub(super) async fn end_changed(&self) {
         for one in self.desk.requests().to_check(CHECK_PAUSE, MAX_CHECKED) {
             let page = tokio::time::timeout(READING_TIME, self.read(&one.form, &one.fields)).await;
@@ -85,7 +86,8 @@ impl Visitor<'_> {
         }
     }
 
-    /// Ends a request whose text has changed. Returns whether it waited.
+    /// Closes a pending approval because its content has changed. Returns false if it was already closed or a user is
+    /// handling it.
     async fn end_as_changed(&self, one: &Waiting) -> bool {
         let ended = self.desk.requests().end_unanswered(|other| other.id == one.id);
         if ended.is_empty() {
@@ -105,7 +107,7 @@ impl Visitor<'_> {
         )
     }
 
-    /// Says what has become of a request that does not wait any more.
+    /// Shows the outcome of an approval request that is no longer pending.
     async fn answered(&self, id: &str) -> Response {
         if self.desk.requests().get(id).is_some() {
             return self.being_answered(id);
@@ -121,7 +123,8 @@ impl Visitor<'_> {
         show(Some(&self.framed()), StatusCode::NOT_FOUND, "Dual approval", &page)
     }
 
-    /// Answers while a signature is on its way: of a colleague, or of the same form, which was sent twice.
+    /// Returns the page shown while the approval is already being processed, either for another user or because the
+    /// form was submitted twice.
     fn being_answered(&self, id: &str) -> Response {
         let address = format!("{REQUESTS}/{id}");
         let page = Problem {
@@ -140,7 +143,7 @@ impl Visitor<'_> {
         let is_readable = status == StatusCode::OK;
         let has_changed = has_changed(one.field("seen"), status, &view);
         if has_changed && !self.end_as_changed(&one).await {
-            // The signature itself has changed the page.
+            // The page changed because this approval is being signed right now.
             return self.being_answered(id);
         }
         let intent = view.intent(&one.form, &one.fields);
@@ -163,7 +166,7 @@ impl Visitor<'_> {
         show(Some(&self.framed()), StatusCode::OK, "Dual approval", &page)
     }
 
-    /// Signs what a colleague has asked for.
+    /// Approves and signs a request made by another user.
     async fn confirm(&self, id: &str, body: Body) -> Response {
         if !self.roles.sign {
             return self.refuse_act(Act::Votes, REQUESTS, Vec::new()).await;
@@ -176,12 +179,13 @@ impl Visitor<'_> {
         self.sign(&answering.one, field(&fields, "digest")).await
     }
 
-    /// Returns whether this person could be the second one.
+    /// Returns whether this user's roles qualify them as the second approver.
     pub(super) fn may_confirm(&self, one: &Waiting) -> bool {
         self.roles.sign && (self.roles.signatory || one.has_signatory())
     }
 
-    /// Returns whether this person has to open something first, such as a result before it leaves.
+    /// Returns whether this user must still open a file before approving, such as a result that is about to be
+    /// released.
     fn must_open(&self, one: &Waiting, view: &ApprovalView) -> bool {
         let opens = view.open_form.as_deref().filter(|_| lets_leave(one));
         opens.is_some_and(|form| !self.session.has_opened(form))
@@ -213,7 +217,7 @@ impl Visitor<'_> {
             );
             return self.refuse(StatusCode::FORBIDDEN, "Nothing was signed.", &why);
         }
-        // The first person may have been removed since.
+        // The requester may have been removed since making the request.
         let first = self.desk.standing_of(&one.by).await;
         if first == Some(Err(Absent::Unanswered)) {
             let why = "Your organisation's sign-in service is not responding. Try again in a minute.";
@@ -224,7 +228,7 @@ impl Visitor<'_> {
             return self.answered(&one.id).await;
         }
         if first.is_none() && one.by.name == self.session.who.name {
-            // An account that was made anew can have nothing else in common with the earlier one.
+            // A recreated account may share nothing but its name with the old account.
             let why = "The requester has the same name as you and is not signed in, so the portal cannot verify that \
                  you are two different people. Ask your colleague to sign in first.";
             return self.refuse(StatusCode::FORBIDDEN, "Nothing was signed.", why);
@@ -264,7 +268,8 @@ impl Visitor<'_> {
         let is_over = match authorization.progress() {
             Progress::Done | Progress::Failed => true,
             Progress::Delayed => false,
-            // The page has refused it before anything was signed, or could not ask the service.
+            // The web UI either rejected the form before signing, which closes the approval, or could not reach the
+            // service, which leaves it pending.
             _ => !response.status().is_server_error(),
         };
         if is_over {
@@ -282,7 +287,7 @@ impl Visitor<'_> {
         response
     }
 
-    /// Ends a request without a signature. The colleague who has asked reads the reason.
+    /// Declines a pending approval. The reason is shown to the requester.
     async fn decline(&self, id: &str, body: Body) -> Response {
         let Ok(body) = to_bytes(body, MAX_REASON_BYTES).await else {
             let why = "The form is too large or was not received in full.";
@@ -290,7 +295,7 @@ impl Visitor<'_> {
         };
         let fields: Fields = serde_urlencoded::from_bytes(&body).unwrap_or_default();
         let reason = field(&fields, "reason").unwrap_or_default();
-        // It is one line of the record.
+        // Collapse whitespace, because the reason is one line in the audit log.
         let reason = reason.split_whitespace().collect::<Vec<_>>().join(" ");
         if !self.roles.sign {
             let typed = Some(reason).filter(|reason| !reason.is_empty());
@@ -311,7 +316,7 @@ impl Visitor<'_> {
         let one = &answering.one;
         self.desk.requests().end(|other| other.id == one.id);
         if self.session.is_of(&one.by, one.account()) {
-            // Who has taken it back needs no word of it.
+            // A requester who cancels their own request does not need to be notified.
             self.desk.record_end(one, "cancelled by the requester").await;
         } else {
             let authorization =
@@ -331,7 +336,7 @@ impl Visitor<'_> {
     }
 }
 
-/// Returns whether a request is to let a result leave.
+/// Returns whether a pending approval would release a result.
 fn lets_leave(one: &Waiting) -> bool {
     one.choice() == Some("approve")
 }
@@ -360,7 +365,7 @@ mod tests {
             ("cd", StatusCode::OK, true),
             ("", StatusCode::OK, false),
             ("ab", StatusCode::NOT_FOUND, true),
-            // The service does not answer.
+            // An unreachable service does not count as a change.
             ("cd", StatusCode::BAD_GATEWAY, false),
         ] {
             assert_eq!(

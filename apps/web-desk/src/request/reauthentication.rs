@@ -1,4 +1,4 @@
-//! A new sign-in before a signature: what was to be signed waits for it, and is shown once more after it.
+//! Reauthentication before signing. The form is saved during the sign-in and shown again afterwards.
 
 use askama::filters::Safe;
 use axum::response::Response;
@@ -15,7 +15,7 @@ use crate::{
 };
 
 impl Visitor<'_> {
-    /// Leads somebody through the sign-in before a signature, and then back to what was to be signed.
+    /// Sends the user to sign in again, then back to the form that they were signing.
     pub(super) fn prove_again(&self, act: Act, form: &str, fields: Fields) -> Response {
         if act == Act::Ask {
             let to = web_ui::ask_page(form, &fields);
@@ -30,7 +30,7 @@ impl Visitor<'_> {
         });
         match kept.flatten() {
             Some(to) => self.lead_to_sign_in(&to, "You can finish signing when you return."),
-            // Its form has a key, or is too long.
+            // The form could not be saved, because it contains a key or is too large.
             None => self.lead_to_sign_in(
                 page_of(form),
                 "You will need to fill in the form again, because it could not be saved.",
@@ -38,7 +38,8 @@ impl Visitor<'_> {
         }
     }
 
-    /// Says why somebody signs in again before a signature, and leads to it. `after` says what comes then, on the page `to`.
+    /// Returns a page that explains why the user must sign in again, with a link to do so. `after` describes what
+    /// happens on returning to the page `to`.
     pub(super) fn lead_to_sign_in(&self, to: &str, after: &str) -> Response {
         let minutes = match self.desk.signing_minutes() {
             1 => "minute".to_owned(),
@@ -53,7 +54,7 @@ impl Visitor<'_> {
             .page(Some(&self.framed()), StatusCode::FORBIDDEN)
     }
 
-    /// Shows what somebody wanted to sign, with the page that it was on as it is now.
+    /// Shows the form that the user was signing before reauthenticating, with the current version of its page.
     pub(super) async fn sign_after_all(&self, written: &Written) -> Response {
         let act = self.desk.pages().forms.act(&written.form);
         let may_sign = act.is_some_and(|act| self.roles.acts().contains(&act));

@@ -1,4 +1,4 @@
-//! Signing in and out, with the provider of the company.
+//! Sign-in and sign-out through the organisation's identity provider.
 
 use std::{
     sync::Arc,
@@ -23,18 +23,19 @@ use crate::{
     session::{Session, forget_cookie},
 };
 
-/// Longest message of the provider, in bytes.
+/// Maximum size of a back-channel logout request from the identity provider.
 const MAX_MESSAGE_BYTES: usize = 128 << 10;
-/// Refused sign-ins of an hour that the record has. Anybody can cause more, which are in the log.
+/// Maximum number of rejected sign-ins written to the audit log per hour. Unauthenticated callers can cause any number,
+/// so the rest go only to the server log.
 const MAX_REFUSALS: usize = 50;
 const HOUR: Duration = Duration::from_secs(3600);
-/// Longest time for revoking the tokens of a session.
+/// Timeout for revoking a session's tokens.
 const REVOCATION_TIME: Duration = Duration::from_secs(20);
-/// Sessions whose tokens wait to be revoked.
+/// Limits the number of sessions whose tokens are waiting to be revoked.
 static REVOCATIONS: Semaphore = Semaphore::const_new(1000);
 
 impl Desk {
-    /// Leads a browser to the provider.
+    /// Starts a sign-in by redirecting the browser to the identity provider.
     pub(crate) async fn begin(&self, uri: &Uri, headers: &HeaderMap) -> Response {
         let query: Fields = serde_urlencoded::from_str(uri.query().unwrap_or_default()).unwrap_or_default();
         let to = field(&query, "to").filter(|to| is_page(to)).unwrap_or("/ui").to_owned();
@@ -57,7 +58,7 @@ impl Desk {
         }
     }
 
-    /// Signs a person in who comes back from the provider.
+    /// Handles the identity provider's callback and creates a session for the user.
     pub(crate) async fn finish(&self, uri: &Uri, headers: &HeaderMap) -> Response {
         let again = |headline: &str, why: &str, status| {
             let page = Problem::new(headline, why).with_next("/ui", "Sign in");
@@ -113,7 +114,7 @@ impl Desk {
         with_cookie(Redirect::to(&to).into_response(), cookie)
     }
 
-    /// Says in the log with which groups somebody has which role.
+    /// Logs the user's groups and the roles that they grant.
     fn log_roles(&self, signed_in: &SignedIn, roles: Roles) {
         let settings = &self.0.config.roles;
         for doubt in doubts(&signed_in.claims, settings) {
@@ -140,7 +141,7 @@ impl Desk {
         );
     }
 
-    /// Counts a refused sign-in, and returns how many there were before in this hour.
+    /// Counts a rejected sign-in and returns the previous count for the current hour.
     fn count_refusal(&self) -> usize {
         let mut refusals = self.0.refusals.lock();
         if refusals.0.elapsed() >= HOUR {
@@ -150,12 +151,12 @@ impl Desk {
         refusals.1 - 1
     }
 
-    /// Signs a person out here, and leads to the provider for the rest.
+    /// Ends the user's portal session, then sends the browser to the identity provider to sign out there too.
     pub(crate) async fn sign_out(&self, session: Arc<Session>) -> Response {
         self.0.sessions.end(&session);
         let desk = self.clone();
         let ended = session.clone();
-        // The person does not wait for it.
+        // Revoke the tokens in the background so that the user does not have to wait.
         tokio::spawn(async move { desk.revoke(&ended).await });
         self.note(Entry::new(Event::SignedOut, Some(&session.who))).await;
         let back = format!("{}{SIGNED_OUT}", self.0.origin);
@@ -167,10 +168,11 @@ impl Desk {
         with_cookie(response, forget_cookie())
     }
 
-    /// Has the provider revoke the tokens of a session that has ended. If it does not, they end by themselves: nobody has them any more.
+    /// Asks the identity provider to revoke the tokens of an ended session. If revocation fails, the tokens are
+    /// discarded and left to expire.
     ///
-    /// Some providers then end all sessions of the person at this desk (RFC 7009 section 2.1 leaves it to them), so the tokens wait until
-    /// the last browser has signed out.
+    /// Some providers respond by ending all of the user's sessions with this portal (RFC 7009 section 2.1 allows this),
+    /// so revocation is deferred until the user has signed out of every browser.
     async fn revoke(&self, session: &Session) {
         let Ok(_waiting) = REVOCATIONS.try_acquire() else {
             tracing::warn!("too many token revocations are pending; this user's tokens will be left to expire");
@@ -178,7 +180,7 @@ impl Desk {
         };
         self.0.sessions.wait_for_last(&session.who.id).await;
         let revoking = async {
-            // A request that is on its way may replace them.
+            // Wait for the lock, because an in-flight request may be rotating the tokens.
             let grant = session.grant.lock().await;
             self.0.provider.revoke(&grant).await
         };
@@ -190,7 +192,8 @@ impl Desk {
         tracing::warn!(%why, "the identity provider did not revoke the tokens of a user who signed out");
     }
 
-    /// Ends the sessions that the provider has ended (OpenID Connect Back-Channel Logout 1.0, section 2.8).
+    /// Handles a back-channel logout request by ending the sessions it identifies (OpenID Connect Back-Channel Logout
+    /// 1.0, section 2.8).
     pub(crate) async fn signed_out_elsewhere(&self, body: Body) -> Response {
         let json = [(header::CONTENT_TYPE, "application/json")];
         let refused = (StatusCode::BAD_REQUEST, json, r#"{"error":"invalid_request"}"#);
@@ -219,7 +222,8 @@ impl Desk {
     }
 }
 
-/// Leads to the provider for the rest of signing out. Browsers do not let a form lead to another site, so a page does.
+/// Returns a page that redirects to the identity provider's logout endpoint. A page is needed because browsers block a
+/// form submission from redirecting to another site.
 fn leave_by_link(leaving: Option<&Leaving>) -> Response {
     let address = leaving.and_then(Leaving::address);
     let to = address.as_deref().unwrap_or(SIGNED_OUT);
@@ -237,7 +241,7 @@ fn leave_by_link(leaving: Option<&Leaving>) -> Response {
     response
 }
 
-/// As [`leave_by_link`], with a form for an ID token that no address has place for.
+/// Like [`leave_by_link`], but uses a form, for an ID token that is too long for a URL.
 fn leave_by_form(leaving: &Leaving) -> Response {
     let mut response = show(None, StatusCode::OK, "Signed out", &LeavePage { leaving });
     let policy = response.headers().get(header::CONTENT_SECURITY_POLICY);
@@ -250,7 +254,8 @@ fn leave_by_form(leaving: &Leaving) -> Response {
     response
 }
 
-/// Answers while the settings keep everybody out. The log names the one at fault.
+/// Returns the error page shown when a misconfiguration prevents all sign-ins. The server log identifies the faulty
+/// setting.
 fn set_up_wrongly() -> Response {
     let why = "The team portal or its registration with your organisation's sign-in service is misconfigured. Contact \
          your administrator, who can find the details in the server log.";
@@ -258,7 +263,7 @@ fn set_up_wrongly() -> Response {
     page.page(None, StatusCode::INTERNAL_SERVER_ERROR)
 }
 
-/// Returns whether a text is the path of a page, and not an address elsewhere.
+/// Returns whether `to` is the path of a portal page, which makes it safe to redirect to.
 fn is_page(to: &str) -> bool {
     let is_below = |root: &str| {
         to.strip_prefix(root)

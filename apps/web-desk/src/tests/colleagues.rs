@@ -1,4 +1,4 @@
-//! Whether the provider still confirms somebody who is signed in.
+//! Tests for revalidating signed-in users with the identity provider.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ async fn a_removed_colleague_is_out_at_once() {
     let session = stage.session("lea");
     assert_eq!(stage.admit(&session, Act::Votes).await, Ok(()));
 
-    // Without the provider nothing is signed, and pages say so.
+    // While the provider is down, nothing is signed and the pages say so.
     stage.company.behaviour().is_down = true;
     assert_eq!(
         stage.admit(&session, Act::Votes).await,
@@ -32,7 +32,7 @@ async fn a_removed_colleague_is_out_at_once() {
     tokio::time::sleep(Duration::from_millis(3000)).await;
     assert_eq!(stage.admit(&session, Act::Votes).await, Ok(()));
 
-    // With another group, the person may do other things.
+    // Changing the user's group changes their permissions.
     stage.company.behaviour().groups.insert("lea".into(), vec!["staff"]);
     assert_eq!(stage.admit(&session, Act::Votes).await, Err("RoleMissing".into()));
     stage.company.behaviour().groups.remove("lea");
@@ -40,7 +40,7 @@ async fn a_removed_colleague_is_out_at_once() {
     assert!(browser.get(&stage, "/ui").await.location.starts_with("/desk/sign-in"));
     assert!(stage.record().contains("\"event\":\"removed\""));
 
-    // It also opens no result, and writes no draft.
+    // A removed user cannot open results or write drafts either.
     for act in [Act::Prepare, Act::Draft] {
         Browser::sign_in(&stage, "eve").await;
         let eve = stage.session("eve");
@@ -60,11 +60,11 @@ async fn a_session_that_has_ended_is_no_removed_colleague() {
     stage.company.forget_tokens();
     let mut phone = Browser::sign_in(&stage, "lea").await;
     let asked = stage.ask(&laptop, Act::Votes, "/ui/proposals/1/vote", &[]);
-    // The provider refuses one session, and confirms the other.
+    // The provider rejects the laptop's session but confirms the phone's.
     assert_eq!(stage.admit(&laptop, Act::Votes).await, Err("SignedOut".into()));
     assert_eq!(phone.get(&stage, "/desk/record").await.status, StatusCode::OK);
     assert!(stage.desk.requests().get(&asked.id).is_some());
-    // The browser never comes back.
+    // Let the remaining session expire through inactivity.
     stage.session("lea").rest(Duration::from_secs(3600));
     assert!(stage.desk.session_of(&laptop.who).is_none());
     assert!(stage.desk.requests().get(&asked.id).is_some());
@@ -73,7 +73,7 @@ async fn a_session_that_has_ended_is_no_removed_colleague() {
 #[tokio::test]
 async fn tokens_that_have_ended_say_nothing_about_a_colleague() {
     let stage = Stage::set().await;
-    // Without a refresh token, the provider can be asked as long as the access token is valid.
+    // Without a refresh token, the user can be revalidated only while the access token is valid.
     stage.company.behaviour().token_seconds = 0;
     let mut browser = Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
@@ -84,7 +84,7 @@ async fn tokens_that_have_ended_say_nothing_about_a_colleague() {
     assert_eq!(page.location, "/desk/sign-in?to=%2Fui%2Fmembers");
     stage.company.behaviour().has_ended_tokens = false;
 
-    // The answer with the next refresh token is lost, so the provider takes the earlier one for stolen.
+    // The response with the next refresh token is lost, so the provider treats reuse of the previous token as theft.
     stage.company.behaviour().has_refresh_tokens = true;
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
@@ -158,7 +158,7 @@ async fn a_browser_that_leaves_takes_no_refresh_token_along() {
     let mut browser = Browser::sign_in(&stage, "lea").await;
     stage.company.behaviour().delay = Duration::from_millis(300);
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    // The provider has replaced the token, and takes a second use of the old one for theft.
+    // Disconnect after the provider has rotated the refresh token. Reusing the old token would count as theft.
     let left = tokio::time::timeout(Duration::from_millis(100), browser.get(&stage, "/desk/record"));
     assert!(left.await.is_err());
     tokio::time::sleep(Duration::from_millis(1500)).await;
@@ -176,7 +176,7 @@ async fn who_saves_often_stays_signed_in() {
     for _ in 0..20 {
         assert_eq!(stage.admit(&eve, Act::Draft).await, Ok(()));
     }
-    // If it is stopped all the same, it is no colleague who has left.
+    // If the provider throttles the portal anyway, the user is not treated as removed.
     stage.company.behaviour().renewals_left = Some(0);
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
@@ -205,7 +205,7 @@ async fn nobody_confirms_for_somebody_whose_session_the_provider_has_ended() {
         refused.text
     );
     Browser::sign_in(&stage, "lea").await;
-    // The service does not answer, which is the next step.
+    // The approval passes authorisation, and fails only because the service is unreachable.
     assert!(lou.post(&stage, &confirm, &digest).await.status.is_server_error());
 }
 

@@ -1,4 +1,5 @@
-//! A small OpenID Connect provider on the loopback address, which can lie. Its people sign in without a password.
+//! A mock OpenID Connect provider on the loopback interface that can be made to misbehave. Users sign in without a
+//! password.
 
 use std::{
     collections::BTreeMap,
@@ -20,59 +21,59 @@ use base64::{
 use crypto::{Curve, SigningKey, sha256};
 use serde_json::{Value, json};
 
-/// Id of the desk at the provider.
+/// The portal's OAuth client ID.
 pub(crate) const CLIENT: &str = "cgs-desk";
 
-/// The provider. Clones share its state.
+/// The mock identity provider. Clones share the same state.
 #[derive(Clone)]
 pub(crate) struct Company {
-    /// Its issuer URL.
     pub(crate) issuer: String,
     state: Arc<Mutex<Behaviour>>,
 }
 
-/// What the provider does.
+/// The mock provider's configurable behaviour and state.
 pub(crate) struct Behaviour {
-    /// Groups by person. Somebody without an entry is no colleague.
+    /// Each user's groups. A user without an entry does not belong to the organisation.
     pub(crate) groups: BTreeMap<String, Vec<&'static str>>,
-    /// Whether the information about users has groups.
+    /// Whether UserInfo responses include groups.
     pub(crate) has_groups: bool,
     /// Whether all requests fail.
     pub(crate) is_down: bool,
-    /// Claims that replace those of the next ID tokens; null removes one.
+    /// Claim overrides for subsequent ID tokens. A null value removes the claim.
     pub(crate) lies: Value,
-    /// Members that replace those in the headers of the next tokens.
+    /// Header overrides for subsequent tokens.
     pub(crate) header: Value,
-    /// Whether ID tokens are signed with a key that is not published.
+    /// Whether ID tokens are signed with an unpublished key.
     pub(crate) has_stolen_key: bool,
-    /// The client secret that it asks for.
+    /// The client secret that the provider requires.
     pub(crate) secret: Option<&'static str>,
-    /// Whether the client is registered for a secret in the form, which the discovery document does not say (OpenID Connect Dynamic Client
-    /// Registration 1.0, `token_endpoint_auth_method`).
+    /// Whether the client is registered to send its secret in the form body, which the discovery document does not
+    /// reveal (OpenID Connect Dynamic Client Registration 1.0, `token_endpoint_auth_method`).
     pub(crate) has_secret_in_form: bool,
-    /// Requests for renewed tokens that it still answers; `None` for any number. Entra ID refuses the 15th equal one of five minutes
-    /// (Microsoft identity platform, breaking changes, AADSTS50196).
+    /// Number of token refreshes allowed before throttling, or `None` for no limit. Entra ID rejects the 15th identical
+    /// request within five minutes (Microsoft identity platform, breaking changes, AADSTS50196).
     pub(crate) renewals_left: Option<u32>,
-    /// Whether it gives refresh tokens, each for one use.
+    /// Whether the provider issues single-use refresh tokens.
     pub(crate) has_refresh_tokens: bool,
-    /// Tokens that it was asked to revoke.
+    /// Tokens for which revocation was requested.
     pub(crate) revoked: Vec<String>,
-    /// Time that it takes to renew or revoke tokens.
+    /// Artificial delay when refreshing or revoking tokens.
     pub(crate) delay: Duration,
-    /// Whether renewed tokens have an ID token, where the request asks for the scope `openid`. Entra ID gives none without it (Microsoft
-    /// identity platform, authorization code flow, "Refresh the access token").
+    /// Whether a refresh that requests the `openid` scope returns an ID token. Entra ID returns none without that scope
+    /// (Microsoft identity platform, authorization code flow, "Refresh the access token").
     pub(crate) renews_id_tokens: bool,
-    /// Whether requests for renewed tokens may not name scopes. A server may find that they exceed the granted ones (RFC 6749, section 6).
+    /// Whether refresh requests that specify scopes are rejected. A server may decide that they exceed the granted
+    /// scopes (RFC 6749, section 6).
     pub(crate) refuses_scopes: bool,
-    /// Whether it replaces refresh tokens in answers that do not arrive.
+    /// Whether the provider rotates the refresh token but its response is lost.
     pub(crate) loses_answers: bool,
-    /// Seconds for which access tokens are valid, as it says.
+    /// The advertised lifetime of access tokens.
     pub(crate) token_seconds: u64,
-    /// Whether all access tokens have ended.
+    /// Whether all access tokens are treated as expired.
     pub(crate) has_ended_tokens: bool,
     key: Arc<SigningKey>,
     kid: u32,
-    /// Person, nonce and PKCE challenge by authorization code.
+    /// Maps each authorisation code to its user, nonce and PKCE challenge.
     codes: BTreeMap<String, (String, String, String)>,
     number: u32,
 }
@@ -87,7 +88,7 @@ fn now() -> u64 {
 }
 
 impl Company {
-    /// Starts the provider with these people.
+    /// Starts the provider with the given users and their groups.
     pub(crate) async fn start(people: &[(&str, &[&'static str])]) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let groups = people
@@ -130,24 +131,24 @@ impl Company {
         company
     }
 
-    /// Changes what the provider does.
+    /// Locks the provider's behaviour so that a test can inspect or change it.
     pub(crate) fn behaviour(&self) -> MutexGuard<'_, Behaviour> {
         self.state.lock().unwrap()
     }
 
-    /// Replaces the key, and publishes only the new one.
+    /// Rotates the signing key and publishes only the new key.
     pub(crate) fn rotate(&self) {
         let mut behaviour = self.behaviour();
         behaviour.key = Arc::new(SigningKey::generate(Curve::P256).unwrap());
         behaviour.kid += 1;
     }
 
-    /// Takes no code and no refresh token any more that it has given.
+    /// Invalidates all authorisation codes and refresh tokens issued so far.
     pub(crate) fn forget_tokens(&self) {
         self.behaviour().codes.clear();
     }
 
-    /// Lets a person sign in at the address to which the desk has sent the browser. Returns the query of the answer.
+    /// Signs a user in at the authorisation URL `address`. Returns the callback's query string.
     pub(crate) fn sign_in(&self, address: &str, person: &str) -> String {
         let query = address.split_once('?').unwrap().1;
         let field = |name: &str| {
@@ -169,7 +170,7 @@ impl Company {
         format!("code={code}&state={}&iss={issuer}", field("state"))
     }
 
-    /// Returns a token with these claims, as this provider signs it.
+    /// Signs a token with the given claims.
     pub(crate) fn signed(&self, claims: &Value) -> String {
         let behaviour = self.behaviour();
         let mut header = json!({"alg": "ES256", "kid": behaviour.kid.to_string()});
@@ -199,7 +200,7 @@ impl Company {
     }
 }
 
-/// Replaces members of an object; null removes one.
+/// Overrides the fields of a JSON object. A null value removes the field.
 fn replace(object: &mut Value, by: &Value) {
     for (name, value) in by.as_object().unwrap() {
         match value {
@@ -230,7 +231,7 @@ async fn discovery(State(company): State<Company>) -> Response {
 
 async fn keys(State(company): State<Company>) -> Response {
     let behaviour = company.behaviour();
-    // An uncompressed point: a byte, x and y.
+    // An uncompressed EC point is a tag byte followed by x and y.
     let point = behaviour.key.public().point();
     let (x, y) = point[1..].split_at(32);
     let key = json!({"kty": "EC", "crv": "P-256", "kid": behaviour.kid.to_string(), "use": "sig", "x": encode(x), "y": encode(y)});
@@ -246,7 +247,7 @@ fn refused_since(code: &str, why: &str) -> Response {
     json_answer(StatusCode::BAD_REQUEST, &answer)
 }
 
-/// Returns a field of a form. None that is read has characters to decode.
+/// Returns a form field without percent-decoding it, which none of the fields read here needs.
 fn field(form: &str, name: &str) -> String {
     let value = form
         .split('&')
@@ -255,7 +256,7 @@ fn field(form: &str, name: &str) -> String {
 }
 
 impl Behaviour {
-    /// Returns whether a request has the client secret, if there is one.
+    /// Returns whether a request carries the client secret, if one is required.
     fn knows(&self, headers: &HeaderMap, form: &str) -> bool {
         if self.has_secret_in_form {
             let is_there = self.secret.is_none_or(|secret| field(form, "client_secret") == secret);

@@ -1,4 +1,4 @@
-//! Requests to the service are checked by their effect, whichever form causes them.
+//! Tests that service requests are authorised by their effect, regardless of which form causes them.
 
 use std::sync::Arc;
 
@@ -41,9 +41,9 @@ fn view_listing(form: &str) -> ApprovalView {
     }
 }
 
-/// Asks for admission as a handler would, and counts the binding requests that would then be sent.
+/// Requests authorisation as a handler would, then counts the binding service requests that the filter allows.
 async fn binding_requests(authorization: &FormAuthorization) -> usize {
-    // A faulty handler might ignore a refusal.
+    // Ignore the result, as a buggy handler might.
     let _ = authorization.before().await;
     let passes = |(method, path): &&(Method, &str)| authorization.check(method, path).is_ok();
     BINDING.iter().filter(passes).count()
@@ -89,7 +89,7 @@ async fn confirmation_requires_approval_view_that_lists_the_form() {
 async fn no_form_lets_one_person_do_what_needs_two() {
     let stage = stage(&[Act::Votes, Act::Proposals, Act::Consent]).await;
     let lea = stage.session("lea");
-    // With this field, a consent form is admitted without a second person.
+    // With `to=off`, a consent form is authorised without a second approver.
     let fields = [("to".to_owned(), "off".to_owned())];
     for (form, act) in stage.desk.pages().forms.iter() {
         let authorization = FormAuthorization::of_form(&stage.desk, &lea, act, form, &fields);

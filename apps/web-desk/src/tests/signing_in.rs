@@ -1,4 +1,4 @@
-//! Sign-ins and sign-outs, with a provider that can lie.
+//! Tests for sign-in and sign-out, using a mock identity provider that can misbehave.
 
 use std::{fs, time::Duration};
 
@@ -40,10 +40,11 @@ async fn false_tokens_open_nothing() {
         stage.company.behaviour().lies = lie.clone();
         refused(&lie).await;
     }
-    // The clock of the provider may be a little ahead.
+    // The provider's clock may be slightly ahead.
     stage.company.behaviour().lies = json!({"iat": client::now() + 40});
     Browser::sign_in(&stage, "lea").await;
-    // Without a signature, with one by a key that everybody knows, by one of another provider, and with rules that are not known here.
+    // Reject tokens that are unsigned, signed with a publicly known key, signed with another provider's key, or that
+    // use unknown critical header extensions.
     for header in [
         json!({"alg": "none"}),
         json!({"alg": "HS256"}),
@@ -61,7 +62,7 @@ async fn false_tokens_open_nothing() {
     Browser::sign_in(&stage, "lea").await;
     let noted = || stage.record().matches("\"event\":\"refused\"").count();
     assert_eq!(noted(), 18);
-    // However many there are, they do not fill the disk.
+    // A flood of rejected sign-ins must not fill the disk with audit log entries.
     for _ in 0..40 {
         let mut browser = Browser::default();
         let back = browser.callback(&stage, "lea").await.replace("iss=http", "iss=https");
@@ -99,7 +100,7 @@ async fn a_sign_in_is_completed_once_and_by_its_own_browser() {
     assert_eq!(browser.get(&stage, &back).await.status, StatusCode::SEE_OTHER);
     let code = back.split(['=', '&']).nth(1).unwrap().to_owned();
     assert_eq!(browser.get(&stage, &back).await.status, StatusCode::BAD_REQUEST);
-    // The code alone, in a sign-in of its own.
+    // Replay the authorisation code in a different sign-in attempt.
     let next = other.callback(&stage, "lou").await;
     let replayed = next.replacen(next.split(['=', '&']).nth(1).unwrap(), &code, 1);
     assert_eq!(other.get(&stage, &replayed).await.status, StatusCode::FORBIDDEN);
@@ -142,7 +143,7 @@ async fn nothing_is_left_of_a_session_after_signing_out() {
         "a request that was on its way"
     );
 
-    // Who signs in again in the same browser has one session.
+    // Signing in again in the same browser replaces the previous session.
     let mut browser = Browser::sign_in(&stage, "lea").await;
     let mut earlier = browser.clone();
     let back = stage
@@ -161,7 +162,7 @@ async fn nothing_is_left_of_a_session_after_signing_out() {
             .starts_with("/desk/sign-in")
     );
 
-    // The provider ends a session with a message of its own.
+    // The provider ends a session through back-channel logout.
     let mut browser = Browser::sign_in(&stage, "lou").await;
     let now = client::now();
     let event = json!({"http://schemas.openid.net/event/backchannel-logout": {}});
@@ -180,7 +181,7 @@ async fn nothing_is_left_of_a_session_after_signing_out() {
     }
     assert!(browser.get(&stage, "/ui").await.location.starts_with("/desk/sign-in"));
 
-    // ID tokens do not name the session, so the person has signed out of all.
+    // If ID tokens carry no `sid`, a logout ends all of the user's sessions.
     stage.company.behaviour().lies = json!({"sid": null});
     let mut browser = Browser::sign_in(&stage, "lou").await;
     let mut all = claims;
@@ -268,7 +269,7 @@ async fn errors_of_a_sign_in_say_who_can_mend_them() {
 #[tokio::test]
 async fn a_rotated_key_and_a_new_secret_need_no_restart() {
     let stage = Stage::set().await;
-    // Groups in the ID token alone could not be asked for again.
+    // Groups that appear only in the ID token could not be rechecked later.
     stage.company.behaviour().lies = json!({"groups": ["legal"]});
     stage.company.behaviour().has_groups = false;
     let mut browser = Browser::default();
@@ -315,19 +316,19 @@ async fn who_signs_has_proven_lately_who_they_are() {
     let record = stage.record();
     let signing = record.lines().find(|line| line.contains(r#""event":"signing""#));
     assert!(signing.is_some_and(|line| line.contains(r#""proven":"20"#)), "{record}");
-    // Just over the time, within what clocks may differ.
+    // An authentication just over the limit is within the clock skew allowed at sign-in, but too old for signing.
     stage.company.behaviour().lies = json!({"auth_time": client::now() - 610});
     Browser::sign_in(&stage, "lea").await;
     let lea = stage.session("lea");
     assert_eq!(stage.admit(&lea, Act::Votes).await, Err("SignInAgain".into()));
     proven(20);
     let mut browser = Browser::default();
-    // Less than ten minutes: the clock of the provider may be behind.
+    // `max_age` is under ten minutes to allow for a slow provider clock.
     let asked = browser.get(&stage, "/desk/sign-in").await.location;
     assert!(asked.ends_with("&max_age=540"), "{asked}");
     let back = browser.callback(&stage, "lou").await;
     assert_eq!(browser.get(&stage, &back).await.status, StatusCode::FORBIDDEN);
-    // A provider that does not say when people have signed in.
+    // Simulate a provider that does not report `auth_time`.
     stage.company.behaviour().lies = json!({});
     let back = browser.callback(&stage, "lou").await;
     assert!(browser.get(&stage, &back).await.status.is_server_error());
@@ -344,7 +345,7 @@ async fn what_waits_for_a_new_sign_in_is_signed_by_the_same_person() {
         signer: Some("lea".into()),
     });
     let kept = kept.unwrap();
-    // The service does not answer, so nobody can read what would be signed.
+    // The service is unreachable, so the content to be signed cannot be shown.
     let page = lea.get(&stage, &kept).await.text;
     assert!(
         page.contains("The content cannot be shown right now.")
