@@ -1,4 +1,4 @@
-//! Serves the pages for a profile of `cgs login`, without the rest of `cgs`: `serve PROFILES NAME PORT`.
+//! Serves the web UI for a `cgs login` profile without the rest of `cgs`. Usage: `serve PROFILES NAME PORT`.
 
 use std::path::PathBuf;
 

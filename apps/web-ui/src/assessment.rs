@@ -1,4 +1,5 @@
-//! The assessment of a service in words, for members who judge it before they join, and afterwards.
+//! Describes a service assessment in plain language, for members who are deciding whether to join and for those who
+//! already have.
 
 use client::{
     Member,
@@ -9,50 +10,49 @@ use client::{
 };
 use text_diff::sentence;
 
-/// The result of an assessment as a sentence, whose second half is marked.
+/// An assessment's verdict as a sentence whose second half is highlighted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Judgement {
-    /// First half of the sentence; empty if the second one says everything.
+    /// First half of the sentence. Empty if the second half is a complete statement.
     pub(crate) begin: &'static str,
-    /// Class of the second half: `good`, `unsure` or `no`.
+    /// CSS class of the second half: `good`, `unsure` or `no`.
     pub(crate) class: &'static str,
-    /// Second half of the sentence.
+    /// The highlighted second half of the sentence.
     pub(crate) end: &'static str,
-    /// What follows from it.
+    /// An explanation of what the verdict means for the reader.
     pub(crate) lead: &'static str,
 }
 
-/// One property of the service, and what was found.
+/// The result of checking one property of the service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Check {
-    /// Name of the property.
     pub(crate) label: &'static str,
-    /// Class of the sentence: `ok`, `unsure`, `no`, or none.
+    /// CSS class of the finding: `ok`, `unsure`, `no` or empty.
     pub(crate) class: &'static str,
-    /// What was found.
+    /// A sentence that describes the finding.
     pub(crate) text: String,
 }
 
-/// What parties can do without the agreement of any other.
+/// Actions that certain parties can take without anyone else's agreement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Alone {
-    /// Names of the parties.
+    /// The parties' names.
     pub(crate) who: Vec<String>,
-    /// Their abilities, each a sentence.
+    /// The actions that these parties can take, one sentence each.
     pub(crate) what: Vec<String>,
 }
 
-/// What the operator of a machine can do that proves nothing.
+/// Explains what the host can do to a service that runs without a TEE.
 pub(crate) const IN_THE_CLEAR: &str = "The service is running without hardware protection (a trusted execution \
      environment, or TEE). Its host can read and change everything in it, including keys. Use it for testing only, \
      not for real data.";
 
-/// What evidence without a UVM endorsement does not prove.
+/// Explains the limits of evidence that has no UVM endorsement.
 const BARE_MEASUREMENT: &str = "The hardware proves how the virtual machine was started (its launch measurement). \
      This only verifies the software if the measurement was computed from an image that contains cgs. Otherwise, \
      the machine's administrator could run other software and read all keys. Ask how the measurement was computed.";
 
-/// Returns the result for a party that is invited, and has not joined.
+/// Summarises an assessment for an invited party that has not joined yet.
 pub(crate) fn of_invitation(assessment: &Assessment) -> Judgement {
     let proven = "The service is running the software specified in your invitation, and its host cannot see inside \
          it (remote attestation).";
@@ -64,7 +64,7 @@ pub(crate) fn of_invitation(assessment: &Assessment) -> Judgement {
     )
 }
 
-/// Returns the result for a member.
+/// Summarises an assessment for an existing member.
 pub(crate) fn of_service(assessment: &Assessment) -> Judgement {
     let proven = "The host cannot see inside the service or modify it without being detected (remote attestation).";
     let refused = "Do not sign anything. The service does not match what was agreed.";
@@ -77,7 +77,8 @@ pub(crate) fn of_service(assessment: &Assessment) -> Judgement {
 }
 
 impl Judgement {
-    /// `refused` is the sentence about a service that must not be used, and `whom` says whom to ask then.
+    /// Chooses the wording for the assessment's verdict. `refused` is shown if the service must not be used, and `whom`
+    /// says who to contact in that case.
     fn new(assessment: &Assessment, [begin, proven, refused, whom]: [&'static str; 4]) -> Self {
         let (begin, class, end, lead) = match assessment.verdict() {
             Verdict::Verified if assessment.has_bare_measurement() => {
@@ -111,7 +112,7 @@ fn why_not_verifiable(assessment: &Assessment) -> &'static str {
      sure that it is the right software, ask another member for the expected digest."
 }
 
-/// Evidence format of machines that prove nothing.
+/// The evidence format of the virtual platform, which has no TEE.
 pub(crate) const VIRTUAL: &str = "Insecure_Virtual";
 
 /// A group of related findings that the web UI shows under one label.
@@ -154,7 +155,8 @@ impl Property {
     }
 }
 
-/// Returns everything that was checked, in a fixed order. Checks against an invitation are part of those of the same property.
+/// Returns the results of all checks in a fixed order. Checks against an invitation are grouped with the other checks
+/// of the same property.
 pub(crate) fn checks(assessment: &Assessment) -> Vec<Check> {
     const ORDER: [(Property, &[&str]); 14] = [
         (Property::Software, &[EVIDENCE, "invitation: build", LAUNCH_MEASUREMENT]),
@@ -201,7 +203,8 @@ impl Check {
     }
 }
 
-/// Returns the checks of one property. Each finding of a failure is shown in the words of the assessment, which name the values.
+/// Summarises the findings for one property. Failures keep the assessment's own wording, which includes the mismatched
+/// values.
 fn check(property: Property, findings: &[&Finding], assessment: &Assessment) -> Vec<Check> {
     let label = property.label();
     let failures: Vec<Check> = findings
@@ -217,7 +220,7 @@ fn check(property: Property, findings: &[&Finding], assessment: &Assessment) -> 
     };
     let is_promised = findings.iter().any(|finding| finding.what.starts_with("invitation: "));
     let subject = findings.first().map_or("", |finding| finding.subject());
-    // A promised value of a program that reports itself is compared, and still not proven.
+    // A self-reported value is compared with the invitation, although that does not prove it.
     let level = if is_promised && level == Level::Note {
         Level::Good
     } else {
@@ -336,12 +339,12 @@ fn sign_in(level: Level, tokens: &str) -> String {
     format!("Users can sign in with {tokens}, even if the tokens were issued for other services.")
 }
 
-/// Returns the number of members whose votes count.
+/// Returns the number of voting members.
 pub(crate) fn deciders(members: &[Member]) -> usize {
     members.iter().filter(|member| member.decides()).count()
 }
 
-/// Returns what each party can do alone. Parties with the same abilities are listed together.
+/// Returns what each party can do unilaterally, grouping parties that have the same powers.
 pub(crate) fn alone(powers: &[Power]) -> Vec<Alone> {
     let mut all: Vec<Alone> = Vec::new();
     for power in powers {
@@ -365,7 +368,7 @@ pub(crate) fn alone(powers: &[Power]) -> Vec<Alone> {
     all
 }
 
-/// Makes a sentence of a warning about a policy. The name of a claim at its beginning stays as it is.
+/// Formats a policy warning as a sentence. A leading claim name is not capitalised.
 pub(crate) fn warning(text: &str) -> String {
     let first = text.split(' ').next().unwrap_or_default();
     if first.bytes().all(|byte| byte.is_ascii_alphabetic()) {

@@ -1,15 +1,17 @@
-//! The interface to a program that audits ledgers. The pages do not contain one, since it repeats what a service does.
+//! The interface through which the web UI runs ledger audits. The implementation lives outside this crate because it
+//! replays the service's own logic.
 
 use std::{fmt::Debug, path::Path};
 
 use crypto::Certificate;
 
-/// Audits the copy of a ledger for the pages.
+/// Audits a copy of the ledger on behalf of the web UI.
 pub trait Auditor: Debug + Send + Sync {
-    /// Reports the history of a contract. Blocks, and tells `progress` in between how many bytes of the ledger are checked.
+    /// Audits a contract's history. This call blocks, and periodically calls `progress` with the number of ledger bytes
+    /// checked so far.
     ///
     /// # Errors
-    /// The reason why there is no report. A forged ledger has one.
+    /// Returns the reason if no report could be produced. A forged ledger produces a report, not an error.
     fn audit(
         &self,
         ledger: &Path,
@@ -19,34 +21,33 @@ pub trait Auditor: Debug + Send + Sync {
     ) -> Result<AuditReport, String>;
 }
 
-/// Result of an audit.
+/// The overall result of a ledger audit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AuditVerdict {
-    /// Nothing contradicts.
+    /// No inconsistencies were found.
     Agrees,
-    /// Nothing contradicts, but not all of it could be checked.
+    /// No inconsistencies were found, but part of the ledger could not be checked.
     NotFullyChecked,
-    /// The ledger cannot be true.
+    /// The ledger is inconsistent and cannot be genuine.
     Contradicts,
 }
 
-/// The report of an audit.
+/// The findings of a ledger audit.
 #[derive(Debug, Clone)]
 pub struct AuditReport {
-    /// Result.
     pub verdict: AuditVerdict,
-    /// Number of contradictions.
+    /// Number of inconsistencies found.
     pub contradictions: u64,
-    /// Last transaction that good signatures cover.
+    /// ID of the last transaction covered by valid signatures.
     pub covered: Option<String>,
-    /// Decisions that were made again.
+    /// Number of proposals whose outcome was replayed.
     pub proposals: u64,
-    /// Signed votes of these decisions.
+    /// Number of signed votes on the replayed proposals.
     pub ballots: u64,
-    /// Decisions that rest in part on the word of the ledger, since a limit ended a script.
+    /// Number of decisions that were partly taken on trust from the ledger, because a script hit a resource limit
+    /// during replay.
     pub limited: u64,
-    /// The report as a page.
+    /// The report as an HTML page.
     pub html: String,
-    /// The report as JSON.
     pub json: String,
 }

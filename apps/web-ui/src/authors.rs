@@ -4,14 +4,14 @@ use client::EarlierDraft;
 
 use crate::{colleagues::Named, context::PageContext};
 
-/// Names the authors of some transactions.
+/// The resolved authors of a set of transactions.
 pub(crate) struct Authors<'a> {
     visit: &'a PageContext,
     people: Named,
 }
 
 impl<'a> Authors<'a> {
-    /// Looks up transactions, each with the id of the member who has made it.
+    /// Looks up the authors of transactions, given as `(member ID, transaction ID)` pairs.
     pub(crate) async fn of(visit: &'a PageContext, made: impl Iterator<Item = (&str, &str)> + Send) -> Self {
         let me = visit.session.member_id();
         let own = made.filter(|(by, _)| Some(*by) == me);
@@ -23,7 +23,7 @@ impl<'a> Authors<'a> {
         Self { visit, people }
     }
 
-    /// Returns the name of the author of a draft; `None` while the service does not know it.
+    /// Returns the name of a draft's author, or `None` if the service does not know it yet.
     pub(crate) async fn of_draft(visit: &'a PageContext, draft: Option<&EarlierDraft>) -> Option<String> {
         let draft = draft?;
         let by = draft.by.as_ref()?.id.as_str();
@@ -31,7 +31,8 @@ impl<'a> Authors<'a> {
         Some(found.get(by, &draft.version).to_owned())
     }
 
-    /// Returns the name of the person who has made a transaction for the reader's company, and else that of the member.
+    /// Returns the name of the user who made a transaction for the viewer's own organisation, falling back to the
+    /// member's name.
     pub(crate) fn get<'b>(&'b self, by: &'b str, transaction: &str) -> &'b str {
         match self.people.get(transaction) {
             Some(name) if self.visit.session.member_id() == Some(by) && !name.trim().is_empty() => name,

@@ -1,5 +1,5 @@
-//! What clean rooms did and may do: consent, results, the log, and proofs, as parts of the page of a contract; and the page of a
-//! receipt.
+//! The contract page's sections on clean room activity and permissions (consent, results, log and proofs), and the
+//! receipt page.
 
 mod audit;
 mod consent;
@@ -39,26 +39,27 @@ pub(crate) fn routes() -> Routes {
         .sharing(audit::Audits::default())
 }
 
-/// Parts of the page of a contract, each with its `<section class="part">`; empty for a contract that is not accepted.
+/// The clean room sections of a contract's page, each a `<section class="part">`. All are empty if the contract is not
+/// accepted.
 pub(crate) struct Parts {
-    /// Consent as one switch.
+    /// The member's consent switch.
     pub(crate) consent: FormSection,
-    /// Those who have withdrawn their consent, as HTML.
+    /// The parties that have withdrawn consent, as HTML.
     pub(crate) withdrawn: Vec<String>,
-    /// What can be asked about the tables, and what was.
+    /// The available analyses and the questions already asked.
     pub(crate) questions: Safe<String>,
-    /// Results that wait for a review, and earlier ones.
+    /// Results awaiting review, and previous results.
     pub(crate) results: Safe<String>,
-    /// What clean rooms did.
+    /// The log of clean room activity.
     pub(crate) log: Safe<String>,
-    /// Receipts and the audit report.
+    /// Links to receipts and the audit report.
     pub(crate) proof: Safe<String>,
 }
 
-/// Renders the parts of a contract.
+/// Renders the clean room sections for a contract.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn parts(visit: &PageContext, contract: &str) -> Result<Parts> {
     let view = ContractContext::new(visit, contract);
     let (consent, questions, results, log, proof) = tokio::join!(
@@ -97,7 +98,7 @@ struct All<'a> {
     parts: Parts,
 }
 
-/// Shows the parts alone.
+/// Shows the clean room sections on a page of their own.
 async fn all(visit: PageContext, Path(contract): Path<String>) -> Result {
     let parts = parts(&visit, &contract).await?;
     Ok(page(&All {

@@ -1,12 +1,13 @@
-//! Names of authors. Other members know a company by its name only; its own people also see who of them has written what.
+//! Resolves author names. Other members see only the organisation's name, whereas its own users also see which
+//! colleague wrote what.
 
 use std::{collections::HashMap, fmt, pin::Pin};
 
-/// Names of people, by the transactions that they have made.
+/// Maps transaction IDs to the names of the users who made them.
 pub type Named = HashMap<String, String>;
 
-/// Knows which person of the company has made a transaction.
+/// Looks up which of the organisation's users made a transaction.
 pub trait Colleagues: fmt::Debug + Send + Sync {
-    /// Returns the names of the people who have made these transactions. Those that nobody knows of are left out.
+    /// Returns the names of the users who made these transactions, omitting transactions whose author is unknown.
     fn authors<'a>(&'a self, transactions: &'a [String]) -> Pin<Box<dyn Future<Output = Named> + Send + 'a>>;
 }

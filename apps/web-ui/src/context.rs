@@ -1,4 +1,4 @@
-//! What a request for a page begins with: the service, the names of the members, and what the frame of each page shows.
+//! Per-request context for page handlers: the service, the members' names and the data for the shared page layout.
 
 use std::ops::Deref;
 
@@ -15,10 +15,10 @@ use crate::{
     text::segment,
 };
 
-/// Contracts or documents whose details are requested at the same time.
+/// Maximum number of contracts or documents whose details are fetched concurrently.
 pub(crate) const AT_ONCE: usize = 64;
 
-/// A request for a part of a page: the service, and the names that the part can show.
+/// Request context for a page fragment: the service session and the members' names.
 #[derive(Debug)]
 pub(crate) struct PartContext {
     pub(crate) site: Site,
@@ -28,20 +28,20 @@ pub(crate) struct PartContext {
 }
 
 impl PartContext {
-    /// Returns the service, for requests that sign nothing.
+    /// Returns the service client, for requests that need no signature.
     pub(crate) fn service(&self) -> &Service {
         self.session.service()
     }
 
-    /// Returns those who decide on proposals.
+    /// Returns the members that vote on proposals.
     pub(crate) fn electorate(&self) -> Electorate<'_> {
         Electorate::of(self.session.service(), &self.members)
     }
 
-    /// Returns a member.
+    /// Looks up a member by ID.
     ///
     /// # Errors
-    /// 404 for an unknown id.
+    /// Returns a 404 refusal for an unknown ID.
     pub(crate) fn member(&self, id: &str) -> Result<&Member> {
         self.members.iter().find(|member| member.id == id).ok_or_else(|| {
             let detail = "The member may have been removed, or the URL may be incomplete.";
@@ -49,14 +49,14 @@ impl PartContext {
         })
     }
 
-    /// Returns the record of the member who visits; `None` for a user.
+    /// Returns the viewer's own member record, or `None` if the viewer is a user rather than a member.
     pub(crate) fn my_record(&self) -> Option<&Member> {
         self.members
             .iter()
             .find(|member| self.session.member_id() == Some(&member.id))
     }
 
-    /// Returns the name of the member who visits.
+    /// Returns the viewing member's name, or "User" for a non-member.
     pub(crate) fn me(&self) -> &str {
         self.session.member_id().map_or("User", |id| self.names.of(id))
     }
@@ -77,7 +77,7 @@ impl FromRequestParts<Site> for PartContext {
     }
 }
 
-/// A request for a whole page: also what the frame of every page shows.
+/// Request context for a full page, which adds the data shown in the shared page layout.
 #[derive(Debug)]
 pub(crate) struct PageContext {
     context: PartContext,
@@ -94,7 +94,7 @@ impl Deref for PageContext {
 }
 
 impl PageContext {
-    /// Returns the frame of a page.
+    /// Builds the shared layout for a page in `section`.
     pub(crate) fn frame(&self, section: Section) -> Frame {
         Frame {
             me: self.me().to_owned(),
@@ -134,10 +134,11 @@ impl FromRequestParts<Site> for PageContext {
     }
 }
 
-/// Returns what awaits the caller, without what it can do nothing about yet, and what a second person confirms.
+/// Returns the caller's inbox, excluding items that the caller cannot act on yet and items that are waiting for a
+/// second approver.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if the request to the service fails.
 pub(crate) async fn awaiting(service: &Service) -> client::Result<Inbox> {
     let mut inbox = service.inbox().await?;
     let awaits = |item: &InboxItem| !item.awaits_others() && !crate::user::is_held(&agent::item_page(item));
@@ -145,7 +146,7 @@ pub(crate) async fn awaiting(service: &Service) -> client::Result<Inbox> {
     Ok(inbox)
 }
 
-/// A contract, as the member sees it.
+/// Request context for a page fragment about one contract.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ContractContext<'a> {
     pub(crate) context: &'a PartContext,
@@ -165,7 +166,7 @@ impl<'a> ContractContext<'a> {
         Self { context, contract }
     }
 
-    /// Returns the address of a part of the contract's page.
+    /// Returns the URL of a fragment of the contract's page.
     pub(crate) fn address(&self, part: &str) -> String {
         format!("/ui/contracts/{}/{part}", segment(self.contract))
     }

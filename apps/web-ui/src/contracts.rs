@@ -1,4 +1,4 @@
-//! Contracts: the list, and the page of each.
+//! The contract list and the page for each contract.
 
 mod annexes;
 mod contents;
@@ -51,23 +51,23 @@ pub(crate) fn routes() -> Routes {
         .sharing(Contents::default())
 }
 
-// The list of contracts.
+// The contract list.
 
-/// The query of the list.
+/// Query parameters for the contract list.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct ContractQuery {
-    /// Words of a name, a party or the text, in any order.
+    /// Search words, matched in any order against the contract's name, parties and text.
     find: String,
-    /// `draft`, `vote`, `force` or `over`; empty for all.
+    /// State filter: `draft`, `vote`, `force` or `over`. Empty matches all states.
     state: String,
-    /// Number of days within which a contract ends; empty for all.
+    /// Show only contracts that expire within this many days. Empty disables the filter.
     ends: String,
-    /// Number of the page, from 1.
+    /// One-based page number.
     page: usize,
 }
 
-/// States to choose from, with their words.
+/// Options for the state filter, as `(value, label)`.
 const STATES: [(&str, &str); 5] = [
     ("", "all"),
     ("draft", "drafts"),
@@ -76,7 +76,7 @@ const STATES: [(&str, &str); 5] = [
     ("over", "ended or stopped"),
 ];
 
-/// Days within which a contract ends, to choose from.
+/// Options for the expiry filter, as `(days, label)`.
 const ENDS: [(&str, &str); 4] = [
     ("", "at any time"),
     ("30", "within 30 days"),
@@ -85,12 +85,12 @@ const ENDS: [(&str, &str); 4] = [
 ];
 
 impl ContractQuery {
-    /// Returns whether contracts are selected by more than their names.
+    /// Returns whether the query filters by state or expiry, which requires each contract's details.
     fn is_by_state(&self) -> bool {
         !self.state.is_empty() || !self.ends.is_empty()
     }
 
-    /// Returns the query of another page of the same list.
+    /// Returns the query string for another page of the same list.
     fn at_page(&self, page: impl Borrow<usize>) -> String {
         let page = page.borrow();
         let Self { find, state, ends, .. } = self;
@@ -98,7 +98,7 @@ impl ContractQuery {
         format!("find={find}&state={state}&ends={ends}&page={page}")
     }
 
-    /// Returns whether a contract with these details is wanted.
+    /// Returns whether a contract passes the state and expiry filters.
     fn has(&self, row: &ContractRow) -> bool {
         let days = self.ends.parse::<i64>().ok();
         let is_near = |days: i64| {
@@ -123,16 +123,16 @@ struct ContractsPage<'a> {
     frame: Frame,
     wanted: &'a ContractQuery,
     rows: Vec<ContractRow>,
-    /// Number of contracts that match.
+    /// Number of contracts that match the query.
     found: usize,
     total: usize,
-    /// Numbers of drafts and of contracts in the vote.
+    /// Number of drafts. `in_vote` is the number of contracts awaiting votes.
     drafts: usize,
     in_vote: usize,
     pages: usize,
-    /// Whether a newer list is being read.
+    /// Whether the list is stale and is being refreshed in the background.
     is_old: bool,
-    /// Whether there are too many contracts for a search in their texts.
+    /// Whether the search covers only names, because there are too many contracts for full-text search.
     has_names_only: bool,
 }
 
@@ -142,17 +142,18 @@ struct ContractRow {
     details: ContractDetails,
 }
 
-/// What a row shows beside name and state.
+/// The details shown in a contract's row in addition to its name and state.
 #[derive(Default)]
 struct ContractDetails {
-    /// Title of the text; `None` without one, or if the reader cannot read it.
+    /// The contract's title, or `None` if it has none or the viewer cannot read it.
     title: Option<String>,
-    /// Names of the parties, as HTML; `None` if all members decide.
+    /// The parties' names as HTML, or `None` if all members are parties.
     parties: Option<Safe<String>>,
     ends: Option<i64>,
-    /// Reason why an accepted contract is not in force.
+    /// Why an accepted contract is not in force.
     over: Option<String>,
-    /// Whether there is a version of the draft that the reader has not seen, and whether it has seen an earlier one.
+    /// Whether the viewer has not seen the draft's current version. `is_changed` is set if the viewer saw a previous
+    /// version.
     is_unread: bool,
     is_changed: bool,
 }
@@ -190,7 +191,7 @@ async fn show(
     let in_vote = count(ContractState::Proposed);
     let view = |(id, state, _): (&String, ContractState, String)| row(&visit, id.clone(), state);
     let (rows, found, pages) = if wanted.is_by_state() {
-        // The state of a contract is in its details, so all that match are read.
+        // Filtering by state needs each contract's details, so load them for every search match.
         let matching = search.matching(searched, |(_, _, words)| words);
         let mut rows = Vec::new();
         for some in matching.chunks(AT_ONCE) {
@@ -224,13 +225,13 @@ async fn show(
 }
 
 async fn row(visit: &PageContext, id: String, state: ContractState) -> ContractRow {
-    // A row without details is better than no list.
+    // If the details fail to load, show the row without them instead of failing the whole list.
     let details = details(visit, &id, state).await.unwrap_or_default();
     ContractRow { id, state, details }
 }
 
 impl ContractRow {
-    /// Reads the title of an accepted contract, whose details do not need the text.
+    /// Loads the title of an accepted contract, whose other details are fetched without its text.
     async fn titled(mut self, service: &Service) -> Self {
         if self.state == ContractState::Accepted {
             let now = TextKind::Contract.read(service, &self.id).await;
@@ -271,7 +272,7 @@ async fn details(visit: &PageContext, id: &str, state: ContractState) -> client:
     Ok(details)
 }
 
-/// Names who has withdrawn its consent, if somebody has.
+/// Returns "Stopped by …" with the members that have withdrawn consent, if any.
 fn stopped_by(consent: &Consent, visit: &PageContext) -> Option<String> {
     let members = visit.members.iter().map(|member| member.id.clone());
     let who: Vec<String> = members.filter(|id| consent.disabled_by.contains(id)).collect();

@@ -1,4 +1,4 @@
-//! The sheet: the words of the parties clause by clause, and how two versions of them differ, down to single words.
+//! Renders a document as a "sheet" of numbered clauses, and shows word-level differences between two versions.
 
 mod clauses;
 mod full_page;
@@ -21,27 +21,27 @@ pub(crate) use full_page::{Beside, Since, Whole, changed, clause_id, headings};
 pub(crate) use language::language;
 pub(crate) use word_diff::words;
 
-/// The difference of two documents.
+/// A rendered diff of two documents.
 pub(crate) struct Difference {
-    /// The changed clauses with their neighbours, as a sheet.
+    /// The changed clauses and their neighbouring clauses, as HTML.
     pub(crate) changed: Safe<String>,
-    /// The other clauses, which stay word for word; `None` if all are shown.
+    /// The remaining unchanged clauses, or `None` if `changed` already shows every clause.
     pub(crate) rest: Option<Safe<String>>,
     /// Number of changed clauses.
     pub(crate) changes: usize,
-    /// Number of all clauses; of lines, for JSON.
+    /// Total number of clauses, or of lines for a JSON document.
     pub(crate) total: usize,
 }
 
 impl Difference {
-    /// Says how many clauses of a text change, or lines of JSON.
+    /// Returns a summary such as "2 of 8 clauses changed". JSON documents are counted in lines.
     pub(crate) fn count(&self, after: &Value) -> String {
         let units = if after.is_string() { "clauses" } else { "lines" };
         format!("{} of {} {units} changed", self.changes, self.total)
     }
 }
 
-/// Renders a document as a sheet: a text as numbered clauses, other JSON in colours.
+/// Renders a document as HTML: a string as numbered clauses, and any other JSON value with syntax highlighting.
 pub(crate) fn document(data: &Value) -> Safe<String> {
     Safe(match data {
         Value::String(text) => clauses::sheet(text),
@@ -75,20 +75,21 @@ fn with_signatures(Safe(text): Safe<String>, signatures: &[Signature]) -> Safe<S
     ))
 }
 
-/// Time for all comparisons of a page, which share it. After it they are correct, and longer than necessary.
+/// Time budget shared by all diffs on one page. Once it expires, diffs are still correct but may be longer than
+/// necessary.
 const PAGE_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// The end of the time for the comparisons of a page.
+/// Deadline shared by all diffs on one page.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TimeLimit(Instant);
 
 impl TimeLimit {
-    /// Begins the comparisons of a page.
+    /// Starts the time budget for a page's diffs.
     pub(crate) fn new() -> Self {
         Self(Instant::now() + PAGE_TIMEOUT)
     }
 
-    /// Returns the end of one comparison, which takes at most `time`.
+    /// Returns the deadline for a single diff: `time` from now, or the page deadline if that is sooner.
     fn within(self, time: Duration) -> Instant {
         self.0.min(Instant::now() + time)
     }
@@ -98,7 +99,7 @@ impl TimeLimit {
     }
 }
 
-/// Compares two documents; `None` is a missing one.
+/// Diffs two documents. `None` represents a document that does not exist.
 pub(crate) fn difference(before: Option<&Value>, after: Option<&Value>, limit: TimeLimit) -> Difference {
     match (before, after) {
         (None | Some(Value::String(_)), Some(Value::String(after))) => {
@@ -109,7 +110,7 @@ pub(crate) fn difference(before: Option<&Value>, after: Option<&Value>, limit: T
     }
 }
 
-/// Shows two documents with their names side by side: one column where they agree, two where they differ.
+/// Renders two labelled documents side by side, using one column where they agree and two where they differ.
 pub(crate) fn sides(left: (&str, &Value), right: (&str, &Value), limit: TimeLimit) -> Safe<String> {
     Safe(match (left.1, right.1) {
         (Value::String(one), Value::String(other)) => full_page::sides((left.0, one), (right.0, other), limit),
@@ -117,7 +118,7 @@ pub(crate) fn sides(left: (&str, &Value), right: (&str, &Value), limit: TimeLimi
     })
 }
 
-/// Marks what is new in a list, and what is gone.
+/// Renders a list with its added and removed items marked.
 pub(crate) fn changed_list(before: &[String], now: &[String]) -> Safe<String> {
     let gone = before.iter().filter(|one| !now.contains(one));
     let gone = gone.map(|one| format!("<li><del>{}</del></li>", escape(one)));

@@ -1,4 +1,4 @@
-//! Documents that belong to contracts: the list, and the page of each.
+//! The list of documents attached to contracts, and the page for each document.
 
 use askama::Template;
 use axum::extract::{Path, Query};
@@ -50,7 +50,7 @@ struct DocumentsPage<'a> {
 struct DocumentRow {
     kind: TextKind,
     id: String,
-    /// Title, contract and state; `None` if the document was removed in the meantime.
+    /// The document's title, contract and state, or `None` if it was removed after being listed.
     read: Option<(Option<String>, String, ContractState)>,
 }
 
@@ -97,18 +97,18 @@ struct DocumentPage<'a> {
     now: &'a CurrentText,
     draft: Option<&'a EarlierDraft>,
     author: Option<String>,
-    /// What it asks, if it is an analysis in words.
+    /// A readable description of the query, if the document is an analysis.
     analysis: Option<DocumentPart>,
     whole: Whole,
-    /// Its last proposal, if that was not accepted.
+    /// The document's most recent proposal, if it was not accepted.
     ended: Option<Ended>,
-    /// Digest of the text, if the reader decides on it here.
+    /// The document's digest, present if the viewer can vote on it from this page.
     decides: Option<String>,
     next: FormSection,
 }
 
 impl DocumentPage<'_> {
-    /// Returns the word for the text in a sentence.
+    /// Returns the noun used for this document in sentences: "analysis" or "document".
     fn noun(&self) -> &'static str {
         if self.analysis.is_some() {
             "analysis"
@@ -228,15 +228,15 @@ fn name_of(approver: &Approver, names: &Names) -> String {
     }
 }
 
-/// A signed decision on a user document.
+/// The form with which an approver votes on a user document.
 #[derive(Debug, Deserialize)]
 struct SignedDecision {
-    /// Digest of the text on the page.
+    /// Digest of the document as the page showed it.
     seen: String,
     vote: String,
 }
 
-/// Decides on a user document as one of its approvers.
+/// Submits an approver's vote on a user document.
 async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<SignedDecision>) -> Result {
     let service = visit.service();
     let now = TextKind::UserDocument.read(service, &id).await?;
@@ -248,7 +248,7 @@ async fn decide(visit: PageContext, Path(id): Path<String>, Form(signed): Form<S
         .iter()
         .any(|ballot| visit.session.member_id() == Some(&ballot.approver_id))
     {
-        // The form was sent twice, and the page says what was signed.
+        // The form was submitted twice. Redirect to the page, which shows the recorded vote.
         return Ok(lead_to(&now.address()));
     }
     check_seen("The document", &signed.seen, &now.signed())?;

@@ -1,4 +1,4 @@
-//! Texts that the parties write together: drafts of contracts and documents, their versions, and their proposals.
+//! Collaborative drafting of contracts and documents: editing, versions and proposals.
 
 mod comments;
 mod compare;
@@ -129,12 +129,12 @@ fn routes_of(kind: TextKind) -> Routes {
         )
 }
 
-/// Addresses of the pages about a kind of texts.
+/// Page URLs for a kind of text (contract, member document or user document).
 pub(crate) trait TextPages {
-    /// Returns the first part of the addresses.
+    /// Returns the path prefix for this kind, such as `/ui/contracts`.
     fn collection(self) -> &'static str;
 
-    /// Returns the address of the page of a text.
+    /// Returns the page URL for the contract or document `id`.
     fn address(self, id: &str) -> String;
 }
 
@@ -152,9 +152,8 @@ impl TextPages for TextKind {
     }
 }
 
-/// The address of the page about a text.
+/// Provides the page URL of a contract or document.
 pub(crate) trait TextPage {
-    /// Returns the address.
     fn address(&self) -> String;
 }
 
@@ -176,7 +175,7 @@ pub(crate) fn headline(text: &CurrentText) -> RichText {
     }
 }
 
-/// Renders a page with fields, and with the reason why they were not accepted if there is one.
+/// Renders a form page, with status 422 if there is a validation problem.
 fn form_page(template: &impl Template, problem: Option<&str>) -> Response {
     let status = if problem.is_some() {
         StatusCode::UNPROCESSABLE_ENTITY
@@ -186,7 +185,7 @@ fn form_page(template: &impl Template, problem: Option<&str>) -> Response {
     page_with(status, template)
 }
 
-/// The steps after a draft: change, proposal, removal.
+/// The actions offered for a draft: edit, propose and remove.
 #[derive(Template)]
 #[template(path = "drafts/next.html")]
 struct NextSteps<'a> {
@@ -194,16 +193,16 @@ struct NextSteps<'a> {
     form_token: &'a str,
     me: &'a str,
     seen: String,
-    /// Says who decides.
+    /// A sentence that lists who will vote on the draft.
     deciders: RichText,
     may_have_reason: bool,
-    /// What keeps the clean room that the contract describes from being deployed.
+    /// A problem that would prevent the contract's clean room from being deployed.
     mistake: Option<String>,
     obstacle: Option<&'a Obstacle>,
 }
 
 impl NextSteps<'_> {
-    /// Returns whether the reader could propose the draft, perhaps after a change of its terms.
+    /// Returns whether the viewer could propose the draft, possibly after changing its terms.
     fn may_propose(&self) -> bool {
         self.obstacle.is_none_or(|obstacle| obstacle.is_in_terms)
     }
@@ -224,11 +223,11 @@ impl NextSteps<'_> {
     }
 }
 
-/// Why a contract cannot be proposed as it stands.
+/// The reason why a contract draft cannot be proposed in its current form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Obstacle {
     pub(crate) why: String,
-    /// Whether it lies in the terms, and not in the reader.
+    /// Whether the cause is in the contract's terms, rather than in who the viewer is.
     is_in_terms: bool,
 }
 
@@ -241,10 +240,11 @@ impl Obstacle {
     }
 }
 
-/// Returns the ids of the parties whose signatures an accepted text has needed; `None` if it was up to all members of that time.
+/// Returns the IDs of the parties whose signatures an accepted contract or document needed, or `None` if all members at
+/// the time decided.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn signers(now: &CurrentText, visit: &PageContext) -> client::Result<Option<Vec<String>>> {
     let electorate = visit.electorate();
     let has_parties = now
@@ -261,7 +261,8 @@ pub(crate) async fn signers(now: &CurrentText, visit: &PageContext) -> client::R
     }
 }
 
-/// Returns author and time of a text that is not agreed yet; `None` while the service does not know them.
+/// Returns the author and timestamp of a contract or document that is not yet accepted, or `None` if the service does
+/// not know them yet.
 pub(crate) async fn written(now: &CurrentText, service: &Service) -> Option<EarlierDraft> {
     match now.state {
         ContractState::Accepted => None,
@@ -269,12 +270,12 @@ pub(crate) async fn written(now: &CurrentText, service: &Service) -> Option<Earl
     }
 }
 
-/// Returns what happened to the proposal of an agreed text.
+/// Returns the proposal log of an accepted contract or document.
 pub(crate) async fn votes(now: &CurrentText, service: &Service) -> Vec<LogEntry> {
     if now.state != ContractState::Accepted || now.proposal.is_empty() {
         return Vec::new();
     }
-    // Without the log, the page has the signatures without their times.
+    // If the log is unavailable, the page shows the signatures without timestamps.
     service.proposal_log(&now.proposal).await.unwrap_or_default()
 }
 
@@ -298,10 +299,10 @@ async fn who_decides(now: &CurrentText, visit: &PageContext) -> client::Result<R
     Ok(RichText::from_names(&names, "/ui/members").add_text(" will vote on this draft."))
 }
 
-/// Renders the steps that follow a draft; an empty text in other states, and for a user who cannot propose.
+/// Renders the actions available for a draft. The result is empty in other states, and for a user who cannot propose.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn next(now: &CurrentText, visit: &PageContext, obstacle: Option<&Obstacle>) -> Result<FormSection> {
     if now.state != ContractState::Draft || (visit.session.member_id().is_none() && now.kind != TextKind::UserDocument)
     {
@@ -320,8 +321,8 @@ pub(crate) async fn next(now: &CurrentText, visit: &PageContext, obstacle: Optio
     Ok(FormSection::new(next.render()?, next.action()))
 }
 
-/// Returns the reason why the draft of a contract cannot be proposed now. The page says it before somebody signs, and the service would
-/// refuse it afterwards.
+/// Returns the reason, if any, why a contract draft cannot be proposed now, so that the page can show it before the
+/// user signs a proposal that the service would reject.
 pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::Result<Option<Obstacle>> {
     if now.kind != TextKind::Contract || now.state != ContractState::Draft {
         return Ok(None);
@@ -353,7 +354,7 @@ pub(crate) async fn obstacle(now: &CurrentText, visit: &PageContext) -> client::
     Ok(of_terms.map(Obstacle::of_terms))
 }
 
-/// The version that the page of a removal has shown.
+/// The draft version that the user saw when requesting its removal.
 #[derive(Debug, Deserialize)]
 struct ReadVersion {
     version: String,
@@ -362,7 +363,7 @@ struct ReadVersion {
 /// Removes a draft that was never accepted.
 async fn remove(kind: TextKind, visit: PageContext, id: String, read: ReadVersion) -> Result {
     let now = match kind.read(visit.service(), &id).await {
-        // The form was sent twice.
+        // The draft is already gone, so the form was submitted twice.
         Err(ClientError::Refused { status: 404, .. }) => return Ok(lead_to(kind.collection())),
         now => now?,
     };
@@ -371,7 +372,7 @@ async fn remove(kind: TextKind, visit: PageContext, id: String, read: ReadVersio
         return Err(Refusal::new(StatusCode::CONFLICT, "Nothing was removed.", why));
     }
     match delete(&visit, &now).await {
-        // A service of an earlier version removes no contract that has documents, and comments are some.
+        // Older service versions refuse to remove a contract that has documents, and comments are documents.
         Err(why) if why.code().as_deref() == Some("ContractInUse") => {
             comments::remove_all(&visit, &id).await?;
             delete(&visit, &now).await?;
@@ -381,7 +382,7 @@ async fn remove(kind: TextKind, visit: PageContext, id: String, read: ReadVersio
     Ok(lead_to(kind.collection()))
 }
 
-/// Removes a draft unless it has changed since it was read. The comments on a contract go in the same step, or stay with it.
+/// Removes a draft unless it has changed since it was read. A contract's comments are removed atomically with it.
 async fn delete(visit: &PageContext, now: &CurrentText) -> Result<(), Failure> {
     let version = now.version.parse().ok();
     visit

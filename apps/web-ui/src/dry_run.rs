@@ -1,4 +1,4 @@
-//! The interface to a program that tries analyses on made-up rows. The pages do not contain one.
+//! Interface to an external program that test-runs analyses on synthetic rows. The web UI includes no implementation.
 
 use std::{
     fmt::{self, Debug},
@@ -7,32 +7,36 @@ use std::{
 
 use serde_json::Value;
 
-/// Answers analyses from rows that follow from the descriptions of their tables alone, so that parties see an answer before they agree.
+/// Runs analyses on synthetic rows that are generated from the table descriptions alone, so that parties can see a
+/// sample answer before they agree.
 pub trait AnalysisTrial: Debug + Send + Sync {
-    /// Tries an analysis. Blocks. `request` has the members `tables` (descriptions by name), `analysis` and `parameters`; the answer is
-    /// that of a clean room, or `{"refused": {"line", "text", "wayOut"}}`.
+    /// Test-runs an analysis, blocking until it finishes. `request` has the fields `tables` (descriptions keyed by
+    /// name), `analysis` and `parameters`. The response is an answer in the clean room's format, or
+    /// `{"refused": {"line", "text", "wayOut"}}`.
     ///
     /// # Errors
-    /// The reason why the program has not answered.
+    /// Fails if the program produces no response.
     fn answer(&self, request: &Value) -> Result<Value, TrialError>;
 
-    /// Returns the margins of error that every answer to an analysis will have, as the clean room computes them. Blocks. `request` is
-    /// as for [`Self::answer`]. The response has `peopleWithin`, `sumWithin`, `sumBounds` and `smallestShown`, each null if it
-    /// depends on the asker's values, or else `refused` if the clean room refuses all values.
+    /// Returns the margins of error that every answer to an analysis will have, as the clean room computes them. This
+    /// call blocks. `request` is the same as for [`Self::answer`].
+    ///
+    /// The response contains `peopleWithin`, `sumWithin`, `sumBounds` and `smallestShown`, each of which is null if it
+    /// depends on the parameter values. It contains `refused` instead if the clean room would refuse all values.
     ///
     /// # Errors
-    /// The reason why the program has not answered.
+    /// Fails if the program produces no response.
     fn accuracy(&self, request: &Value) -> Result<Value, TrialError>;
 }
 
-/// The reason why an [`AnalysisTrial`] has no response. It is displayed as a sentence.
+/// The reason why an [`AnalysisTrial`] produced no response. Displays as a complete sentence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TrialError {
-    /// The program cannot run on this machine. The sentence says what to install.
+    /// The program cannot run on this machine. The message says what to install.
     Unavailable(String),
-    /// The program was stopped after this time.
+    /// The program was stopped after running for this long.
     TimedOut(Duration),
-    /// The program exited without a response. This is the last line of its error output.
+    /// The program exited without a response. Holds the last line of its error output.
     Failed(String),
 }
 

@@ -1,4 +1,4 @@
-//! Errors as pages: what was not done, why, and what to do.
+//! Error pages, which explain what failed, why, and what to do next.
 
 use agent::Failure;
 use askama::Template;
@@ -12,22 +12,22 @@ use crate::{
     user::{ApprovalPage, FormAction, approval_page},
 };
 
-/// The outcome of a request for a page, or of making a part of one.
+/// The result of handling a page request or rendering a fragment.
 pub(crate) type Result<T = Response, E = Refusal> = std::result::Result<T, E>;
 
-/// An error of a page.
+/// An error that is shown to the user as a page.
 #[derive(Debug, Clone)]
 pub(crate) struct Refusal {
     status: StatusCode,
-    /// One sentence of the page's own.
+    /// A one-sentence summary in the web UI's own wording.
     pub(crate) headline: String,
-    /// More, also texts of the service.
+    /// Further explanation, which may include messages from the service.
     pub(crate) detail: String,
-    /// What the operator or an engineer needs to find the cause.
+    /// Technical details that help an operator or engineer find the cause.
     pub(crate) cause: Option<String>,
-    /// The next step: its address and words.
+    /// The URL and label of a link to the next step.
     pub(crate) next: Option<(String, &'static str)>,
-    /// Whether the agent has no key or no service yet, so that the reader begins at the first page.
+    /// Whether the member agent has no key or service yet, in which case the user is sent to the start page.
     pub(crate) is_for_start: bool,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Refusal {
 struct RefusalPage<'a> {
     frame: Frame,
     refusal: &'a Refusal,
-    /// What the reader has written, so that it is not lost.
+    /// The user's form input, shown again so that it is not lost.
     typed: Vec<String>,
 }
 
@@ -51,17 +51,16 @@ impl ApprovalPage for RefusalPage<'_> {
 }
 
 impl Refusal {
-    /// Creates an error about a request that the page does not accept.
+    /// Creates a 400 error for invalid input.
     pub(crate) fn invalid(headline: impl Into<String>, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, headline, detail)
     }
 
-    /// Creates the error of a form whose page showed another state than the present one.
+    /// Creates a 409 error for a form whose page showed state that has since changed.
     pub(crate) fn changed(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::CONFLICT, "Not signed.", detail)
     }
 
-    /// Creates an error.
     pub(crate) fn new(status: StatusCode, headline: impl Into<String>, detail: impl Into<String>) -> Self {
         Self {
             status,
@@ -73,13 +72,13 @@ impl Refusal {
         }
     }
 
-    /// Adds the address of the next step, with its words, unless there is another one.
+    /// Adds a link to the next step, unless one is already set.
     pub(crate) fn leading_to(mut self, address: String, words: &'static str) -> Self {
         self.next.get_or_insert((address, words));
         self
     }
 
-    /// Names the margin of the page: the service refuses, or does not answer.
+    /// Returns the label shown in the page margin, which distinguishes an unavailable service from a rejected request.
     fn label(&self) -> &'static str {
         if self.status.is_server_error() {
             "Unavailable"
@@ -89,7 +88,7 @@ impl Refusal {
     }
 }
 
-/// Answers requests for paths without a page.
+/// The fallback handler for unknown paths.
 pub(crate) async fn no_such_page() -> Refusal {
     Refusal::new(
         StatusCode::NOT_FOUND,
@@ -98,12 +97,12 @@ pub(crate) async fn no_such_page() -> Refusal {
     )
 }
 
-// Errors of the service in the words of the page.
+// Translation of service errors into user-facing messages.
 
-/// Place in a script, with which the lines of its stack begin.
+/// The text that starts a source location in the constitution's stack traces.
 const PLACE: &str = "(public:ccf.gov.constitution";
 
-/// Codes of refusals, and what they mean on a page.
+/// Service error codes and their user-facing messages.
 const CODES: [(&str, &str); 3] = [
     (
         "VoteAlreadyExists",
@@ -119,8 +118,8 @@ const CODES: [(&str, &str); 3] = [
     ),
 ];
 
-/// Mistakes in the terms of a contract, which a page has fields for. The service and the shipped constitution name the field first, and
-/// have one code for all of them.
+/// User-facing messages for errors in contract terms, keyed by the start of the original message. The service and the
+/// default constitution use one error code for all of them, but start each message with the field name.
 const TERMS: [(&str, &str); 10] = [
     (
         "terms.validUntil is in the past",
@@ -165,8 +164,8 @@ const TERMS: [(&str, &str); 10] = [
     ),
 ];
 
-/// Returns the reason of a refusal in words for people: without the stack of a script, and without the names of fields where the page
-/// has others.
+/// Returns a user-facing message for a failure, without script stack traces and with the web UI's wording in place of
+/// internal field names.
 pub(crate) fn words(why: &Failure) -> String {
     in_words(why.code().as_deref().unwrap_or_default(), &why.message())
 }
@@ -187,18 +186,18 @@ fn in_words(code: &str, message: &str) -> String {
     if code != "ServiceResuming" {
         return text_diff::sentence(text);
     }
-    // The sentence with a command is for the command line.
+    // Drop the sentences that suggest a command, which are meant for command line users.
     let sentences: Vec<&str> = text.split(". ").take_while(|part| !part.contains('`')).collect();
     let status = text_diff::sentence(&sentences.join(". "));
     format!("{status} Members can confirm the restart from their inbox.")
 }
 
-/// Returns a text up to the first place in a script.
+/// Returns an error message with its script stack trace removed.
 fn without_stack(text: &str) -> &str {
     let Some((before, _)) = text.split_once(PLACE) else {
         return text.trim();
     };
-    // The name of the function stands before its place.
+    // Also remove the function name that precedes the source location.
     before.rsplit_once(" at ").map_or(before, |(before, _)| before).trim()
 }
 
@@ -209,7 +208,8 @@ impl From<Failure> for Refusal {
 }
 
 impl Refusal {
-    /// Words an error of the agent or the service. `refused` is the headline for what the service has examined and does not accept.
+    /// Converts a member agent or service failure into an error page. `refused` is the headline used if the service
+    /// received the request and rejected it.
     pub(crate) fn of(why: &Failure, refused: &str) -> Self {
         let status = StatusCode::from_u16(why.status()).unwrap_or(StatusCode::BAD_GATEWAY);
         let message = why.message();
@@ -243,7 +243,7 @@ impl Refusal {
             Some("ServiceNotProven") => "Do not sign anything. This is not the service that you joined.",
             Some("ServiceNotReady") => "The service is not ready yet.",
             Some("ServiceResuming") => "The service has restarted and is waiting for its members to confirm.",
-            // A desk refuses its people.
+            // These codes come from the team portal denying a user's request.
             Some("SignedOut" | "RoleMissing" | "ProviderUnanswered" | "NotRecorded" | "NotReviewable") => {
                 "No changes were made."
             }
@@ -324,11 +324,13 @@ mod tests {
         assert_eq!(in_words("", "the draft is gone"), "The draft is gone.");
     }
 
-    /// Fails after a mistake in the terms is worded anew, since a page looks for its beginning.
+    /// Fails if the constitution rewords an error about terms, because the web UI matches on the start of those
+    /// messages.
     #[test]
     fn mistakes_in_terms_are_worded_as_the_page_expects() {
         for (beginning, _) in TERMS {
-            // The constitution puts the name of the field before the text of some, and the service alone misses parties.
+            // The constitution builds some messages by prefixing the field name, and only the service reports missing
+            // parties.
             let (field, text) = beginning.split_at(beginning.find([' ', ':']).unwrap_or(beginning.len()));
             let has = |part: &str| sandbox::DEFAULT_CONSTITUTION.contains(part);
             assert!(has(field) && (has(text) || text == " is missing"), "{beginning}");

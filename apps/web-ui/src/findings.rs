@@ -1,4 +1,4 @@
-//! Judgements about deployments.
+//! Renders the findings from checking a deployment against its contract.
 
 use askama::{Template, filters::Safe};
 use deployment::{Finding, Level};
@@ -6,18 +6,18 @@ use deployment::{Finding, Level};
 #[derive(Template)]
 #[template(path = "findings.html")]
 struct Findings<'a> {
-    /// What is wrong or cannot be judged.
+    /// Checks that failed or could not be verified.
     urgent: Vec<&'a Finding>,
     rest: Vec<&'a Finding>,
 }
 
-/// Renders findings: first what is wrong or cannot be judged, the rest folded.
+/// Renders findings, with failed and unverified checks first and the rest collapsed.
 pub(crate) fn html(findings: &[Finding]) -> askama::Result<Safe<String>> {
     let (urgent, rest) = findings.iter().partition(|finding| is_urgent(finding));
     Findings { urgent, rest }.render().map(Safe)
 }
 
-/// Returns how a deployment fits its contract, in one sentence.
+/// Summarises in one sentence how well a deployment matches its contract.
 pub(crate) fn verdict(findings: &[Finding]) -> String {
     let count = |level: Level| findings.iter().filter(|finding| finding.level == level).count();
     match (count(Level::Wrong), count(Level::Unknown)) {
@@ -29,7 +29,7 @@ pub(crate) fn verdict(findings: &[Finding]) -> String {
     }
 }
 
-/// Returns a finding as a sentence. A field path at its start, such as `network.dns`, keeps its case.
+/// Formats a finding as a sentence. A leading field path, such as `network.dns`, is not capitalised.
 fn sentence(text: &str) -> String {
     let first = text.split(' ').next().unwrap_or_default();
     if first.contains('.') {
@@ -51,7 +51,7 @@ fn class(level: &Level) -> &'static str {
     }
 }
 
-/// Returns the label of a level for readers of the page.
+/// Returns the user-facing label for a finding's level.
 fn label(level: &Level) -> &'static str {
     match level {
         Level::Wrong => "Failed",

@@ -1,4 +1,4 @@
-//! Forms that change something: plain POST requests of the site's own pages.
+//! Extractors for state-changing forms, which are plain POST requests from the web UI's own pages.
 
 use std::fmt::{self, Display};
 
@@ -14,14 +14,14 @@ use crate::{
     state::Site,
 };
 
-/// Name of the field with the secret of the site.
+/// Name of the form field that carries the CSRF token.
 const TOKEN: &str = "form_token";
 
-/// The fields of a form. Line breaks in texts are `\n`.
+/// Extracts a form's fields, normalising line breaks to `\n`.
 #[derive(Debug)]
 pub(crate) struct Form<T>(pub(crate) T);
 
-/// A form without fields of its own.
+/// A form with no fields other than the CSRF token.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Nothing {}
 
@@ -56,19 +56,19 @@ impl<T: DeserializeOwned> FromRequest<Site> for Form<T> {
     }
 }
 
-/// A form with files (`multipart/form-data`). Its first field is the token. A route that takes more than 2 MB sets
-/// [`DefaultBodyLimit`](axum::extract::DefaultBodyLimit).
+/// A form with file uploads (`multipart/form-data`), whose first field must be the CSRF token. Routes that accept more
+/// than 2 MB must set [`DefaultBodyLimit`](axum::extract::DefaultBodyLimit).
 #[derive(Debug, Default)]
 pub(crate) struct Files {
     texts: Vec<(String, String)>,
     files: Vec<File>,
 }
 
-/// A file of a form.
+/// A file uploaded with a form.
 #[derive(Clone)]
 pub(crate) struct File {
     field: String,
-    /// Name on the machine of the reader.
+    /// The file's name on the user's machine.
     pub(crate) name: String,
     pub(crate) content: Bytes,
 }
@@ -86,14 +86,14 @@ impl File {
 }
 
 impl fmt::Debug for File {
-    /// Leaves out the content, which can be a private key.
+    /// Omits the content, which may be a private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("File").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
 impl Files {
-    /// Returns the texts by the name of their field, and the chosen files.
+    /// Returns the text fields as `(name, value)` pairs, and the non-empty files.
     pub(crate) fn into_parts(self) -> (Vec<(String, String)>, Vec<File>) {
         (
             self.texts,
@@ -101,12 +101,12 @@ impl Files {
         )
     }
 
-    /// Returns the texts by the names of their fields.
+    /// Returns the text fields as `(name, value)` pairs.
     pub(crate) fn texts(&self) -> &[(String, String)] {
         &self.texts
     }
 
-    /// Returns the text of a field; empty without one.
+    /// Returns a text field's value, or an empty string if it is missing.
     pub(crate) fn text(&self, field: &str) -> &str {
         self.texts
             .iter()
@@ -114,7 +114,7 @@ impl Files {
             .map_or("", |(_, text)| text)
     }
 
-    /// Returns the file of a field; `None` if none was chosen.
+    /// Returns the file uploaded in `field`, or `None` if no file was chosen.
     pub(crate) fn file(&self, field: &str) -> Option<&File> {
         self.files
             .iter()
@@ -168,7 +168,7 @@ impl FromRequest<Site> for Files {
     }
 }
 
-/// Refuses a form that none of this site's pages has made since the agent was started.
+/// Rejects a form unless its CSRF token was issued by this web UI since the member agent last started.
 pub(crate) fn check_token(site: &Site, token: Option<&str>) -> Result<()> {
     if token.is_some_and(|token| crypto::sha256(token.as_bytes()) == crypto::sha256(site.form_token().as_bytes())) {
         return Ok(());
@@ -178,17 +178,17 @@ pub(crate) fn check_token(site: &Site, token: Option<&str>) -> Result<()> {
     Err(Refusal::new(StatusCode::FORBIDDEN, "Nothing was sent.", why))
 }
 
-/// Returns the digest of what a page shows, for a hidden field. A form that signs compares it with the present state, so that
-/// nothing is signed that was not shown.
+/// Returns a digest of the content that a page shows, for use in a hidden field. Signing forms compare it with the
+/// current state, so that nothing is signed that was not shown.
 pub(crate) fn seen(shown: &impl Serialize) -> String {
-    // Values with these types always serialize.
+    // Serialising the types used here cannot fail.
     hex::encode(crypto::sha256(&serde_json::to_vec(shown).unwrap_or_default()))
 }
 
-/// Compares what a page showed with the present state.
+/// Checks that the content the page showed still matches the current state.
 ///
 /// # Errors
-/// 409 with the name of `what` that has changed.
+/// Returns a 409 refusal that says `what` has changed.
 pub(crate) fn check_seen(what: &str, given: &str, now: &impl Serialize) -> Result<()> {
     if given == seen(now) {
         return Ok(());

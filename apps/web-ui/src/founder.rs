@@ -1,26 +1,26 @@
-//! The interface to a program that starts services. The pages do not contain one.
+//! The interface through which the web UI starts a new service. The implementation lives outside this crate.
 
 use std::{fmt::Debug, path::PathBuf};
 
 use agent::MemberKey;
 
-/// Starts a service for the member who founds it.
+/// Starts a new service on behalf of its founding member.
 pub trait Founder: Debug + Send + Sync {
-    /// Starts a service on this machine, with the owner of the key as its first member, and returns once it answers. Blocks. `address`
-    /// is `HOST:PORT`, at which the other members reach the machine.
+    /// Starts a service on this machine with the key's owner as its first member, and blocks until the service
+    /// responds. `address` is the `HOST:PORT` at which other members can reach this machine.
     ///
     /// # Errors
-    /// A sentence about the reason.
+    /// Returns a user-facing message with the reason.
     fn found(&self, key: &MemberKey, address: &str) -> Result<Founded, String>;
 }
 
-/// A service that was started.
+/// A newly started service.
 #[derive(Debug, Clone)]
 pub struct Founded {
-    /// Its address.
+    /// The service's URL.
     pub url: String,
-    /// Its certificate, PEM.
+    /// The service certificate, in PEM format.
     pub service_certificate: String,
-    /// Directory with its files, in which the node starts again.
+    /// The directory that holds the service's files, from which the node can be restarted.
     pub directory: PathBuf,
 }

@@ -1,4 +1,5 @@
-//! The inbox: the first request as a whole with its answers, then the other items, and the latest decisions.
+//! The inbox page: the first pending proposal in full with its voting form, followed by the other items and recent
+//! decisions.
 
 mod news;
 mod pending;
@@ -57,78 +58,80 @@ async fn inbox(visit: PageContext) -> Result {
     }))
 }
 
-// Lists below the first request, which follow the service.
+// The live-updating lists below the first proposal.
 
-/// Most rows in a list.
+/// Maximum number of rows in a list.
 const MAX_ROWS: usize = 3;
 
-/// Most items that wait.
+/// Maximum number of pending inbox items shown.
 const MAX_WAITING: usize = 20;
 
-/// Most proposals of the member, with the votes that are missing.
+/// Maximum number of the member's own open proposals shown with their missing votes.
 const MAX_MINE: usize = 5;
 
-/// Number of decisions below which a service is young, so that its next steps are looked for.
+/// A service with at most this many decisions counts as new, and the inbox suggests its next setup step.
 const FEW_DECISIONS: usize = 30;
 
-/// A link with its state, both HTML.
+/// An inbox row: a link whose text and status are both HTML.
 #[derive(Debug)]
 struct InboxRow {
     address: String,
     text: String,
     state: String,
-    /// End of the day by which to answer, if somebody has set one.
+    /// End of the day by which a response is due, if a deadline is set.
     answer_by: Option<i64>,
 }
 
 #[derive(Template)]
 #[template(path = "lists.html")]
 struct Lists {
-    /// The first sentences of an inbox without a request.
+    /// The introduction shown when no proposal is displayed at the top of the inbox.
     headline: Option<Headline>,
-    /// Items other than the first request.
+    /// Pending items other than the proposal shown at the top.
     waiting: Vec<InboxRow>,
-    /// Number of items that are not in the list.
+    /// Number of pending items omitted from the list.
     more: usize,
-    /// What a colleague confirms, or has just confirmed.
+    /// Dual approvals that are waiting for a colleague, or that a colleague has just approved.
     asked: Vec<InboxRow>,
     news: Safe<String>,
     mine: Vec<InboxRow>,
-    /// Number of the member's open proposals that are not in the list.
+    /// Number of the member's open proposals omitted from the list.
     more_mine: usize,
     decided: Vec<InboxRow>,
-    /// Number of all decisions.
+    /// Total number of decided proposals.
     decisions: usize,
-    /// Number of all items, which stands in the title of the page.
+    /// Total number of inbox items, shown in the page title.
     count: usize,
-    /// Name of the reader, for the title.
+    /// The viewer's name, shown in the page title.
     me: String,
 }
 
-/// The first sentences of an inbox without a request: what awaits the member, or the next step of a service that begins.
+/// The introduction shown when no proposal is at the top of the inbox: either the first pending item or a new service's
+/// next setup step.
 enum Headline {
     First(InboxRow),
-    /// Nobody has invited the founder of a service.
+    /// The viewer founded the service, so there is no invitation to accept.
     Founder,
     Nothing,
-    /// The service is not open, and a proposal of the member asks for it.
+    /// The service is not yet open, and the member has proposed opening it.
     Opening,
     Closed,
-    /// Names of those who may not have their invitations yet, as HTML, and the id of a single one.
+    /// The names (as HTML) of members that may not have received their invitations yet, and the member ID if there is
+    /// only one.
     Invited(String, Option<String>),
-    /// There is no other member.
+    /// The viewer is the only member.
     Alone,
     NoContract,
 }
 
-/// The request that a page shows above the lists.
+/// Query parameter with the ID of the proposal shown above the lists, which the lists omit.
 #[derive(Debug, Default, Deserialize)]
 struct But {
     #[serde(default)]
     but: String,
 }
 
-/// Answers the page that asks for new items.
+/// Serves the inbox lists to a page that is polling for updates.
 async fn live(context: PartContext, Query(But { but }): Query<But>, Query(known): Query<Known>) -> Result {
     let inbox = awaiting(context.service()).await?;
     let shown = Some(but.as_str()).filter(|but| !but.is_empty());
@@ -137,7 +140,7 @@ async fn live(context: PartContext, Query(But { but }): Query<But>, Query(known)
 }
 
 impl Lists {
-    /// Returns the part of the page, which also keeps the number of items up to date.
+    /// Returns the lists as a live fragment, which also updates the inbox count in the navigation and page title.
     fn part(&self, shown: Option<&str>) -> Result<polling::Part> {
         let address = format!("/ui/inbox/lists?but={}", segment(shown.unwrap_or_default()));
         let count = if self.count > 0 {
@@ -153,7 +156,8 @@ impl Lists {
         Ok(polling::Part::new(&address, self)?.with_beside(beside))
     }
 
-    /// Requests the lists. `shown` is the request that the page shows as a whole, also if it does not wait any more.
+    /// Fetches the data for the lists. `shown` is the proposal displayed in full at the top of the page, even if it is
+    /// no longer pending.
     async fn load(context: &PartContext, items: &[InboxItem], shown: Option<&str>) -> Result<Self, ClientError> {
         let service = context.service();
         let names = &context.names;
@@ -234,7 +238,7 @@ impl Lists {
     }
 }
 
-/// Returns the title of the inbox without the name of the reader.
+/// Returns the inbox page title, without the viewer's name.
 fn title(count: usize) -> String {
     if count > 0 {
         format!("Inbox ({count})")
@@ -243,7 +247,7 @@ fn title(count: usize) -> String {
     }
 }
 
-/// Returns the signatures for two people that are at a stage.
+/// Returns rows for the dual approvals at the given stage.
 fn errand_rows(stage: Stage) -> Vec<InboxRow> {
     let rows = user::errands(stage).into_iter().map(|errand| InboxRow {
         text: escape(&errand.words),
@@ -254,7 +258,7 @@ fn errand_rows(stage: Stage) -> Vec<InboxRow> {
     rows.collect()
 }
 
-/// Describes items, with the requests of proposals.
+/// Builds rows for inbox items, fetching a description of what each proposal asks for.
 async fn rows(items: &[&InboxItem], context: &PartContext) -> Vec<InboxRow> {
     let service = context.service();
     let names = &context.names;
@@ -271,8 +275,8 @@ async fn rows(items: &[&InboxItem], context: &PartContext) -> Vec<InboxRow> {
     .collect()
 }
 
-/// Returns the next step of a service that begins; for others, that nothing awaits the member. `mine` are the open proposals of the
-/// reader, and `accepted` the ids of those that were accepted.
+/// Returns the next setup step for a new service, or `Headline::Nothing` for an established one. `mine` lists the
+/// viewer's open proposals, and `accepted` the IDs of the viewer's accepted proposals.
 async fn next_step(
     context: &PartContext,
     mine: &[ProposalDetails],
@@ -294,7 +298,8 @@ async fn next_step(
         return Ok(if is_asked { Headline::Opening } else { Headline::Closed });
     }
     let invited: Vec<&Member> = members.iter().filter(|member| !member.is_active()).collect();
-    // Others than the one who has invited them cannot know whether the file was sent.
+    // Only remind the member that issued the invitations, since others cannot know whether the invitation file was
+    // sent.
     if !invited.is_empty() && has_invited(service, accepted).await {
         let names: Vec<String> = invited
             .iter()
@@ -312,7 +317,7 @@ async fn next_step(
     Ok(Headline::Nothing)
 }
 
-/// Returns whether accepted proposals have invited members. A young service has few of them.
+/// Returns whether any of the `accepted` proposals invited a member. A new service has few proposals to check.
 async fn has_invited(service: &Service, accepted: &[String]) -> bool {
     let actions = accepted.iter().map(|id| service.proposal_actions(id));
     let actions = join_all(actions.collect::<Vec<_>>()).await;
@@ -330,7 +335,7 @@ fn row(details: &ProposalDetails, names: &Names, state: String) -> InboxRow {
     }
 }
 
-/// Says whose signature an open proposal waits for.
+/// Describes whose votes an open proposal is waiting for.
 fn missing(details: &ProposalDetails, names: &Names, me: Option<&str>) -> String {
     let others = proposals::people(&details.missing().unwrap_or_default(), names, me);
     if others.is_empty() {
@@ -340,7 +345,7 @@ fn missing(details: &ProposalDetails, names: &Names, me: Option<&str>) -> String
     }
 }
 
-/// Describes the request of a proposal; `None` if it was decided and removed.
+/// Describes what a proposal asks for. Returns `None` if the proposal has been decided and removed.
 async fn request(item: &InboxItem, service: &Service, names: &Names) -> Option<String> {
     let actions = match item.kind {
         InboxKind::Proposal => service.proposal_actions(&item.id).await.ok()?,
@@ -349,14 +354,15 @@ async fn request(item: &InboxItem, service: &Service, names: &Names) -> Option<S
     Some(phrase(&workflows::request(&actions, names).capitalized()).0)
 }
 
-/// Returns the day that a summary ends with, as `15 January 2027`.
+/// Extracts the last date in a summary, formatted like `15 January 2027`.
 fn day_in(summary: &str) -> Option<String> {
     let mut words = summary.rsplit([' ', ',', '(', ')']);
     let day = words.find_map(|word| word.parse::<Date>().ok())?;
     Some(day.strftime("%-d %B %Y").to_string())
 }
 
-/// Describes an item, with the request of a proposal, or the sentence of an analysis. Names in braces are inserted as HTML.
+/// Builds the row for a pending item. `request` describes the proposal or analysis. Placeholders in braces are replaced
+/// with HTML.
 fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> InboxRow {
     let contract = item.contract.as_deref().unwrap_or_default();
     let by = item.by.as_deref().map(|by| name(names.of(by)));
@@ -416,7 +422,7 @@ fn waiting_row(item: &InboxItem, request: Option<String>, names: &Names) -> Inbo
     }
 }
 
-/// The proposal that waits first, with its answers.
+/// The first pending proposal, shown in full with its voting form.
 struct FirstRequest {
     address: String,
     headline: Safe<String>,
@@ -424,18 +430,18 @@ struct FirstRequest {
     answer_by: Option<i64>,
     details: ProposalDetails,
     parts: Vec<Part>,
-    /// Whether the whole change stands in the inbox.
+    /// Whether the change is short enough to show in full in the inbox.
     is_short: bool,
     answer: Option<AnswerForm>,
-    /// The accepted contract that the member can stop, with the address of its consent.
+    /// The accepted contract that the member can stop, and the URL of its consent form.
     stop: Option<(String, String)>,
 }
 
 impl FirstRequest {
-    /// Reads the first proposal in the inbox, unless it was decided in the meantime.
+    /// Loads the first proposal in the inbox, unless it has been decided in the meantime.
     async fn first(visit: &PageContext) -> Result<Option<Self>> {
         if user::awaiting() > 0 {
-            // A colleague waits, and comes first.
+            // A dual approval that is waiting for this user takes priority.
             return Ok(None);
         }
         let Some(item) = visit.inbox.items.iter().find(|item| item.kind == InboxKind::Proposal) else {
@@ -471,7 +477,8 @@ impl FirstRequest {
     }
 }
 
-/// Returns the accepted contract that a proposal is about, if all parties consent to its execution.
+/// Returns the accepted contract that a proposal concerns and its consent URL, if all parties currently consent to its
+/// execution.
 async fn stop(details: &ProposalDetails, service: &Service) -> Result<Option<(String, String)>, ClientError> {
     let contract = details.actions.iter().find_map(|action| {
         let args = action.args.as_ref()?;

@@ -1,4 +1,4 @@
-//! The web page of a member, served by the agent on the member's machine.
+//! A member's web UI, served by the member agent on the member's machine.
 //!
 //! ```no_run
 //! use agent::{Agent, Settings};
@@ -12,10 +12,10 @@
 //! # }
 //! ```
 //!
-//! Pages are rendered on the server and work without scripts; htmx only replaces parts of them ([`polling`]). A form signs what
-//! its page showed, or nothing ([`form::seen`]).
+//! Pages are rendered on the server and work without JavaScript. htmx is used only to refresh page fragments
+//! ([`polling`]). A form signs exactly what its page showed, or nothing at all ([`form::seen`]).
 //!
-//! An area (`inbox`, `proposals`, …) is a module with `routes()` and the templates of its name.
+//! Each area of the UI (`inbox`, `proposals`, …) is a module with a `routes()` function and templates of the same name.
 
 mod assessment;
 mod auditor;
@@ -79,68 +79,68 @@ use crate::{
     user::{headline_end, headline_start, is_approval, may, permission_note, who_may},
 };
 
-/// Returns the pages, for [`agent::serve_with_pages`]. They make no audit reports.
+/// Returns the web UI's router for [`agent::serve_with_pages`], without optional tools such as audit reports.
 ///
 /// # Errors
-/// The system has no random numbers.
+/// Fails if the system's random number generator is unavailable.
 pub fn pages(agent: Agent) -> client::Result<Router> {
     pages_with(agent, Tools::default())
 }
 
-/// Programs that pages run for their reader. Without one, its page or part is missing.
+/// Optional tools that the web UI runs for the user. If a tool is absent, its page or section is omitted.
 #[derive(Debug, Clone, Default)]
 pub struct Tools {
-    /// Makes audit reports.
+    /// Produces ledger audit reports.
     pub auditor: Option<Arc<dyn Auditor>>,
-    /// Starts the service of a founder.
+    /// Starts a new service for its founding member.
     pub founder: Option<Arc<dyn Founder>>,
-    /// Tries analyses on made-up rows.
+    /// Runs analyses on synthetic data.
     pub trial: Option<Arc<dyn AnalysisTrial>>,
 }
 
-/// Returns the pages with these tools.
+/// Returns the web UI's router with the given tools.
 ///
 /// # Errors
-/// As [`pages`].
+/// See [`pages`].
 pub fn pages_with(agent: Agent, tools: Tools) -> client::Result<Router> {
     Ok(router(Site::new(agent, tools, false)?).0)
 }
 
-/// The pages of a member for several people: each request has the extension `Arc<Person>`.
+/// A member's web UI as used by the team portal. Each request carries its user as an `Arc<Person>` extension.
 #[derive(Debug, Clone)]
 pub struct Desk {
-    /// The pages.
+    /// The web UI's router.
     pub pages: Router,
-    /// What their forms do.
+    /// The permission that each form requires.
     pub forms: Forms,
     site: Site,
 }
 
 impl Desk {
-    /// Returns the field `form_token`, without which no form is accepted.
+    /// Returns the CSRF token that every form must include in its `form_token` field.
     #[must_use]
     pub fn form_token(&self) -> &str {
         self.site.form_token()
     }
 
-    /// Takes what knows who of the company has written what, for the pages to name them.
+    /// Registers the lookup that lets pages show which of the organisation's users wrote what.
     pub fn introduce(&self, colleagues: Arc<dyn Colleagues>) {
         self.site.introduce(colleagues);
     }
 
-    /// Returns the name of the member; `None` until the service was asked for it.
+    /// Returns the member's name, or `None` until it has been fetched from the service.
     #[must_use]
     pub fn member(&self) -> Option<String> {
         self.site.member()
     }
 
-    /// Returns the actions of a proposal whose form has only their digest, since they are long. They are in memory.
+    /// Looks up a long proposal's actions, which are held in memory while its form carries only their digest.
     #[must_use]
     pub fn long_actions(&self, digest: &str) -> Option<String> {
         self.site.kept_actions(digest)
     }
 
-    /// Returns whether the actions in the form of a proposal only stop something, which one party decides alone.
+    /// Returns whether a proposal form's actions only stop processing, which a single party can decide alone.
     #[must_use]
     pub fn only_stop(&self, actions: &str) -> bool {
         proposals::create::actions_in(actions, &self.site)
@@ -148,11 +148,11 @@ impl Desk {
     }
 }
 
-/// Returns the pages for a desk. They sign nothing for requests without a person, and do not check who sends a form: the caller
-/// does, by [`Forms::act`].
+/// Builds the web UI for a team portal. It signs nothing for requests without a user, but does not check users'
+/// permissions: the caller must do that with [`Forms::act`].
 ///
 /// # Errors
-/// As [`pages`].
+/// See [`pages`].
 pub fn desk(agent: Agent, tools: Tools) -> client::Result<Desk> {
     let site = Site::new(agent, tools, true)?;
     let (pages, forms) = router(site.clone());

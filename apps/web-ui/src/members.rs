@@ -1,4 +1,4 @@
-//! Members, users and their invitations.
+//! Pages for members, users and their invitations.
 
 mod spare_key;
 mod users;
@@ -32,10 +32,10 @@ pub(crate) fn routes() -> Routes {
         .form("/ui/spare-key/name", Act::MemberKey, spare_key::name)
 }
 
-/// Most members on the page; others are found by name or id.
+/// Maximum number of members listed. Others can be found by searching for a name or ID.
 const MAX_ROWS: usize = 100;
 
-/// A member in the list, and at the top of its page.
+/// A member's summary, shown in the list and at the top of the member's page.
 struct MemberRow<'a> {
     id: &'a str,
     name: &'a str,
@@ -43,9 +43,9 @@ struct MemberRow<'a> {
     has_joined: bool,
     duties: String,
     share: &'static str,
-    /// Time of the last change of its record.
+    /// When the member's record last changed.
     changed: Option<i64>,
-    /// Whether that was after the reader has seen the list last.
+    /// Whether the record has changed since the viewer last saw the list.
     is_new: bool,
 }
 
@@ -69,18 +69,18 @@ impl<'a> MemberRow<'a> {
 struct List<'a> {
     frame: Frame,
     has_shipped_rules: bool,
-    /// Number of members whose votes count.
+    /// Number of voting members.
     deciding: usize,
-    /// Number of invited members who have not joined.
+    /// Number of invited members that have not joined yet.
     invited: usize,
     rows: Vec<MemberRow<'a>>,
-    /// Number of members that are left out.
+    /// Number of members omitted from the list.
     more_members: usize,
     users: Users,
     may_propose: bool,
-    /// Empty fields of the forms.
+    /// Blank values for the page's proposal forms.
     fields: Fields,
-    /// Trusted issuers of tokens.
+    /// The trusted token issuers.
     issuers: Vec<String>,
 }
 
@@ -121,7 +121,8 @@ async fn list(visit: PageContext, Query(search): Query<Search>) -> Result {
     }))
 }
 
-/// Returns the ids of the members whose records have changed since the reader has seen the list, and notes that it is shown.
+/// Returns the IDs of members whose records have changed since the viewer last saw the list, and records the list as
+/// seen.
 fn new_since(changes: &client::Result<Vec<Change>>, visit: &PageContext) -> BTreeSet<String> {
     let changes = changes.as_deref().unwrap_or_default();
     let transaction = |change: &Change| change.transaction_id.parse::<TxId>().ok();
@@ -143,16 +144,16 @@ struct One<'a> {
     frame: Frame,
     row: MemberRow<'a>,
     certificate: Option<Certificate>,
-    /// Whether the certificate ends soon, or has ended.
+    /// Whether the member's certificate has expired or expires soon.
     is_ending: bool,
-    /// The data of the member, with marks where it has changed lately.
+    /// The member's data, with recent changes highlighted.
     data: Safe<String>,
     may_propose: bool,
-    /// Fields of the form that changes the data.
+    /// Values for the form that edits the member's data.
     fields: Fields,
-    /// Address of the service, for the invitation.
+    /// The service URL to put in the invitation.
     address: &'a str,
-    /// Whether the reader has a spare key; `None` for another member.
+    /// Whether the viewer has a spare key, or `None` on another member's page.
     has_spare_key: Option<bool>,
 }
 
@@ -175,7 +176,7 @@ async fn one(visit: PageContext, Path(id): Path<String>) -> Result {
     }))
 }
 
-/// Renders the data of a member, marked where it has changed since the reader has looked at it last.
+/// Renders a member's data, highlighting changes since the viewer last looked.
 fn data(member: &Member, visit: &PageContext) -> Safe<String> {
     let data = &member.member_data;
     let thing = format!("member/{}", member.id);
@@ -185,7 +186,7 @@ fn data(member: &Member, visit: &PageContext) -> Safe<String> {
     }
 }
 
-/// Returns the times of the last changes by id. There are none if the caller may not see them.
+/// Maps each ID to the time of its last change. The map is empty if the caller is not allowed to list the changes.
 pub(crate) fn times(changes: client::Result<Vec<Change>>) -> client::Result<HashMap<String, i64>> {
     let newest_first = match changes {
         Err(ClientError::Refused { .. }) => Vec::new(),
@@ -200,7 +201,7 @@ pub(crate) fn times(changes: client::Result<Vec<Change>>) -> client::Result<Hash
     Ok(times)
 }
 
-/// Returns what a member does in the consortium.
+/// Returns a member's roles in the consortium as a comma-separated list.
 pub(crate) fn duties(member: &Member) -> String {
     let named = [
         (member.is_counted(), "Voting member"),
@@ -226,21 +227,21 @@ fn share(member: &Member) -> &'static str {
     }
 }
 
-/// Query of the download.
+/// Query parameters for downloading an invitation.
 #[derive(Debug, Default, Deserialize)]
 struct Wanted {
-    /// Address of the service for the invited party; that of this page without one.
+    /// The service URL that the invited party should use. Defaults to the URL that this web UI uses.
     #[serde(default)]
     url: String,
 }
 
-/// Returns the invitation of a member as a file.
+/// Serves a member's invitation as a file download.
 async fn download(visit: PageContext, Path(id): Path<String>, Query(wanted): Query<Wanted>) -> Result {
     let member = visit.member(&id)?;
     let service = visit.service();
     let mut invitation = Invitation::of(service, &member.id).await?;
     if !wanted.url.trim().is_empty() {
-        // Checks the address without connecting: the invited party could not correct it.
+        // Validate the URL without connecting to it, because the invited party cannot correct a bad URL.
         let connection = Connection::new(wanted.url.trim(), service.connection().service().clone(), None)
             .map_err(|why| Refusal::invalid("This is not a valid service URL.", why.to_string()))?;
         connection.url().clone_into(&mut invitation.url);

@@ -1,17 +1,18 @@
-//! Names of members on pages: in their own script, and with the beginning of the id only where two could be confused.
+//! Display names for members. Names keep their original script, and get an ID prefix only if they could be mistaken for
+//! something else.
 
 use std::collections::BTreeMap;
 
 use client::{Member, Names};
 use unicode_security::{GeneralSecurityProfile as _, MixedScript as _, skeleton};
 
-/// Longest name that is shown alone, in characters.
+/// Maximum length of a name that is shown without an ID prefix.
 const MAX_CHARS: usize = 64;
 
-/// Fewest hexadecimal digits that could be taken for an id.
+/// Minimum number of hexadecimal digits that could be mistaken for an ID.
 const MIN_ID_DIGITS: usize = 4;
 
-/// Returns the names of members. Others have the beginning of the id after them.
+/// Returns the members' display names. Ambiguous names are followed by the start of the member's ID.
 pub(crate) fn of(members: &[Member]) -> Names {
     let with_ids = Names::new(members);
     let looks: Vec<(&str, [String; 2])> = members
@@ -41,13 +42,14 @@ pub(crate) fn of(members: &[Member]) -> Names {
     Names::chosen(names)
 }
 
-/// Returns what a name looks like, as it is written and in small letters: letters that look alike are the same.
+/// Returns the Unicode confusable skeletons of a name as written and in lower case. Look-alike letters have the same
+/// skeleton.
 fn looks(name: &str) -> [String; 2] {
     let name = name.trim();
     [name.to_owned(), name.to_lowercase()].map(|name| skeleton(&name).collect())
 }
 
-/// Words with which pages speak of people, in small letters.
+/// Lower-case phrases with which pages refer to people, and which a member's name must not imitate.
 const WORDS: [&str; 13] = [
     "you",
     "all",
@@ -64,7 +66,7 @@ const WORDS: [&str; 13] = [
     "operator of the machine",
 ];
 
-/// Returns whether a name can be taken for no other one, and for neither an id nor a list.
+/// Returns whether a name cannot be mistaken for another name, an ID or a list of names.
 fn is_clear(name: &str, others: &[&str]) -> bool {
     let is_usual = |c: char| match c {
         ' '..='~' | '’' | '–' => true,
@@ -76,7 +78,7 @@ fn is_clear(name: &str, others: &[&str]) -> bool {
         let is_like = |look: &String| others.contains(&look.as_str());
         WORDS.contains(&part.to_lowercase().as_str()) || looks(part).iter().any(is_like)
     };
-    // Of "Helio Insights, Inc.", neither part is another member.
+    // Check each part separately. "Helio Insights, Inc." is fine because neither part resembles another member.
     let mut parts = name.split([',', '(', ')']).map(str::trim);
     is_tidy
         && name.chars().all(is_usual)

@@ -8,23 +8,23 @@ use workflows::answers::Answer;
 
 use crate::user;
 
-/// Most answers in memory. Each has at most 64 KiB.
+/// Maximum number of decrypted answers held in memory. Each is at most 64 KiB.
 const MAX_OPENED: usize = 256;
 
-/// Answers that readers have opened, in memory only. Each sees those that it has opened itself.
+/// Decrypted answers, held only in memory. Users can see only the answers that they opened themselves.
 #[derive(Debug, Default)]
 pub(crate) struct OpenedAnswers(Mutex<VecDeque<OpenedAnswer>>);
 
 struct OpenedAnswer {
-    /// Id of the reader; empty where the pages belong to one.
+    /// ID of the portal user who opened the answer. Empty in a single-user web UI.
     person: String,
-    /// Commitment to the announcement, which no other result has.
+    /// The commitment to the result's announcement, which uniquely identifies the result.
     commitment: String,
     answer: Arc<Answer>,
 }
 
 impl fmt::Debug for OpenedAnswer {
-    /// Leaves out the answer.
+    /// Omits the decrypted answer.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("OpenedAnswer")
     }
@@ -45,8 +45,8 @@ impl OpenedAnswers {
         all.push_back(opened);
     }
 
-    /// Returns the answer if the reader has opened it, and may still open it. The service omits the description of a result while
-    /// consent to its analysis or to one of its tables is withdrawn.
+    /// Returns the answer if the viewer has opened it and is still allowed to. The service omits a result's description
+    /// while consent to its analysis or to any of its tables is withdrawn.
     pub(crate) fn get(&self, result: &CleanRoomResult) -> Option<Arc<Answer>> {
         if result.state == ResultState::Rejected
             || result.description.is_none()

@@ -1,4 +1,4 @@
-//! Responses with pages, and their headers.
+//! HTTP responses for pages, and their security headers.
 
 mod assets;
 
@@ -11,11 +11,11 @@ use http::{HeaderValue, StatusCode, header};
 use crate::user::{Person, present_to, with_notes};
 pub(crate) use assets::{DROP_SCRIPT, ICON, SCRIPT, STYLE, routes};
 
-/// Nothing is loaded from elsewhere, nothing runs that is written in a page, and no other site can frame one.
+/// The Content Security Policy. It blocks external resources, inline scripts and styles, and framing by other sites.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 
-/// Renders a page.
+/// Renders a template as an HTML response.
 pub(crate) fn page(template: &impl Template) -> Response {
     render(template).map_or_else(
         |err| render_failure(&err),
@@ -33,7 +33,7 @@ pub(crate) fn render_failure(why: &askama::Error) -> Response {
         .into_response()
 }
 
-/// As [`page`], with another status than 200.
+/// Like [`page`], but with the given status instead of 200.
 pub(crate) fn page_with(status: StatusCode, template: &impl Template) -> Response {
     let mut response = page(template);
     if response.status() == StatusCode::OK {
@@ -42,12 +42,12 @@ pub(crate) fn page_with(status: StatusCode, template: &impl Template) -> Respons
     response
 }
 
-/// Leads the reader to a page, as after each form that was accepted.
+/// Redirects to a page, as is done after every successful form submission.
 pub(crate) fn lead_to(address: &str) -> Response {
     Redirect::to(address).into_response()
 }
 
-/// Answers with a file to save. `disposition` has its name.
+/// Returns a file download. `disposition` is the `Content-Disposition` value, which includes the file name.
 pub(crate) fn download(kind: &str, disposition: String, content: impl IntoResponse) -> Response {
     let headers = [
         (header::CONTENT_TYPE, kind.to_owned()),
@@ -56,17 +56,17 @@ pub(crate) fn download(kind: &str, disposition: String, content: impl IntoRespon
     (headers, content).into_response()
 }
 
-/// Renders a part of a page.
+/// Renders a page fragment to a string.
 pub(crate) fn render(template: &impl Template) -> askama::Result<String> {
     template.render()
 }
 
-/// Adds the headers that protect all pages.
+/// Middleware that adds the security headers to every response.
 pub(crate) async fn protect(response: Response) -> Response {
     protected(response)
 }
 
-/// As [`protect`].
+/// Adds the security headers to a response. [`protect`] is the middleware form.
 pub(crate) fn protected(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
@@ -75,7 +75,7 @@ pub(crate) fn protected(mut response: Response) -> Response {
     response
 }
 
-/// The area that a page belongs to.
+/// The navigation section to which a page belongs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
     Inbox,
@@ -84,31 +84,31 @@ pub(crate) enum Section {
     Service,
 }
 
-/// Letterhead and foot of a page.
+/// The data for the header and footer that all pages share.
 #[derive(Debug)]
 pub(crate) struct Frame {
-    /// Name of the member or user.
+    /// Name of the viewing member or user.
     pub(crate) me: String,
     pub(crate) section: Option<Section>,
-    /// Number of items in the inbox; `None` without a service.
+    /// Number of inbox items, or `None` if there is no service.
     pub(crate) inbox: Option<usize>,
     pub(crate) foot: Option<Foot>,
-    /// The secret in each form.
+    /// The CSRF token included in every form.
     pub(crate) form_token: String,
 }
 
-/// What was checked, the rules, and the key.
+/// The page footer, which shows the last ledger check, the kind of constitution and the member's ID.
 #[derive(Debug)]
 pub(crate) struct Foot {
-    /// Time of the last check, and the transaction that it includes.
+    /// The time of the last ledger check and the transaction that it covered.
     pub(crate) checked: Option<(i64, String)>,
     pub(crate) has_shipped_rules: bool,
-    /// Id of the member; `None` for a user.
+    /// The member's ID, or `None` for a user.
     pub(crate) member: Option<String>,
 }
 
 impl Frame {
-    /// Returns the frame of a page without a service.
+    /// Returns the layout for a page shown without a service, which has no navigation.
     pub(crate) fn bare(form_token: &str) -> Self {
         Self {
             me: "cgs".into(),
@@ -119,7 +119,7 @@ impl Frame {
         }
     }
 
-    /// Returns the frame of a page about an error, from which the others can be reached.
+    /// Returns the layout for an error page, with navigation to the other pages.
     pub(crate) fn with_pages() -> Self {
         Self {
             inbox: Some(0),
@@ -128,7 +128,7 @@ impl Frame {
     }
 }
 
-/// A page of others in the frame of these.
+/// Wraps externally rendered content in the shared page layout.
 #[derive(Template)]
 #[template(path = "framed.html")]
 struct Framed<'a> {
@@ -137,7 +137,7 @@ struct Framed<'a> {
     main: Safe<String>,
 }
 
-/// Returns a page with this content, which is HTML, in the frame of all pages. Without a person it has no navigation.
+/// Renders the HTML `main` in the shared page layout. Without a user, the page has no navigation.
 #[must_use]
 pub fn framed(person: Option<&Arc<Person>>, status: StatusCode, title: &str, main: String) -> Response {
     let make = |frame| {
@@ -145,7 +145,7 @@ pub fn framed(person: Option<&Arc<Person>>, status: StatusCode, title: &str, mai
         protected(page_with(status, &Framed { frame, title, main }))
     };
     match person {
-        // Somebody without a role sees no other page.
+        // A user without a role cannot open any other page, so omit the navigation.
         Some(person) if person.acts.is_empty() => present_to(person, || make(Frame::bare(""))),
         Some(person) => present_to(person, || {
             let pages = Frame::with_pages();
@@ -162,7 +162,7 @@ pub fn framed(person: Option<&Arc<Person>>, status: StatusCode, title: &str, mai
 pub(crate) mod tests {
     use std::{fs, path::Path};
 
-    /// Returns the texts of all templates by their names.
+    /// Returns the name and source of every template.
     pub(crate) fn templates() -> Vec<(String, String)> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("templates");
         let mut directories = vec![root.clone()];
@@ -181,7 +181,8 @@ pub(crate) mod tests {
         found
     }
 
-    /// Screen readers begin with the title, and some say nothing of an alert that a page is loaded with.
+    /// Screen readers start with the title, and some do not announce an alert that is already present when the page
+    /// loads.
     #[test]
     fn pages_of_a_refusal_say_so_in_their_title() {
         let mut pages = 0;

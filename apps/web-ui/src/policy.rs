@@ -1,4 +1,4 @@
-//! Clean room policies in plain words.
+//! Describes clean room attestation policies in plain language.
 
 use askama::{Template, filters::Safe};
 use attestation::{EvidenceKind, trusted_verifiers, uvm::AZURE_ISSUER};
@@ -7,27 +7,28 @@ use workflows::policy_lint::{HOST_DATA, NO_HOST_DATA, allows_everything, check_c
 
 use crate::text::{escape, hash};
 
-/// Claims about who has signed the system below the containers. One sentence describes them together.
+/// The UVM endorsement claims, which identify who signed the VM that runs the containers. They are described together
+/// in one sentence.
 const ENDORSEMENT: [&str; 3] = ["uvm_endorsements-did", "uvm_endorsements-feed", "uvm_endorsements-svn"];
-/// Ends of the names of claims about a signed release of the software. One sentence describes them together.
+/// Name suffixes of the claims about a signed software version. They are described together in one sentence.
 const RELEASE: [&str; 4] = ["software-issuer", "software-feed", "software-svn", "software-ledgers"];
-/// Length from which hexadecimal digits are a digest.
+/// Minimum length at which a hexadecimal string is treated as a digest.
 const MIN_DIGEST_DIGITS: usize = 32;
 
-/// A sentence about clean rooms, and the claims that prove it.
+/// A plain-language requirement on clean rooms, and the policy claims behind it.
 pub(crate) struct Claim {
     /// Name of the first claim in the proof. It identifies the requirement across versions of a policy.
     pub(crate) name: String,
     pub(crate) sentence: String,
-    /// Whether the policy admits what it should not.
+    /// Whether the requirement allows something unsafe.
     pub(crate) is_bad: bool,
-    /// The claims with their values, as HTML.
+    /// The underlying claims and their values, as HTML.
     pub(crate) proof: Safe<String>,
 }
 
-/// The claims for one kind of evidence. The kinds are alternatives.
+/// The requirements for one kind of evidence. A clean room must satisfy those of any one kind.
 pub(crate) struct Alternative {
-    /// Such as "A group of containers proves".
+    /// A heading that identifies the kind of clean room to which the requirements apply.
     pub(crate) title: String,
     pub(crate) claims: Vec<Claim>,
 }
@@ -38,13 +39,14 @@ struct Policy {
     alternatives: Vec<Alternative>,
 }
 
-/// Renders a policy; an empty text for one without claims.
+/// Renders an attestation policy. The result is empty if the policy has no claims.
 pub(crate) fn html(policy: &Map<String, Value>) -> askama::Result<Safe<String>> {
     let alternatives = alternatives(policy);
     Policy { alternatives }.render().map(Safe)
 }
 
-/// Returns what each kind of clean rooms has to prove. What none can prove stands at the end, so that nothing is left out.
+/// Groups a policy's requirements by kind of evidence. Claims that no kind of evidence can satisfy are listed last, so
+/// that nothing is hidden.
 pub(crate) fn alternatives(policy: &Map<String, Value>) -> Vec<Alternative> {
     let alternative = |kind: &EvidenceKind| Alternative {
         title: format!("{} must meet these requirements", kind.holder),
@@ -60,7 +62,7 @@ pub(crate) fn alternatives(policy: &Map<String, Value>) -> Vec<Alternative> {
     alternatives
 }
 
-/// Returns the claims of a policy in words.
+/// Describes a policy's claims in plain language.
 fn claims(policy: &Map<String, Value>) -> Vec<Claim> {
     let mut claims = Vec::new();
     if let Some(values) = policy.get(HOST_DATA) {
@@ -102,7 +104,7 @@ fn claims(policy: &Map<String, Value>) -> Vec<Claim> {
     claims
 }
 
-/// Describes the containers that may run. Some policies allow every one.
+/// Describes which containers may run. Some container policies allow any container.
 fn containers(values: &Value) -> Claim {
     if !open_containers(values).is_empty() {
         return Claim {
@@ -127,21 +129,21 @@ fn containers(values: &Value) -> Claim {
     }
 }
 
-/// Returns the host data in a claim that stands for container policies that allow every program.
+/// Returns the host data values that correspond to container policies which allow any workload.
 fn open_containers(host_data: &Value) -> Vec<&Value> {
     let mut open = list(host_data);
     open.retain(|value| allows_everything(value));
     open
 }
 
-/// Returns whether a policy accepts a container policy that allows every program.
+/// Returns whether an attestation policy accepts a container policy that allows any workload.
 pub(crate) fn allows_any_program(policy: &Map<String, Value>) -> bool {
     policy
         .get(HOST_DATA)
         .is_some_and(|values| !open_containers(values).is_empty())
 }
 
-/// Returns the warnings about a policy that its sentences do not say already.
+/// Returns the lint warnings for a policy that its plain-language description does not already cover.
 pub(crate) fn warnings(policy: &Map<String, Value>) -> Vec<String> {
     let open = policy.get(HOST_DATA).map(open_containers).unwrap_or_default();
     let told: Vec<String> = open
@@ -153,7 +155,7 @@ pub(crate) fn warnings(policy: &Map<String, Value>) -> Vec<String> {
     warnings
 }
 
-/// Describes who has signed the system below the containers.
+/// Describes the UVM endorsement: who must have signed the VM that runs the containers.
 fn endorsement(policy: &Map<String, Value>) -> Option<Claim> {
     let [did, feed, release] = ENDORSEMENT.map(|name| policy.get(name));
     let release = release.and_then(|values| list(values).into_iter().map(text).next());
@@ -185,7 +187,7 @@ fn endorsement(policy: &Map<String, Value>) -> Option<Claim> {
     })
 }
 
-/// Describes whose signed releases may run.
+/// Describes which signed software versions may run.
 fn release(policy: &Map<String, Value>) -> Option<Claim> {
     let named = RELEASE.map(|end| policy.iter().find(|(name, _)| name.ends_with(end)));
     let said = |claim: Option<(&String, &Value)>| {
@@ -209,7 +211,7 @@ fn release(policy: &Map<String, Value>) -> Option<Claim> {
     })
 }
 
-/// Describes a claim that has no words of its own.
+/// Describes a single claim that is not covered by a dedicated function.
 fn sentence(name: &str, values: &Value) -> String {
     let value = list(values).into_iter().map(text).collect::<Vec<_>>().join(" or ");
     match name {
@@ -265,7 +267,7 @@ fn proof(name: &str, values: &Value) -> Safe<String> {
     ))
 }
 
-/// Returns the accepted values of a claim; some policies have a single one.
+/// Returns a claim's accepted values, which a policy may give as a list or a single value.
 fn list(values: &Value) -> Vec<&Value> {
     values
         .as_array()
@@ -336,7 +338,7 @@ mod tests {
                 .starts_with("No containers")
         );
         assert!(of(&json!({})).is_empty());
-        // The digest of the policy with which tools of Azure allow every container.
+        // This is the digest of the allow-all container policy generated by Azure's tools.
         let open = of(
             &json!({"x-ms-sevsnpvm-hostdata": ["73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20"]}),
         );

@@ -1,5 +1,5 @@
-//! Parts of a page that follow the service. A part asks for itself every few seconds, and is replaced only if it has changed,
-//! so that a reader keeps the place, the focus and the selection.
+//! Live page fragments. Each fragment polls every few seconds and is replaced only if it has changed, which preserves
+//! the reader's scroll position, focus and selection.
 
 use askama::{Template, filters::Safe};
 use axum::response::{Html, IntoResponse, Response};
@@ -13,40 +13,40 @@ use crate::{
     user::{is_approval, with_notes},
 };
 
-/// Time between two requests.
+/// The polling interval, in htmx syntax.
 const INTERVAL: &str = "3s";
 
-/// Query of a request for a part.
+/// Query parameters of a request that polls a live fragment.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Known {
-    /// Digest of the part that the page has.
+    /// Digest of the fragment that the page currently shows.
     known: String,
-    /// Key of the text that was announced last.
+    /// Key of the last message announced to screen readers.
     heard: String,
 }
 
-/// Most texts that are announced at once.
+/// Maximum number of messages announced in one update.
 const MAX_NEWS: usize = 5;
 
-/// Renders a part with the address at which it is asked for again.
+/// Renders a live fragment that polls the URL `address` for updates.
 ///
 /// # Errors
-/// 500 for a template that fails.
+/// Returns a 500 refusal if the template fails to render.
 pub(crate) fn part(address: &str, template: &impl Template) -> Result<Safe<String>> {
     Ok(Part::new(address, template)?.html())
 }
 
-/// Answers a request for a part: with its present state, or with 204 if the page has that.
+/// Responds to a poll with the fragment's current content, or with 204 if the page already has it.
 ///
 /// # Errors
-/// As [`part`].
+/// See [`part`].
 pub(crate) fn answer(address: &str, known: &Known, template: &impl Template) -> Result {
     Ok(Part::new(address, template)?.answer(known))
 }
 
-/// Returns what tells the reader of an open page that nothing more arrives there: the answer to a part that asks for itself, which
-/// then stops (status 286 of htmx). `why` is HTML.
+/// Returns a response that stops a fragment's polling (htmx status 286) and tells the reader that the page no longer
+/// updates. `why` is HTML.
 #[must_use]
 pub fn ended(why: &str) -> Response {
     let status = StatusCode::from_u16(286).unwrap_or(StatusCode::OK);
@@ -55,38 +55,38 @@ pub fn ended(why: &str) -> Response {
     (status, headers, notice).into_response()
 }
 
-/// A text that screen readers announce once.
+/// A message that screen readers announce once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct News {
-    /// Distinguishes it from the others of its part.
+    /// Identifies the message within its fragment.
     pub(crate) key: String,
     pub(crate) html: String,
 }
 
-/// Texts to announce, and the element for them. Screen readers announce changes within an element that stays in the page, so it is
-/// none of those that are replaced.
+/// A fragment's screen reader messages and their live region. The region is outside the replaced fragment, because
+/// screen readers only announce changes within an element that stays in the page.
 struct Announcer {
-    /// ID of the element.
+    /// ID of the live region element.
     id: &'static str,
-    /// The oldest first.
+    /// The messages, oldest first.
     news: Vec<News>,
 }
 
-/// A part that follows the service.
+/// A page fragment that polls for updates.
 pub(crate) struct Part {
     address: String,
     content: String,
     digest: String,
     announcer: Option<Announcer>,
-    /// What changes elsewhere on the page, as HTML.
+    /// HTML for out-of-band updates to other elements of the page.
     beside: String,
 }
 
 impl Part {
-    /// Renders the content.
+    /// Renders the fragment's content.
     ///
     /// # Errors
-    /// 500 for a template that fails.
+    /// Returns a 500 refusal if the template fails to render.
     pub(crate) fn new(address: &str, template: &impl Template) -> Result<Self> {
         let content = render(template)?;
         let digest = hex::encode(crypto::sha256(content.as_bytes()));
@@ -100,8 +100,8 @@ impl Part {
         })
     }
 
-    /// Has screen readers announce texts that a page does not have yet. `news` begins with the oldest, and `id` is that of the
-    /// element for them, of which a page has one.
+    /// Makes screen readers announce the messages that the page has not received yet. `news` is oldest first, and `id`
+    /// is the live region's ID, which must be unique within the page.
     pub(crate) fn announcing(self, id: &'static str, news: Vec<News>) -> Self {
         Self {
             announcer: Some(Announcer { id, news }),
@@ -109,12 +109,13 @@ impl Part {
         }
     }
 
-    /// Has each change of the part replace other elements of the page, which `html` marks with `hx-swap-oob`, or its title.
+    /// Sends `html` with each update of the fragment, to replace the page title or other elements marked with
+    /// `hx-swap-oob`.
     pub(crate) fn with_beside(self, html: String) -> Self {
         Self { beside: html, ..self }
     }
 
-    /// Returns the part for a page that is loaded.
+    /// Returns the fragment's HTML for the initial page load.
     pub(crate) fn html(&self) -> Safe<String> {
         let announced = self
             .announcer
@@ -124,7 +125,7 @@ impl Part {
         Safe(announced + &self.replaceable())
     }
 
-    /// Answers a page that asks for changes.
+    /// Responds to a poll with the updated fragment, or with 204 if it is unchanged.
     pub(crate) fn answer(&self, known: &Known) -> Response {
         if self.digest == known.known {
             return StatusCode::NO_CONTENT.into_response();
@@ -137,7 +138,7 @@ impl Part {
         Html(with_notes(&html)).into_response()
     }
 
-    /// Returns the element that is replaced when the content changes.
+    /// Returns the polling element, which is replaced when the content changes.
     fn replaceable(&self) -> String {
         if is_approval() {
             // The content must not change while the second approver reviews it.
@@ -156,7 +157,7 @@ impl Part {
 }
 
 impl Announcer {
-    /// Returns the texts after the one that was announced last, as the new content of the element.
+    /// Returns an update for the live region with the messages after `heard`, the last one announced.
     fn update(&self, heard: &str) -> Option<String> {
         let is_new = |news: &&News| news.key != heard;
         let mut texts: Vec<&str> = self
@@ -235,7 +236,7 @@ mod tests {
             html.ends_with(r#"</div><p class="unseen" role="status" id="news" hx-swap-oob="innerHTML">b<br>c</p>"#),
             "{html}"
         );
-        // The content has changed, and the text was announced already.
+        // The content has changed, but its message was already announced.
         let (_, html) = answered(&next, &first.digest, "2.c").await;
         assert!(
             html.starts_with(r#"<div class="live" "#) && !html.contains("status"),

@@ -1,4 +1,4 @@
-//! Decisions: the page of a proposal with its effect and votes, and the list of all.
+//! The proposal list, and the page for each proposal with its effect and votes.
 
 pub(crate) mod change;
 pub(crate) mod create;
@@ -46,9 +46,9 @@ pub(crate) fn routes() -> Routes {
         .form("/ui/proposals/{id}/withdraw", Act::Proposals, show::withdraw)
 }
 
-// All decisions, newest first.
+// The proposal list, newest first.
 
-/// Proposals on a page.
+/// Number of proposals per page.
 const PER_PAGE: usize = 20;
 
 #[derive(Debug, Deserialize)]
@@ -59,7 +59,7 @@ struct Wanted {
 
 struct ProposalRow {
     address: String,
-    /// These three are HTML.
+    /// `request`, `by` and `state` are HTML.
     request: String,
     by: String,
     state: String,
@@ -118,7 +118,7 @@ fn row(details: &ProposalDetails, visit: &PageContext) -> ProposalRow {
     }
 }
 
-/// Shows actions as text, for those who read the signed request word for word.
+/// Returns a proposal's actions as plain text, for readers who want to check the signed request verbatim.
 pub(crate) fn word_for_word(actions: &[Action]) -> Response {
     let text: Vec<String> = actions
         .iter()
@@ -130,10 +130,10 @@ pub(crate) fn word_for_word(actions: &[Action]) -> Response {
     text_diff::visible(&text.join("\n")).into_owned().into_response()
 }
 
-/// Submits a ballot, with a reason unless that is empty.
+/// Submits a ballot, including the reason if it is not empty.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if the request to the service fails.
 pub(crate) async fn vote(service: &Service, proposal: &str, ballot: &Ballot, reason: &str) -> client::Result<Proposal> {
     if reason.is_empty() {
         service.vote(proposal, ballot).await
@@ -142,10 +142,10 @@ pub(crate) async fn vote(service: &Service, proposal: &str, ballot: &Ballot, rea
     }
 }
 
-/// Returns all proposals, the one that has changed last first.
+/// Returns all proposals, most recently changed first.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn latest_first(service: &Service) -> client::Result<Vec<Proposal>> {
     let (proposals, changes) = tokio::join!(service.proposals(), service.changes(ChangeKind::Decisions));
     let mut proposals = proposals?;
@@ -159,9 +159,9 @@ pub(crate) async fn latest_first(service: &Service) -> client::Result<Vec<Propos
     Ok(proposals)
 }
 
-// Votes on a proposal, which follow the service.
+// The live-updating votes on a proposal.
 
-/// The part of a page with the votes.
+/// The page fragment that shows a proposal's votes.
 #[derive(Template)]
 #[template(path = "votes.html")]
 struct Votes {
@@ -169,7 +169,7 @@ struct Votes {
     signatures: Safe<String>,
 }
 
-/// Answers the page that asks for new votes.
+/// Serves the votes fragment to a page that is polling for updates.
 async fn live(context: PartContext, Path(id): Path<String>, Query(known): Query<Known>) -> Result {
     let electorate = context.electorate();
     let (details, rules) = tokio::join!(
@@ -178,14 +178,14 @@ async fn live(context: PartContext, Path(id): Path<String>, Query(known): Query<
     );
     let details = details?;
     let reader = Reader::new(&context, rules?);
-    // What the votes mean stands above the change.
+    // The summary of what the votes mean is elsewhere on the page, so update it out of band.
     let lead = outlook::lead(&details, reader);
     let beside = format!("<p id=\"outlook\" hx-swap-oob=\"innerHTML\">{lead}</p>");
     let part = polling::Part::new(&of(&id), &votes(&details, reader.names, reader.me))?;
     Ok(part.with_beside(beside).answer(&known))
 }
 
-/// Renders the votes.
+/// Renders a proposal's votes as a live fragment.
 pub(crate) fn part(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Result<Safe<String>> {
     polling::part(&of(&details.proposal.id), &votes(details, names, me))
 }
@@ -204,7 +204,7 @@ fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Votes {
         is_needed: voter.is_needed,
     };
     let mut signatures: Vec<Signature> = details.voters().into_iter().map(signature).collect();
-    // Votes are in their order, missing ones in that of the names, with the reader's at the end.
+    // Show cast votes in the order they were cast, then missing votes by name, with the viewer's last.
     signatures.sort_by_cached_key(|one| {
         let is_missing = one.vote.is_none();
         (
@@ -219,7 +219,7 @@ fn votes(details: &ProposalDetails, names: &Names, me: Option<&str>) -> Votes {
     }
 }
 
-/// Returns the names of members as HTML, sorted, and "you" at the end.
+/// Returns the members' names as sorted HTML, with the viewer last as "you".
 pub(crate) fn people(ids: &[String], names: &Names, me: Option<&str>) -> Vec<String> {
     let is_me = |id: &&String| me == Some(id.as_str());
     let mut people: Vec<String> = ids
@@ -232,7 +232,7 @@ pub(crate) fn people(ids: &[String], names: &Names, me: Option<&str>) -> Vec<Str
     people
 }
 
-/// Says how things stand, in HTML.
+/// Summarises a proposal's current status as HTML.
 pub(crate) fn summary(details: &ProposalDetails, names: &Names) -> String {
     let proposal = &details.proposal;
     let voters = details.voters();

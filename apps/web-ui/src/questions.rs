@@ -1,7 +1,9 @@
-//! Questions about the joined data of the parties: analyses that they agree on in words, and the answers of clean rooms.
+//! Questions about the parties' joined data: the plain-language analyses that the parties approve, and the answers from
+//! clean rooms.
 //!
-//! An analysis is a document that its approvers accept once (`new`, `shown`). A question is an analysis with values (`ask`), and is
-//! followed (`progress`) until a clean room has answered it. The answer is a result, which `results` shows with `answer`.
+//! An analysis is a document that its approvers accept once (`new`, `shown`). A question is an analysis with parameter
+//! values (`ask`), and is tracked (`progress`) until a clean room answers it. The answer is a result, which `results`
+//! displays using `answer`.
 
 mod accuracy;
 mod agreement;
@@ -81,7 +83,8 @@ fn questions_address(contract: &str) -> String {
     format!("/ui/contracts/{}/questions", segment(contract))
 }
 
-/// Returns what a contract has; nothing for one that is not accepted, and at services of earlier versions.
+/// Returns the default value if the service responds with 404 or 405, as it does for contracts that are not accepted
+/// and on older service versions.
 fn or_nothing<T: Default>(answer: client::Result<T>) -> client::Result<T> {
     match answer {
         Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(T::default()),
@@ -89,37 +92,37 @@ fn or_nothing<T: Default>(answer: client::Result<T>) -> client::Result<T> {
     }
 }
 
-// The part of the contract's page.
+// The questions section of the contract page.
 
-/// Most questions on the page of the contract.
+/// Maximum number of questions shown on the contract page.
 const MAX_ROWS: usize = 8;
 
-/// Most pages of events in which the latest start of a clean room is looked for.
+/// Maximum number of event pages searched for the most recent clean room start.
 const MAX_EVENT_PAGES: usize = 20;
 
 #[derive(Template)]
 #[template(path = "questions/section.html")]
 struct QuestionsSection {
-    /// The latest questions, which follow the service.
+    /// The most recent questions, as a live fragment.
     rows: Safe<String>,
     analyses: Vec<AnalysisRow>,
-    /// Analyses that are not accepted yet.
+    /// Analyses that have not been accepted yet.
     open: Vec<OpenRow>,
-    /// Address at which parties agree on another analysis.
+    /// URL of the form for drafting a new analysis.
     new: String,
     budgets: Safe<String>,
-    /// Time since which a clean room answers.
+    /// When a clean room last reported that it was ready to answer questions.
     ready: Option<i64>,
-    /// Whether a question waits for one that does not run any more.
+    /// Whether a question is waiting for a clean room that is no longer running.
     is_late: bool,
 }
 
-/// An analysis that can be asked.
+/// An approved analysis that can be run.
 struct AnalysisRow {
     address: String,
     sentence: Safe<String>,
     answers_left: Option<u64>,
-    /// Whether nobody who has accepted it has stopped it.
+    /// Whether the analysis is enabled, meaning that none of its approvers has paused it.
     is_allowed: bool,
 }
 
@@ -134,14 +137,14 @@ struct OpenRow {
 struct QuestionRows {
     heading: Option<&'static str>,
     rows: Vec<ShownQuestion>,
-    /// Address of all questions if there are more.
+    /// The URL of the full list and the total count, if some questions are not shown.
     all: Option<(String, usize)>,
 }
 
-/// Renders the questions of a contract; nothing for one without tables.
+/// Renders a contract's questions section, or nothing if the contract has no tables.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn section(visit: &PageContext, contract: &str) -> Result<Safe<String>> {
     let service = visit.service();
     if !catalog::has_tables(service, contract).await? {
@@ -198,7 +201,7 @@ impl OpenRow {
     }
 }
 
-/// Returns the time at which a clean room has said last that it answers questions; `None` if none has.
+/// Returns when a clean room last reported that it was ready to answer questions, or `None` if none has.
 async fn ready_since(service: &Service, contract: &str) -> Option<i64> {
     let which = Events {
         id: Some("answers"),
@@ -207,7 +210,7 @@ async fn ready_since(service: &Service, contract: &str) -> Option<i64> {
     let mut pages = service.events(contract, which, Range::default()).ok()?;
     let mut last = None;
     for _ in 0..MAX_EVENT_PAGES {
-        // The page is shown while the service indexes its ledger.
+        // Ignore errors, so that the page still loads while the service is indexing its ledger.
         let Ok(Some(events)) = pages.next().await else {
             break;
         };
@@ -216,7 +219,7 @@ async fn ready_since(service: &Service, contract: &str) -> Option<i64> {
     last
 }
 
-/// Answers with the latest questions if they have changed.
+/// Responds to a poll with the most recent questions if they have changed.
 async fn follow(context: PartContext, Path(contract): Path<String>, Query(known): Query<Known>) -> Result {
     let view = ContractContext::new(&context, &contract);
     let loaded = Loaded::of(view).await?;
@@ -228,13 +231,13 @@ async fn follow(context: PartContext, Path(contract): Path<String>, Query(known)
 struct AllQuestionsPage<'a> {
     frame: Frame,
     contract: &'a str,
-    /// Address of the contract.
+    /// URL of the contract page.
     back: String,
     total: usize,
     rows: Safe<String>,
 }
 
-/// Shows all questions of a contract.
+/// Shows all of a contract's questions.
 async fn all(visit: PageContext, Path(contract): Path<String>) -> Result {
     let view = ContractContext::new(&visit, &contract);
     let loaded = Loaded::of(view).await?;
@@ -247,9 +250,9 @@ async fn all(visit: PageContext, Path(contract): Path<String>) -> Result {
     }))
 }
 
-/// What the lines of questions are made of.
+/// The data needed to render a contract's question rows.
 struct Loaded {
-    /// The latest first.
+    /// The questions, newest first.
     questions: Vec<client::Question>,
     approved: Vec<Approved>,
     results: Vec<client::CleanRoomResult>,
@@ -281,7 +284,7 @@ impl Loaded {
         let shown = self.questions.iter().take(most);
         let row = |question| ShownQuestion::new(view, question, &self.approved, &self.results, &self.terms);
         QuestionRows {
-            // The page with all of them has its own.
+            // The page that lists all questions has its own heading.
             heading: (most == MAX_ROWS).then_some("Recent questions"),
             rows: shown.map(row).collect(),
             all: (total > most).then(|| (questions_address(view.contract), total)),

@@ -1,4 +1,5 @@
-//! What a member has read of a text: the version that it last wrote, answered, or was shown. Pages mark what has changed since.
+//! Tracks the version of each contract or document that a member last wrote, voted on or was shown, so that pages can
+//! highlight later changes.
 
 pub(crate) mod sealed;
 pub(crate) mod shown;
@@ -10,43 +11,43 @@ use client::{ClientError, DraftId, EarlierDraft, LogEntry, LogFilter, Service, T
 use serde::{Deserialize, Serialize};
 use supervisor::Mutex;
 
-/// Name of the note in which the agent keeps the shown versions.
+/// Name of the member agent's note that stores the shown versions.
 const NOTE: &str = "read";
 
-/// Most texts whose versions are remembered.
+/// Maximum number of contracts and documents whose shown versions are remembered.
 const MAX_TEXTS: usize = 5000;
 
-/// Most pages of the log that are read for the past of a text.
+/// Maximum number of log pages read for a draft's history.
 const MAX_PAGES: usize = 10;
 
-/// The versions that pages have shown, by text. The agent keeps a note of them.
+/// The versions that pages have shown of each contract or document, persisted in a member agent note.
 #[derive(Debug)]
 pub(crate) struct Readings {
     agent: Agent,
-    /// `None` until they are needed.
+    /// Loaded on first use.
     kept: Mutex<Option<BTreeMap<String, Reading>>>,
 }
 
-/// The versions of a text that were shown.
+/// The versions of one contract or document that were shown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Reading {
-    /// The last one.
+    /// The most recently shown version.
     last: String,
-    /// The one before it. The changes stay marked when a page is loaded again.
+    /// The previously shown version, so that changes stay highlighted when the page is reloaded.
     before: Option<String>,
-    /// Time of the last one, in seconds since 1970.
+    /// When the most recent version was shown, in Unix seconds.
     at: i64,
-    /// A version that the reader has saved, and that has changes of others whom it has not read.
+    /// A version that the viewer saved, but that includes merged changes from others that the viewer has not read.
     #[serde(skip_serializing_if = "Option::is_none")]
     merged: Option<String>,
 }
 
-/// What is known of one text.
+/// The viewer's read history for one contract or document.
 pub(crate) struct TextReadings<'a> {
     readings: &'a Readings,
     service: &'a Service,
     draft: DraftId<'a>,
-    /// Name of the text among those of all services and members.
+    /// The storage key, which is unique across services, members and users.
     key: String,
 }
 
@@ -58,7 +59,7 @@ impl Readings {
         }
     }
 
-    /// Returns what is known of a text.
+    /// Returns the viewer's read history for a contract or document.
     pub(crate) fn of<'a>(&'a self, draft: DraftId<'a>, service: &'a Service) -> TextReadings<'a> {
         let text = match draft {
             DraftId::Contract(id) => format!("contract/{id}"),
@@ -83,17 +84,17 @@ impl TextReadings<'_> {
         all.get(&self.key).cloned()
     }
 
-    /// Returns whether a page has shown any version.
+    /// Returns whether any version has been shown to the viewer.
     pub(crate) fn has_any(&self) -> bool {
         self.known().is_some()
     }
 
-    /// Returns whether a version was the last one that a page has shown.
+    /// Returns whether `version` is the most recently shown version.
     pub(crate) fn has_shown(&self, version: &str) -> bool {
         self.known().is_some_and(|known| known.last == version)
     }
 
-    /// Returns the version that was shown before this one.
+    /// Returns the version that was shown before `version`.
     fn before(&self, version: &str) -> Option<TxId> {
         let known = self.known()?;
         let before = if known.last == version {
@@ -104,7 +105,7 @@ impl TextReadings<'_> {
         before?.parse().ok()
     }
 
-    /// Notes that a page shows a version.
+    /// Records that `version` has been shown.
     pub(crate) fn note(&self, version: &str) {
         self.replace(|known| {
             let is_new = known.is_none_or(|known| known.last != version);
@@ -117,7 +118,8 @@ impl TextReadings<'_> {
         });
     }
 
-    /// Notes that the reader has changed the version `base`, and that its text was saved as `merged`, with changes of others.
+    /// Records that the viewer edited version `base`, and that the edit was saved as `merged` together with changes
+    /// from others.
     pub(crate) fn note_merged(&self, base: &str, merged: TxId) {
         self.replace(|_| {
             Some(Reading {
@@ -129,7 +131,7 @@ impl TextReadings<'_> {
         });
     }
 
-    /// Replaces what is known, unless `next` returns nothing.
+    /// Replaces the stored entry with the result of `next`, unless that is `None`.
     fn replace(&self, next: impl FnOnce(Option<&Reading>) -> Option<Reading>) {
         let Readings { agent, kept } = self.readings;
         let mut kept = kept.lock();
@@ -150,16 +152,18 @@ impl TextReadings<'_> {
         }
     }
 
-    /// Returns the version that the member has read last before this one; `None` if there is none, or if this one is its own.
+    /// Returns the version that the member last read before `version`. Returns `None` if there is none, or if the
+    /// member wrote `version` itself.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if a request to the service fails.
     pub(crate) async fn last_read(&self, past: &Past, version: &str) -> client::Result<Option<LastRead>> {
         let Ok(now) = version.parse::<TxId>() else {
             return Ok(None);
         };
         let shown = self.before(version).map(|version| (version, How::Shown));
-        // What a colleague wrote or answered for the member, this reader may not have read.
+        // In a team portal, a colleague may have written or voted for the member, so that does not show that this user
+        // has read the version.
         let own = match crate::user::present() {
             Some(_) => None,
             None => {
@@ -178,7 +182,7 @@ impl TextReadings<'_> {
     }
 }
 
-/// How a member has read a version.
+/// How a member came to read a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum How {
     Shown,
@@ -186,7 +190,7 @@ pub(crate) enum How {
     Answered,
 }
 
-/// The version of a text that a member has read last.
+/// The version of a contract or document that a member last read.
 #[derive(Debug, Clone)]
 pub(crate) struct LastRead {
     pub(crate) how: How,
@@ -194,12 +198,12 @@ pub(crate) struct LastRead {
 }
 
 impl LastRead {
-    /// Returns whether the service has the words of the version. Of a sealed text it keeps only the latest ones.
+    /// Returns whether the service still has this version's text. For sealed text, it keeps only the latest version.
     pub(crate) fn has_text(&self) -> bool {
         sealed_commitment(&self.draft.data).is_none()
     }
 
-    /// Returns the end of the sentence "changed since you …".
+    /// Returns a phrase such as "you read version 2.31", to follow "changed since".
     pub(crate) fn since(&self) -> String {
         let version = &self.draft.version;
         match self.how {
@@ -210,30 +214,31 @@ impl LastRead {
     }
 }
 
-/// A proposal of a text that was decided, or withdrawn.
+/// A proposal of a draft that was decided or withdrawn.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Decided {
     pub(crate) proposal: String,
-    /// `Rejected`, `Withdrawn`, or another state.
+    /// The final state, such as `Rejected` or `Withdrawn`.
     pub(crate) state: String,
-    /// The version that was proposed.
+    /// The draft version that was proposed.
     pub(crate) version: Option<TxId>,
-    /// Members who have rejected it, with their reasons.
+    /// The members that voted against, with their reasons.
     pub(crate) against: Vec<(String, Option<String>)>,
 }
 
-/// What the log says about a text, newest first.
+/// The log entries for a contract or document, newest first.
 #[derive(Debug, Default)]
 pub(crate) struct Past {
     entries: Vec<LogEntry>,
-    /// Id of a document; `None` for the contract itself.
+    /// The document's ID, or `None` for the contract itself.
     document: Option<String>,
 }
 
-/// Returns the past of a text: its drafts and proposals. It is empty while the service rebuilds its index.
+/// Fetches the history of a contract's or document's drafts and proposals. It is empty while the service rebuilds its
+/// index.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn past(draft: DraftId<'_>, service: &Service) -> client::Result<Past> {
     let (contract, document) = match draft {
         DraftId::Contract(id) => (id, None),
@@ -259,7 +264,7 @@ fn transaction(entry: &LogEntry) -> Option<TxId> {
 }
 
 impl Past {
-    /// Returns the versions with their authors, newest first.
+    /// Returns the draft versions with their authors, newest first.
     fn drafts(&self) -> impl Iterator<Item = (TxId, Option<&str>)> {
         let of_text =
             |entry: &&LogEntry| entry.kind == "draft" && entry.subject == self.document && entry.text.is_none();
@@ -269,7 +274,7 @@ impl Past {
             .filter_map(|entry| Some((transaction(entry)?, entry.by.as_deref())))
     }
 
-    /// Returns the proposals of the text with their transactions, newest first.
+    /// Returns the draft's proposals with their transaction IDs, newest first.
     fn proposals(&self) -> impl Iterator<Item = (&str, TxId)> {
         let action = match &self.document {
             None => "set_contract".to_owned(),
@@ -283,7 +288,7 @@ impl Past {
         })
     }
 
-    /// Returns the version that a proposal of this transaction is about.
+    /// Returns the draft version that was current when the proposal in transaction `proposal` was made.
     fn proposed(&self, proposal: TxId) -> Option<TxId> {
         self.drafts()
             .map(|(version, _)| version)
@@ -296,8 +301,8 @@ impl Past {
             .filter(move |entry| entry.kind == kind && entry.proposal.as_deref() == Some(proposal))
     }
 
-    /// Returns the last version up to `now` that a member wrote or answered. The one that was `merged` has changes that it has not
-    /// read.
+    /// Returns the latest version up to `now` that a member wrote or voted on. The `merged` version is skipped, because
+    /// it includes changes that the member has not read.
     fn last(&self, me: &str, now: TxId, merged: Option<TxId>) -> Option<(TxId, How)> {
         let written = self
             .drafts()
@@ -313,7 +318,7 @@ impl Past {
         written.max(answered)
     }
 
-    /// Returns the last proposal that has ended without an acceptance.
+    /// Returns the most recent proposal that ended without being accepted.
     pub(crate) fn ended(&self) -> Option<Decided> {
         self.proposals().find_map(|(proposal, transaction)| {
             let withdrawn = || self.of(proposal, "withdrawal").next().map(|_| "Withdrawn".to_owned());
@@ -333,13 +338,13 @@ impl Past {
     }
 }
 
-/// Returns the id of the member; empty for a user.
+/// Returns the caller's member ID, or an empty string for a user.
 fn me(service: &Service) -> &str {
     let identity = service.connection().identity();
     identity.map(client::Identity::id).unwrap_or_default()
 }
 
-/// Distinguishes the readers of all services and members.
+/// Returns a key that identifies the viewer across services, members and portal users.
 fn whose(service: &Service) -> String {
     let person = crate::user::present().map(|person| person.id.clone());
     let whose = service.connection().service().id() + me(service) + &person.unwrap_or_default();
@@ -353,7 +358,7 @@ mod tests {
 
     use super::*;
 
-    /// Creates the past of the contract `trial`. Entries are the transaction and the rest, oldest first.
+    /// Creates a history for the contract `trial` from `(transaction ID, other fields)` entries, oldest first.
     fn past(entries: &[(&str, Value)]) -> Past {
         let entry = |(transaction, rest): &(&str, Value)| {
             let mut entry = json!({"transactionId": transaction, "contract": "trial"});
@@ -400,7 +405,7 @@ mod tests {
         assert_eq!(last("birch", "2.7"), Some((version("2.7"), How::Written)));
         assert_eq!(last("ada", "2.1"), Some((version("2.1"), How::Written)));
         assert_eq!(last("dana", "2.7"), None);
-        // What was put together with changes of others was not read by its author.
+        // A version that was merged with others' changes does not count as read by its author.
         let merged = Some(version("2.7"));
         assert_eq!(
             past.last("birch", version("2.7"), merged),

@@ -1,4 +1,4 @@
-//! The last restart of the service, which each member confirms.
+//! The page on which each member confirms the service's most recent restart.
 
 use askama::Template;
 use client::{PinPolicy, resume::Status};
@@ -53,20 +53,20 @@ impl ApprovalPage for RestartPage {
     }
 }
 
-/// A restart with its signatures. Lists of members are HTML.
+/// A restart and its confirmations. The member lists are HTML.
 struct Restart {
-    /// Last transaction before the restart.
+    /// ID of the last transaction before the restart.
     last: String,
     signed: Option<askama::filters::Safe<String>>,
     awaited: Option<askama::filters::Safe<String>>,
-    /// The form, if the signature of the reader is missing.
+    /// The confirmation form, if the viewer has not confirmed yet.
     request: Option<RestartRequest>,
 }
 
 struct RestartRequest {
     /// Digest of the statement that the form signs.
     seen: String,
-    /// Last transaction that the reader saw before the restart.
+    /// ID of the last transaction that the viewer saw before the restart.
     last_seen: String,
 }
 
@@ -117,9 +117,9 @@ struct RestartForm {
     seen: String,
 }
 
-/// Signs the restart that the page showed.
+/// Signs the member's confirmation of the restart that the page showed.
 async fn confirm(visit: PageContext, Form(form): Form<RestartForm>) -> Result {
-    // If none awaits the member any more, nothing is signed, and the page says who has confirmed it.
+    // If the restart no longer awaits this member, sign nothing. The page then shows who has confirmed it.
     if let Some(checked) = visit.service().check_resume(PinPolicy::Enforce).await? {
         check_seen("The restart", &form.seen, &checked.status.statement)?;
         visit

@@ -1,4 +1,4 @@
-//! Results of clean rooms: reviewed, decided, and opened once they are approved.
+//! Pages for reviewing clean room results, approving or rejecting them, and opening them once approved.
 
 mod content;
 mod decide;
@@ -42,18 +42,18 @@ pub(crate) fn routes() -> Routes {
         .upload(&format!("{one}/file"), Act::Prepare, open::MAX_UPLOAD_BYTES, open::open)
 }
 
-// The results of a contract. The one that awaits the member is shown whole, the others as rows that follow the service.
+// A contract's results. The result awaiting the member's review is shown in full, and the others as live-updating rows.
 
-/// Most rows on the page of the contract.
+/// Maximum number of results shown on the contract page.
 const MAX_ROWS: usize = 10;
 
-/// Rows on a page of the whole list.
+/// Number of rows per page in the full list.
 const ROWS_PER_PAGE: usize = 50;
 
 #[derive(Template)]
 #[template(path = "results/section.html")]
 struct ResultsSection {
-    /// The result that awaits the member.
+    /// The result that awaits the member's review.
     awaiting: Option<(ShownResult, Safe<String>)>,
     rows: Safe<String>,
 }
@@ -62,11 +62,11 @@ struct ResultsSection {
 #[template(path = "results/rows.html")]
 struct ResultRows<'a> {
     rows: &'a [ShownResult],
-    /// Address of the list, to which those of the results are relative.
+    /// URL of the result list, which is also the base for each result's URL.
     list: String,
-    /// Number of all results if there are more.
+    /// The total number of results, if some are not shown.
     all: Option<usize>,
-    /// Whether another result is shown above.
+    /// Whether another result is shown in full above these rows.
     has_other: bool,
 }
 
@@ -81,17 +81,17 @@ struct AllResultsPage<'a> {
     next: Option<usize>,
 }
 
-/// Renders the section of the contract's page; empty if the contract says nothing about results.
+/// Renders the results section of a contract's page, or nothing if the contract's terms do not cover results.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     let Some(mut all) = load(view).await? else {
         return Ok(Safe(String::new()));
     };
     all.retain(is_file);
     if all.is_empty() && has_tables(view.service(), view.contract).await? {
-        // It has answers instead.
+        // A contract with tables shows its answers in the questions section instead.
         return Ok(Safe(String::new()));
     }
     let first = all
@@ -113,7 +113,7 @@ pub(crate) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     Ok(Safe(render(&ResultsSection { awaiting, rows })?))
 }
 
-/// Returns whether a result is a file. Answers to questions are shown with these.
+/// Returns whether a result is a file, as opposed to an answer, which is listed with its question.
 fn is_file(shown: &ShownResult) -> bool {
     !shown.result.has_content
 }
@@ -145,7 +145,7 @@ struct But {
     but: String,
 }
 
-/// Answers with the rows if they have changed.
+/// Responds to a poll with the result rows if they have changed.
 async fn follow(
     context: PartContext,
     Path(contract): Path<String>,
@@ -169,7 +169,7 @@ struct ResultsQuery {
     page: usize,
 }
 
-/// Shows all results, newest first.
+/// Shows all of a contract's results, newest first.
 async fn all(
     visit: PageContext,
     Path(contract): Path<String>,
@@ -189,7 +189,8 @@ async fn all(
     }))
 }
 
-/// Returns all results without their descriptions, newest first; `None` if the terms of the contract say nothing about results.
+/// Fetches all results without their descriptions, newest first. Returns `None` if the contract's terms do not cover
+/// results.
 async fn load(view: ContractContext<'_>) -> Result<Option<Vec<ShownResult>>> {
     let service = view.service();
     let contract = view.contract;
@@ -225,29 +226,29 @@ async fn load(view: ContractContext<'_>) -> Result<Option<Vec<ShownResult>>> {
     Ok(Some(shown.collect()))
 }
 
-// A result as the member sees it, and what it can do with it.
+// A result from the viewing member's perspective, including the actions available to it.
 
-/// A result with the names of those whom it concerns.
+/// A result with the names of its reviewers and recipients.
 #[derive(Debug)]
 struct ShownResult {
     result: CleanRoomResult,
-    /// Its name, or its id for those who may not read the name.
+    /// The result's name, or its ID if the viewer is not allowed to read the name.
     name: String,
-    /// Time of its last change.
+    /// When the result last changed.
     changed: Option<i64>,
-    /// Names of the recipients.
+    /// The recipients' names.
     recipients: Vec<String>,
-    /// Reviewers who have approved, with their reasons.
+    /// The reviewers that have approved, with their reasons.
     approved: Vec<(String, Option<String>)>,
-    /// The reviewer who has rejected it, with the reason.
+    /// The reviewer that rejected the result, with its reason.
     rejected: Option<(String, Option<String>)>,
-    /// Names of the reviewers who have not decided, without the member.
+    /// Names of the other reviewers that have not decided yet.
     missing: Vec<String>,
-    /// Whether a decision of the member is missing, and it can read what it decides on.
+    /// Whether the member has yet to decide and is able to read the result.
     awaits_me: bool,
-    /// Whether it could reject the result unread.
+    /// Whether the member can reject the result, even without reading it.
     may_reject: bool,
-    /// The transaction of its last change, for which there is a receipt.
+    /// ID of the transaction that last changed the result, used to link to its receipt.
     transaction: Option<String>,
 }
 
@@ -273,7 +274,8 @@ impl ShownResult {
             approved: result.approvals.iter().map(with_reason).collect(),
             rejected: result.rejected_by.as_ref().map(with_reason),
             missing: others.into_iter().map(|id| name(id)).collect(),
-            // A reviewer who also receives it reads its name once all others have approved.
+            // A reviewer that is also a recipient can read the result's name only after all other reviewers have
+            // approved.
             awaits_me: !mine.is_empty() && result.name.is_some(),
             may_reject: !mine.is_empty(),
             transaction: None,
@@ -281,12 +283,12 @@ impl ShownResult {
         }
     }
 
-    /// Names the recipients in a sentence, as HTML.
+    /// Lists the recipients as HTML, for use in a sentence.
     fn recipients(&self) -> Safe<String> {
         first_names(&self.recipients, "/ui/members")
     }
 
-    /// Names the result in a sentence.
+    /// Returns how to refer to the result in a sentence: its name, or "the answer".
     fn noun(&self) -> &str {
         if self.result.has_content {
             "the answer"
@@ -295,12 +297,12 @@ impl ShownResult {
         }
     }
 
-    /// Returns whether the member can decrypt the file now.
+    /// Returns whether the member can decrypt the result now.
     fn can_open(&self) -> bool {
         self.result.description.is_some() && self.result.state != ResultState::Rejected
     }
 
-    /// Names what the member can do.
+    /// Returns a key that encodes the actions available to the member, used to detect when they change.
     fn choices(&self) -> String {
         let open = self.can_open();
         let decide = self.awaits_me;
@@ -310,7 +312,7 @@ impl ShownResult {
             .collect()
     }
 
-    /// Returns whether the file is too long to be opened by the page.
+    /// Returns whether the file is too large to open in the web UI.
     fn is_too_large(&self) -> bool {
         self.result
             .description
@@ -318,13 +320,13 @@ impl ShownResult {
             .is_some_and(|description| description.size > MAX_FILE_BYTES)
     }
 
-    /// Returns the number of approvals that are missing after one by the member.
+    /// Returns the number of approvals that would still be needed after the member's own.
     fn left(&self) -> usize {
         self.result.needs.saturating_sub(self.result.approvals.len() + 1)
     }
 }
 
-/// Formats a length in bytes.
+/// Formats a size in bytes with a binary unit, such as `1.5 KB`.
 pub(crate) fn size(bytes: impl Borrow<u64>) -> String {
     let bytes = *bytes.borrow();
     let units = [(1_u64 << 30, "GB"), (1 << 20, "MB"), (1 << 10, "KB")];

@@ -1,4 +1,4 @@
-//! The page on which a member reviews and confirms its consents after it has accepted a rollback.
+//! The page on which a member reviews and reconfirms its consents after accepting a rollback.
 
 use std::collections::BTreeSet;
 
@@ -34,10 +34,10 @@ pub(crate) fn routes() -> Routes {
 #[template(path = "rollback.html")]
 struct RollbackPage {
     frame: Frame,
-    /// Whether the service holds back the member's data.
+    /// Whether the service is withholding the member's data until the consents are confirmed.
     is_held: bool,
     rows: Vec<PermissionRow>,
-    /// Digest of the permissions on the page.
+    /// Digest of the permissions that the page shows.
     seen: String,
 }
 
@@ -63,7 +63,7 @@ struct PermissionRow {
     contract: String,
     kind: &'static str,
     name: String,
-    /// Address of the page on which the member can remove the permission.
+    /// URL of the page on which the member can revoke the permission.
     address: String,
 }
 
@@ -109,7 +109,8 @@ async fn review(visit: PageContext) -> Result {
 #[derive(Debug, Deserialize)]
 struct ConfirmationForm {
     seen: String,
-    /// A team portal reads this field of every consent form, and needs no second person for `off`. So only `on` is accepted.
+    /// Must be `on`. A team portal reads this field from every consent form and skips dual approval for `off`, so
+    /// accepting `off` here would bypass it.
     #[serde(rename = "to")]
     _to: ConsentGiven,
 }
@@ -126,7 +127,7 @@ async fn confirm(visit: PageContext, Form(form): Form<ConfirmationForm>) -> Resu
         let permissions = visit.service().permissions().await?;
         check_seen("Your list of consents", &form.seen, &permissions)?;
         let signed = visit.session.signed(|service| async move {
-            // An error, so that the audit log of a team portal does not record a signature.
+            // Return an error, so that a team portal's audit log does not record a signature.
             let changed = |_| ClientError::Refused {
                 status: 409,
                 code: "StateChanged".into(),

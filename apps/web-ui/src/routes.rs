@@ -1,4 +1,5 @@
-//! The routes of the pages. Each form says what it does, which decides who may send it where several people sign for a member.
+//! The web UI's route builder. Each form declares the permission that it requires, which determines who can submit it
+//! in a team portal.
 
 use std::{pin::Pin, sync::Arc};
 
@@ -15,10 +16,10 @@ use crate::{
     user::{Act, Forms},
 };
 
-/// A handler whose type is erased. Otherwise the compiler examines its future again for each function of the router.
+/// A type-erased handler. Without erasure, the compiler re-examines the handler's future for every router function.
 type Endpoint = Arc<dyn Fn(Request, Site) -> Pin<Box<dyn Future<Output = Response> + Send>> + Send + Sync>;
 
-/// The routes of an area.
+/// The routes for one area of the web UI.
 #[derive(Debug, Default)]
 pub(crate) struct Routes {
     router: Router<Site>,
@@ -26,12 +27,11 @@ pub(crate) struct Routes {
 }
 
 impl Routes {
-    /// Creates an area without routes.
     pub(crate) fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a page. It changes nothing.
+    /// Adds a read-only page, served on GET.
     pub(crate) fn page<H, T>(self, path: &str, handler: H) -> Self
     where
         H: Handler<T, Site>,
@@ -43,7 +43,7 @@ impl Routes {
         }
     }
 
-    /// Adds a form, which is sent by POST.
+    /// Adds a form, submitted by POST, that requires the permission `act`.
     pub(crate) fn form<H, T>(self, path: &str, act: Act, handler: H) -> Self
     where
         H: Handler<T, Site>,
@@ -54,7 +54,7 @@ impl Routes {
         })
     }
 
-    /// Adds a form whose files have at most `max_bytes` together.
+    /// Adds a form with file uploads totalling at most `max_bytes`.
     pub(crate) fn upload<H, T>(self, path: &str, act: Act, max_bytes: usize, handler: H) -> Self
     where
         H: Handler<T, Site>,
@@ -73,7 +73,7 @@ impl Routes {
         }
     }
 
-    /// Hands a value to all handlers of the area.
+    /// Makes a value available to all of the area's handlers as an extension.
     pub(crate) fn sharing<T: Clone + Send + Sync + 'static>(self, value: T) -> Self {
         Self {
             router: self.router.layer(Extension(value)),
@@ -90,7 +90,7 @@ impl Routes {
         }
     }
 
-    /// Returns the router, and what its forms do.
+    /// Returns the router and the permissions that its forms require.
     pub(crate) fn into_parts(self) -> (Router<Site>, Forms) {
         (self.router, Forms::new(self.forms))
     }

@@ -1,4 +1,4 @@
-//! What the reader has written, which a page about an error repeats.
+//! Preserves form input, so that an error page can show users what they wrote.
 
 use axum::{
     body::{Body, Bytes, HttpBody as _, to_bytes},
@@ -8,16 +8,17 @@ use axum::{
 };
 use http::{HeaderMap, Method, StatusCode, header};
 
-/// Longest form whose texts are noted, in bytes. Those with texts are shorter; longer ones open results.
+/// Maximum size of a form whose input is preserved, in bytes. Forms with written text are smaller, and larger forms
+/// only open results.
 const MAX_NOTED_BYTES: usize = 32 << 20;
 
 tokio::task_local! {
-    /// The long texts in the form of the present request.
+    /// The long text fields of the current request's form.
     static TYPED: Vec<String>;
 }
 
-/// Notes the long texts of a form for the time of its request: a page about an error repeats them, also if the service does not answer
-/// and nobody else reads the form.
+/// Middleware that saves a form's long text fields for the duration of the request. An error page can then show them,
+/// even if the service is unreachable and no handler reads the form.
 pub(crate) async fn keep(request: Request, next: Next) -> Response {
     let length = request.body().size_hint().upper();
     let is_short = length.is_some_and(|length| length <= MAX_NOTED_BYTES as u64);
@@ -26,7 +27,7 @@ pub(crate) async fn keep(request: Request, next: Next) -> Response {
     }
     let (head, body) = request.into_parts();
     let Ok(body) = to_bytes(body, MAX_NOTED_BYTES).await else {
-        // Nobody waits for the answer any more.
+        // The client has disconnected, so it will not see this response.
         return StatusCode::BAD_REQUEST.into_response();
     };
     let copy = Request::from_parts(head.clone(), Body::from(body.clone()));
@@ -34,23 +35,23 @@ pub(crate) async fn keep(request: Request, next: Next) -> Response {
     noted(typed, next.run(Request::from_parts(head, Body::from(body)))).await
 }
 
-/// Runs what answers a request, with the long texts of its form.
+/// Runs a request handler with the form's long text fields available to error pages.
 pub(crate) async fn noted<T>(typed: Vec<String>, answering: impl Future<Output = T>) -> T {
     TYPED.scope(typed, answering).await
 }
 
-/// Returns the long texts that the reader has sent with the present request.
+/// Returns the long text fields that the user submitted with the current request.
 pub(crate) fn of_request() -> Vec<String> {
     TYPED.try_with(Clone::clone).unwrap_or_default()
 }
 
-/// Returns the texts of a form that take time to write, for a page about an error. No other field is repeated: some have passphrases. Of
-/// a form, `most` bytes are read.
+/// Extracts a form's long text fields for display on an error page, reading at most `most` bytes. Other fields are
+/// never shown again, because some contain passphrases.
 pub async fn long_texts(request: Request, most: usize) -> Vec<String> {
     long_texts_of(&text_fields(request, most).await)
 }
 
-/// As [`long_texts`], of fields that were read.
+/// Like [`long_texts`], but for fields that are already parsed.
 #[must_use]
 pub fn long_texts_of(fields: &[(String, String)]) -> Vec<String> {
     let written = fields
@@ -59,7 +60,7 @@ pub fn long_texts_of(fields: &[(String, String)]) -> Vec<String> {
     written.map(|(_, text)| text.clone()).collect()
 }
 
-/// Returns the fields of a form by their names, without files. Of a form, `most` bytes are read.
+/// Parses a form into name-value pairs, skipping files and reading at most `most` bytes.
 pub async fn text_fields(mut request: Request, most: usize) -> Vec<(String, String)> {
     DefaultBodyLimit::max(most).apply(&mut request);
     let mut fields: Vec<(String, String)> = if has_files(request.headers()) {
@@ -74,7 +75,7 @@ pub async fn text_fields(mut request: Request, most: usize) -> Vec<(String, Stri
     fields
 }
 
-/// Returns the texts of a form with files, by the names of their fields.
+/// Returns the non-file fields of a multipart form as name-value pairs.
 async fn texts_beside_files(request: Request) -> Vec<(String, String)> {
     let mut texts = Vec::new();
     let Ok(mut form) = Multipart::from_request(request, &()).await else {
@@ -91,13 +92,13 @@ async fn texts_beside_files(request: Request) -> Vec<(String, String)> {
     texts
 }
 
-/// Returns whether a field has a text that takes time to write.
+/// Returns `true` if the named field holds free text that would be tedious to retype.
 #[must_use]
 pub fn is_long_text(field: &str) -> bool {
     ["text", "comment", "reason"].contains(&field) || field.starts_with("other-")
 }
 
-/// Returns whether a form has files, by the headers of its request.
+/// Returns `true` if the request headers indicate a multipart form.
 pub(crate) fn has_files(headers: &HeaderMap) -> bool {
     headers
         .get(header::CONTENT_TYPE)

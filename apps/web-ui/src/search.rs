@@ -1,37 +1,37 @@
-//! Search by words, and pages, of long lists.
+//! Keyword search and pagination for long lists.
 
 use serde::Deserialize;
 
-/// Rows on a page.
+/// Number of rows per page.
 const PER_PAGE: usize = 25;
 
-/// The query of a list.
+/// URL query parameters of a searchable, paginated list.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Search {
-    /// Words that an item must have, in any order.
+    /// Search words. An item must contain all of them, in any order.
     pub(crate) find: String,
-    /// Number of the page, from 1.
+    /// Page number, starting at 1.
     pub(crate) page: usize,
 }
 
-/// A page of the matching items.
+/// One page of search results.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Selected<T> {
     pub(crate) items: Vec<T>,
-    /// Number of matching items.
+    /// Total number of matching items across all pages.
     pub(crate) found: usize,
     pub(crate) pages: usize,
 }
 
 impl Search {
-    /// Selects the items of the page. A page that does not exist becomes the nearest one.
+    /// Filters the items and returns the requested page. An out-of-range page number is clamped to the nearest page.
     pub(crate) fn select<T>(&mut self, all: impl Iterator<Item = T>, name: impl Fn(&T) -> &str) -> Selected<T> {
         let matching = self.matching(all, name);
         self.page_of(matching)
     }
 
-    /// Returns all items that have the words. `name` returns all by which one is found.
+    /// Returns the items that contain every search word. `name` returns the searchable text of an item.
     pub(crate) fn matching<T>(&self, all: impl Iterator<Item = T>, name: impl Fn(&T) -> &str) -> Vec<T> {
         let words: Vec<String> = self.find.split_whitespace().map(str::to_lowercase).collect();
         let has_words = |item: &T| {
@@ -41,12 +41,12 @@ impl Search {
         all.filter(has_words).collect()
     }
 
-    /// Returns the items of the page.
+    /// Returns the requested page of `matching`, using the default page size.
     pub(crate) fn page_of<T>(&mut self, matching: Vec<T>) -> Selected<T> {
         self.page_with(matching, PER_PAGE)
     }
 
-    /// Returns the items of a page with as many rows.
+    /// Returns the requested page of `matching`, with `rows` items per page.
     pub(crate) fn page_with<T>(&mut self, matching: Vec<T>, rows: usize) -> Selected<T> {
         let found = matching.len();
         let pages = found.div_ceil(rows).max(1);

@@ -1,4 +1,4 @@
-//! The service: which program runs there and what proves it, the rules, the machines, issuers of tokens, and settings.
+//! The service page: the service's software and its attestation, the constitution, nodes, token issuers and settings.
 
 mod confirmation;
 mod machines;
@@ -53,18 +53,18 @@ pub(crate) fn routes() -> Routes {
 #[template(path = "service.html")]
 struct ServicePage {
     frame: Frame,
-    /// Address of the node that answers.
+    /// Address of the node that the web UI is connected to.
     address: String,
-    /// End of the certificate of the service.
+    /// Expiry time of the service certificate.
     ends: Option<i64>,
     judgement: Judgement,
-    /// What needs a member, as items of a list.
+    /// Warnings that need a member's attention, rendered as HTML list items.
     warnings: Safe<String>,
-    /// What has changed since the reader has looked at the service last.
+    /// Changes since the user last viewed the service page.
     changes: Option<Safe<String>>,
     checks: Vec<Check>,
     alone: Vec<Alone>,
-    /// Number of members who decide together.
+    /// Number of voting members.
     deciders: usize,
     /// Number of members who hold a recovery share.
     holders: usize,
@@ -74,7 +74,7 @@ struct ServicePage {
     issuers: Issuers,
     settings: Settings,
     may_propose: bool,
-    /// Empty fields of the forms.
+    /// Empty initial values for the page's form fields.
     fields: Fields,
     confirmation: Confirmation,
 }
@@ -141,7 +141,8 @@ async fn service(visit: PageContext, Extension(verifiers): Extension<Verifiers>)
     ))
 }
 
-/// Returns what the members or operators can change, a sentence each. Nodes answer with their machines in different orders.
+/// Describes the state that members or operators can change, one sentence per item. The result is a set because
+/// different nodes list the cluster's nodes in different orders.
 fn present(assessment: &Assessment, machines: &[Machine], issuers: &Issuers, settings: &Settings) -> BTreeSet<String> {
     let rules = hex::encode(crypto::sha256(assessment.constitution.as_bytes()));
     let shares = settings.info.configuration.recovery_threshold;
@@ -161,7 +162,7 @@ fn present(assessment: &Assessment, machines: &[Machine], issuers: &Issuers, set
     all
 }
 
-/// Marks what has changed since the reader has looked at the service last; `None` if nothing has.
+/// Renders the changes since the user last viewed the service page, or returns `None` if nothing changed.
 fn changes(now: &BTreeSet<String>, visit: &PageContext) -> Option<Safe<String>> {
     let before = shown::lately(visit.site.agent(), visit.service(), "service", now)?;
     let gone: Vec<String> = before.difference(now).cloned().collect();
@@ -169,7 +170,7 @@ fn changes(now: &BTreeSet<String>, visit: &PageContext) -> Option<Safe<String>> 
     (gone.len() + new.len() > 0).then(|| document_view::changed_list(&gone, &new))
 }
 
-/// Assesses the service as a member does who knows it already.
+/// Assesses the service from the viewpoint of an existing member, without an invitation or an expected build.
 async fn present_state(service: &Service) -> client::Result<Assessment> {
     let constitution = sandbox::DEFAULT_CONSTITUTION;
     assess_state(
@@ -183,14 +184,15 @@ async fn present_state(service: &Service) -> client::Result<Assessment> {
     .await
 }
 
-/// Returns the constitution as a text to read and to keep.
+/// Serves the constitution as a plain-text download.
 async fn text_of_rules(visit: PageContext) -> Result {
     let text = visit.service().constitution().await?;
     let name = "attachment; filename=\"constitution.js\"".to_owned();
     Ok(page::download("text/plain; charset=utf-8", name, text))
 }
 
-/// Returns `None` for an answer that the service refuses: to this caller, or until it is open.
+/// Maps a refused request to `None`. The service may refuse this particular caller, or refuse everyone until it is
+/// open.
 fn if_allowed<T>(answer: client::Result<T>) -> client::Result<Option<T>> {
     match answer {
         Err(ClientError::Refused { .. }) => Ok(None),

@@ -1,19 +1,19 @@
-//! Votes as the signatures below a contract: a line for each party, empty if the vote is missing.
+//! Renders votes as a signature block below a contract, with one line per party. The line is blank if the party has not
+//! voted.
 
 use askama::{Template, filters::Safe};
 
-/// The vote of a party.
+/// One party's vote, displayed as a signature line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Signature {
-    /// Displayed name.
     pub(crate) name: String,
-    /// Whether it is that of the reader.
+    /// Whether this line belongs to the current user's member.
     pub(crate) is_me: bool,
-    /// `None` if the vote is missing.
+    /// The party's vote, or `None` if it has not voted.
     pub(crate) vote: Option<bool>,
     pub(crate) time: Option<i64>,
     pub(crate) reason: Option<String>,
-    /// Whether the text or proposal needs this signature.
+    /// Whether the document or proposal requires this signature.
     pub(crate) is_needed: bool,
 }
 
@@ -36,9 +36,9 @@ struct Signatures<'a> {
     signatures: &'a [Signature],
 }
 
-/// Renders signatures as a list.
+/// Renders signatures as an HTML list.
 pub(crate) fn html(signatures: &[Signature]) -> Safe<String> {
-    // The template has no part that can fail.
+    // Rendering this template cannot fail.
     Safe(Signatures { signatures }.render().unwrap_or_default())
 }
 

@@ -1,4 +1,4 @@
-//! The first run: a key, and a service, which an invitation leads to or the member founds.
+//! First-run setup: creating a signing key, then joining a service by invitation or founding a new service.
 
 mod invitation;
 
@@ -19,7 +19,7 @@ use crate::{
     state::Site,
 };
 
-/// Held while a service is started.
+/// Lock held while a new service is being started.
 static FOUNDING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 pub(crate) fn routes() -> Routes {
@@ -38,48 +38,49 @@ pub(crate) fn routes() -> Routes {
         .sharing(invitation::Cases::default())
 }
 
-/// A new member makes a key, or chooses one.
+/// Page on which a new member creates or imports a signing key.
 #[derive(Template)]
 #[template(path = "start/key.html")]
 struct KeyPage<'a> {
     frame: Frame,
     signer: Option<&'a MemberKey>,
     name: &'a str,
-    /// Whether the reader has typed a passphrase, which no page repeats: the fields for it stay open, and must be filled again.
+    /// Whether the user entered a passphrase. Passphrases are never echoed back, so the passphrase fields stay expanded
+    /// and must be filled in again.
     is_protected: bool,
     problem: Option<String>,
 }
 
-/// The key is there, and its passphrase is missing.
+/// Page that asks for the passphrase of an existing signing key.
 #[derive(Template)]
 #[template(path = "start/unlock.html")]
 struct UnlockPage {
     frame: Frame,
     signer: Option<MemberKey>,
-    /// File of the key.
+    /// Path of the key file.
     file: std::path::PathBuf,
     problem: Option<String>,
 }
 
-/// An invitation is dropped here.
+/// Page on which the member uploads an invitation file.
 #[derive(Template)]
 #[template(path = "start/drop.html")]
 struct DropPage<'a> {
     frame: Frame,
     signer: Option<&'a MemberKey>,
     key: &'a MemberKey,
-    /// Name of the file with the certificate.
+    /// File name of the member's certificate.
     file: String,
-    /// Whether there is no service yet.
+    /// Whether the member agent has no service yet.
     is_new: bool,
     is_member: bool,
-    /// Whether the page can start a service.
+    /// Whether the page offers to start a new service.
     may_found: bool,
-    /// Address that was not taken for a new service, with the reason.
+    /// An address that was rejected for a new service, and the reason.
     refused: Option<(String, String)>,
 }
 
-/// For browsers that are not known.
+/// Page shown to browsers that are not signed in.
 #[derive(Template)]
 #[template(path = "start/locked.html")]
 struct LockedPage {
@@ -101,10 +102,10 @@ fn frame(site: &Site, signer: Option<&MemberKey>) -> Frame {
     }
 }
 
-/// Returns the key of the member.
+/// Returns the member's signing key.
 ///
 /// # Errors
-/// 404 before there is one.
+/// Returns 404 if no key has been created yet.
 fn key(site: &Site) -> Result<MemberKey> {
     let missing = || {
         Refusal::new(
@@ -116,16 +117,16 @@ fn key(site: &Site) -> Result<MemberKey> {
     site.agent().member_key().ok_or_else(missing)
 }
 
-/// An address for a new service.
+/// Form that gives the address for a new service.
 #[derive(Deserialize)]
 struct NewService {
     address: String,
 }
 
-/// Starts a service of which the reader is the first member, and shows what comes next.
+/// Starts a new service with the user as its first member, then shows the next step.
 async fn found(State(site): State<Site>, Form(new): Form<NewService>) -> Result {
     let key = key(&site)?;
-    // Who presses twice waits for the service of the first time.
+    // A duplicate submission waits here until the first submission has started the service.
     let _one = FOUNDING.lock().await;
     let Some(founder) = site.founder().filter(|_| site.agent().is_newcomer()) else {
         return Ok(lead_to("/ui"));
@@ -144,7 +145,7 @@ async fn found(State(site): State<Site>, Form(new): Form<NewService>) -> Result 
         version: String::new(),
         build: String::new(),
     };
-    // Only address and certificate are used: nobody has promised the founder anything.
+    // Only the URL and certificate are used. The founder was not invited, so there are no expected values to check.
     let own = Invitation {
         url: founded.url,
         service_certificate: founded.service_certificate,
@@ -162,7 +163,8 @@ async fn start(State(site): State<Site>) -> Result {
     first_page(&site, None).await
 }
 
-/// Shows the page for the present step. `refused` is an address that was not taken for a new service, with the reason.
+/// Renders the page for the current setup step. `refused` holds an address that was rejected for a new service, and the
+/// reason.
 async fn first_page(site: &Site, refused: Option<(String, String)>) -> Result {
     let agent = site.agent();
     if let Some(file) = agent.locked_key() {
@@ -191,10 +193,10 @@ async fn first_page(site: &Site, refused: Option<(String, String)>) -> Result {
     }))
 }
 
-/// Opens the service of an agent that a program configures.
+/// Opens a session for a member agent that is configured by another program.
 ///
 /// # Errors
-/// 409 without a service. The error of the agent would lead back here.
+/// Returns 409 if no service is configured. The agent's own error would redirect back to this page.
 async fn session(site: &Site) -> Result<Session> {
     site.session().await.map_err(|why| match Refusal::from(why) {
         why if why.is_for_start => {
@@ -279,10 +281,10 @@ async fn make_key(State(site): State<Site>, Form(new): Form<NewKey>) -> Response
     with_key(&site, (&new.name, is_protected), made)
 }
 
-/// Shows the next step, or the form again.
+/// Redirects to the next setup step if the key was created, or shows the form again with the error.
 fn with_key(site: &Site, typed: (&str, bool), made: Result<(), Failure>) -> Response {
     match made {
-        // With 409, the form was sent twice, and there is the key of the first time.
+        // A 409 means that the form was submitted twice and the first submission already created the key.
         Err(why) if why.status() != 409 => key_page(site, typed, Some(why.message())),
         _ => lead_to("/ui/start"),
     }

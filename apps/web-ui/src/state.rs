@@ -1,4 +1,4 @@
-//! The state that all pages share.
+//! State shared by all pages of the web UI.
 
 use std::{
     collections::VecDeque,
@@ -19,69 +19,70 @@ use crate::{
     user::{self, Nobody},
 };
 
-/// Time for which the comparison of the constitution, which is longer than all other answers together, and the kind of machine are kept.
+/// How long the constitution comparison and the service's platform are cached. The constitution is larger than all
+/// other responses combined.
 const RULES_AGE: Duration = Duration::from_secs(60);
 
-/// Most texts of actions that are kept before one person signs them.
+/// Maximum number of unsigned action lists cached for one user.
 const MAX_ACTIONS: usize = 8;
-/// Most that are kept for all people together. Each can have some megabytes.
+/// Maximum number of unsigned action lists cached across all users. Each can be several megabytes.
 const MAX_ACTIONS_OF_ALL: usize = 64;
 
-/// Most forms whose proposals are remembered.
+/// Maximum number of submitted forms whose proposals are remembered.
 const MAX_SENT: usize = 64;
 
-/// The proposal that a form has made. Who sends the form again waits for the first answer.
+/// The proposal created by a submitted form. A duplicate submission waits on the lock for the outcome of the first.
 pub(crate) type Sent = Arc<tokio::sync::Mutex<Option<String>>>;
 
-/// What all pages share.
+/// Handle to the state shared by all pages.
 #[derive(Debug, Clone)]
 pub(crate) struct Site(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     agent: Agent,
-    /// Whether several people use the pages. Then nothing is signed without one of them.
+    /// Whether the web UI serves multiple users. If so, nothing is signed unless the request has a user.
     is_for_several: bool,
-    /// Name of the member, as the service said it last.
+    /// The member's name, as last reported by the service.
     member: Mutex<Option<String>>,
     form_token: String,
-    /// Whether the constitution is the shipped one.
+    /// Cached check of whether the service uses the default constitution.
     rules: KeptAnswer,
-    /// Whether the service runs on a machine that proves nothing.
+    /// Cached check of whether the service runs without a TEE.
     in_the_clear: KeptAnswer,
     confirmed: Mutex<Option<i64>>,
     auditor: Option<Arc<dyn Auditor>>,
     founder: Option<Arc<dyn Founder>>,
     trial: Option<Arc<dyn AnalysisTrial>>,
     readings: Readings,
-    /// Knows who of the company has written what; empty where the pages belong to one person.
+    /// Tracks which of the organisation's users wrote what. Unset in single-user mode.
     colleagues: OnceLock<Arc<dyn Colleagues>>,
-    /// Long actions that a page has shown before they are signed.
+    /// Long action lists that have been displayed and are waiting to be signed.
     actions: Mutex<KeptActions>,
-    /// What the latest forms have proposed, by their numbers.
+    /// Proposals created by recently submitted forms, keyed by form ID.
     sent: Mutex<VecDeque<(String, Sent)>>,
-    /// Answers that readers have opened.
+    /// Answers to data questions that users have opened.
     answers: OpenedAnswers,
-    /// The spare key whose file the member is saving.
+    /// The new spare key whose file the member is downloading.
     spare_key: Mutex<Option<Arc<UnnamedKey>>>,
 }
 
-/// A spare key that the service does not know yet, with the text of its file.
+/// A spare key that is not yet registered with the service, and the PEM contents of its file.
 pub(crate) struct UnnamedKey {
     pub(crate) key: SpareKey,
     pub(crate) pem: Zeroizing<String>,
 }
 
 impl fmt::Debug for UnnamedKey {
-    /// Leaves out the key.
+    /// Omits the key material.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("UnnamedKey")
     }
 }
 
 impl Site {
-    /// Creates the state of the pages. Those for several people sign nothing without a [`Person`](crate::Person), whom each request
-    /// names.
+    /// Creates the shared state. In multi-user mode, nothing is signed unless the request identifies a
+    /// [`Person`](crate::Person).
     pub(crate) fn new(agent: Agent, tools: Tools, is_for_several: bool) -> client::Result<Self> {
         let form_token = hex::encode(random_bytes::<16>().map_err(ClientError::from)?);
         let shared = Shared {
@@ -105,12 +106,11 @@ impl Site {
         Ok(Self(Arc::new(shared)))
     }
 
-    /// Returns the agent.
     pub(crate) fn agent(&self) -> &Agent {
         &self.0.agent
     }
 
-    /// Opens the service for a request.
+    /// Opens a session with the service for the current request, restricted by the current user's signing guard.
     pub(crate) async fn session(&self) -> Result<Session, Failure> {
         let session = self.0.agent.session().await?;
         Ok(match user::present() {
@@ -120,87 +120,88 @@ impl Site {
         })
     }
 
-    /// Returns the name of the member; `None` before the first page.
+    /// Returns the member's name, or `None` until the first page has loaded.
     pub(crate) fn member(&self) -> Option<String> {
         self.0.member.lock().clone()
     }
 
-    /// Notes the name of the member.
     pub(crate) fn note_member(&self, name: &str) {
         *self.0.member.lock() = Some(name.to_owned());
     }
 
-    /// Returns what makes audit reports; `None` if this program cannot.
+    /// Returns the audit report generator, or `None` if this program has none.
     pub(crate) fn auditor(&self) -> Option<Arc<dyn Auditor>> {
         self.0.auditor.clone()
     }
 
-    /// Returns what starts a service; `None` if this program cannot.
+    /// Returns the tool that starts a new service, or `None` if this program has none.
     pub(crate) fn founder(&self) -> Option<Arc<dyn Founder>> {
         self.0.founder.clone()
     }
 
-    /// Returns what tries analyses on made-up rows; `None` if this program cannot.
+    /// Returns the tool that test-runs analyses on synthetic rows, or `None` if this program has none.
     pub(crate) fn trial(&self) -> Option<Arc<dyn AnalysisTrial>> {
         self.0.trial.clone()
     }
 
-    /// Takes what knows who of the company has written what. Only the first one counts.
+    /// Installs the tracker of which user wrote what. Only the first call has an effect.
     pub(crate) fn introduce(&self, colleagues: Arc<dyn Colleagues>) {
         let _ = self.0.colleagues.set(colleagues);
     }
 
-    /// Returns what knows who of the company has written what; `None` where the pages belong to one person.
+    /// Returns the tracker of which user wrote what, or `None` in single-user mode.
     pub(crate) fn colleagues(&self) -> Option<&Arc<dyn Colleagues>> {
         self.0.colleagues.get()
     }
 
-    /// Returns the versions of texts that pages have shown.
+    /// Returns the record of which document versions the web UI has displayed.
     pub(crate) fn readings(&self) -> &Readings {
         &self.0.readings
     }
 
-    /// Returns the secret in each form, which pages of other sites do not know.
+    /// Returns the CSRF token that is embedded in every form.
     pub(crate) fn form_token(&self) -> &str {
         &self.0.form_token
     }
 
-    /// Returns whether the constitution is the shipped one, word for word.
+    /// Returns `true` if the service's constitution is identical to the default constitution.
     pub(crate) async fn has_shipped_rules(&self, service: &Service) -> client::Result<bool> {
         let comparing = async { Ok(service.constitution().await? == sandbox::DEFAULT_CONSTITUTION) };
         self.0.rules.or(comparing).await
     }
 
-    /// Returns whether the service runs on a machine that proves nothing, so that its operator can read everything.
+    /// Returns `true` if the service runs without a TEE, in which case its operator can read everything.
     pub(crate) async fn is_in_the_clear(&self, service: &Service) -> client::Result<bool> {
         let asking = async { Ok(service.quote().await?.is_virtual()) };
         self.0.in_the_clear.or(asking).await
     }
 
-    /// Remembers that the member has signed the present state of the service.
+    /// Records that the member has just acknowledged the current service state.
     pub(crate) fn remember_confirmation(&self) {
         *self.0.confirmed.lock() = Some(client::now());
     }
 
-    /// Returns the time of the member's last signature of the state, in seconds since 1970; `None` since the agent was started.
+    /// Returns the time of the member's last acknowledgement, in seconds since the Unix epoch, or `None` if there has
+    /// been none since the member agent started.
     pub(crate) fn confirmed(&self) -> Option<i64> {
         *self.0.confirmed.lock()
     }
 
-    /// Keeps the text of actions until they are signed, or others of the same person take their place. Returns its digest.
+    /// Caches an action list and returns its digest. The list is cached until it is signed or evicted by newer lists
+    /// from the same user.
     pub(crate) fn keep_actions(&self, text: String) -> String {
         let person = user::present().map(|person| person.id.clone());
         let mut kept = self.0.actions.lock();
         kept.keep(person.unwrap_or_default(), text)
     }
 
-    /// Returns the text of actions that were kept.
+    /// Returns the cached action list with the given digest.
     pub(crate) fn kept_actions(&self, digest: &str) -> Option<String> {
         let kept = self.0.actions.lock();
         kept.text(digest).map(str::to_owned)
     }
 
-    /// Returns what the form with this number has proposed, or will have.
+    /// Returns the slot for the proposal of the form with this ID, creating an empty slot on first use.
     pub(crate) fn sent(&self, form: &str) -> Sent {
         let mut all = self.0.sent.lock();
         if let Some((_, sent)) = all.iter().find(|(known, _)| known == form) {
@@ -214,35 +215,34 @@ impl Site {
         sent
     }
 
-    /// Returns the answers that readers have opened.
     pub(crate) fn opened_answers(&self) -> &OpenedAnswers {
         &self.0.answers
     }
 
-    /// Returns the spare key that is not named yet, or keeps this one until it is, or the agent ends: each file that the member
-    /// saves has the same key.
+    /// Returns the pending spare key, storing `new` if there is none. The key is retained until it is registered or the
+    /// member agent exits, so every download contains the same key.
     pub(crate) fn spare_key_or(&self, new: UnnamedKey) -> Arc<UnnamedKey> {
         let mut kept = self.0.spare_key.lock();
         Arc::clone(kept.get_or_insert_with(|| Arc::new(new)))
     }
 
-    /// Returns the spare key that is not named yet.
+    /// Returns the spare key that is not yet registered with the service.
     pub(crate) fn spare_key(&self) -> Option<Arc<UnnamedKey>> {
         self.0.spare_key.lock().clone()
     }
 
-    /// Forgets the spare key, which only its file has then.
+    /// Drops the pending spare key, leaving the downloaded file as the only copy.
     pub(crate) fn forget_spare_key(&self) {
         *self.0.spare_key.lock() = None;
     }
 
-    /// Forgets the comparison of the constitution, after a vote that can change it.
+    /// Invalidates the cached constitution comparison. Call this after a vote that may change the constitution.
     pub(crate) fn forget_rules(&self) {
         *self.0.rules.0.lock() = None;
     }
 }
 
-/// An answer of the service, which is asked again after [`RULES_AGE`].
+/// A cached boolean from the service, which is fetched again after [`RULES_AGE`].
 #[derive(Debug, Default)]
 struct KeptAnswer(Mutex<Option<(Instant, bool)>>);
 
@@ -258,20 +258,20 @@ impl KeptAnswer {
     }
 }
 
-/// Texts of actions, the latest last.
+/// Cache of unsigned action lists, oldest first.
 #[derive(Debug, Default)]
 struct KeptActions(VecDeque<KeptText>);
 
 #[derive(Debug)]
 struct KeptText {
-    /// Id of the reader; empty where the pages belong to one.
+    /// ID of the user who viewed the actions. Empty in single-user mode.
     person: String,
     digest: String,
     text: String,
 }
 
 impl KeptActions {
-    /// Keeps a text in place of the person's oldest one, if there are too many. Returns its digest.
+    /// Caches an action list and returns its digest. If the user has reached the limit, their oldest list is evicted.
     fn keep(&mut self, person: String, text: String) -> String {
         let digest = hex::encode(crypto::sha256(text.as_bytes()));
         self.0.retain(|one| one.person != person || one.digest != digest);
@@ -311,7 +311,7 @@ mod tests {
         }
         assert_eq!(kept.text(&lea), Some("remove birch"));
         assert_eq!(kept.0.len(), 1 + MAX_ACTIONS);
-        // Who reads the same again keeps it once.
+        // Viewing the same actions again does not add a second entry.
         kept.keep("lea".into(), "remove birch".into());
         assert_eq!(kept.0.len(), 1 + MAX_ACTIONS);
     }

@@ -1,4 +1,5 @@
-//! Tables of a contract: what their owners have described in words, and the page of each. Clean rooms answer questions about them.
+//! Pages for a contract's data tables, which clean rooms answer questions about: a summary of the owners' table
+//! descriptions, and a page for each table.
 
 mod consent;
 mod describe;
@@ -47,7 +48,7 @@ use sign::{TableName, VersionKey};
 use store::Store;
 use uploads::{MAX_UPLOAD_BYTES, WaitingFiles, of_disk};
 
-/// Size of the parts in which a file is sent, in bytes, and how many of them wait for the browser.
+/// Size of each chunk of a file download, in bytes. `QUEUE` is the number of chunks buffered for the browser.
 const PART: usize = 256 << 10;
 const QUEUE: usize = 4;
 
@@ -75,12 +76,12 @@ pub(crate) fn routes() -> Routes {
         .sharing(WaitingFiles::default())
 }
 
-/// Returns the address of the tables of a contract.
+/// Returns the URL of a contract's tables.
 fn address(contract: &str) -> String {
     format!("/ui/contracts/{}/tables", segment(contract))
 }
 
-/// Returns the address at which a file is described.
+/// Returns the URL of the form for describing an uploaded file.
 fn new_address(contract: &str, file: &str) -> String {
     format!("/ui/contracts/{}/new-table/{}", segment(contract), segment(file))
 }
@@ -89,34 +90,34 @@ fn table_address(contract: &str, name: &str) -> String {
     format!("{}/{}", address(contract), segment(name))
 }
 
-// The part of the contract's page.
+// The tables section of the contract page.
 
-/// The tables of a contract that can have answers.
+/// Section of the contract page that lists the tables of a contract that supports questions.
 #[derive(Template)]
 #[template(path = "tables/section.html")]
 struct TablesSection {
     frame: Frame,
     address: String,
-    /// Address of the files that the reader has not signed for.
+    /// URL that lists the user's uploads that are not signed yet.
     begun: String,
-    /// What the terms lack, if questions need it.
+    /// Explanation of what the terms lack in order to support questions, if anything.
     missing: Option<&'static str>,
     tables: Vec<TableRow>,
-    /// Whether the reader has brought one of them.
+    /// Whether the current member owns any of the tables.
     has_own: bool,
     is_member: bool,
 }
 
-/// A table, as others see it.
+/// Summary of a table, as visible to the other parties.
 struct TableRow {
     name: String,
     address: String,
-    /// Name of the owner.
+    /// Display name of the table's owner.
     owner: String,
     is_mine: bool,
     words: Safe<String>,
     time: Option<i64>,
-    /// Whether clean rooms may use it now.
+    /// Whether clean rooms may currently use the table.
     is_allowed: bool,
 }
 
@@ -134,7 +135,8 @@ impl TableRow {
     }
 }
 
-/// Returns what the terms of a contract lack for answers; `None` for terms that are not about answers at all.
+/// Checks whether a contract's terms support questions. Returns `None` if the terms do not concern questions at all,
+/// `Some(Some(reason))` if something is missing, and `Some(None)` if they are complete.
 pub(crate) fn lack(terms: &Terms) -> Option<Option<&'static str>> {
     match (terms.budgets.is_empty(), terms.results.is_some()) {
         (true, false) => None,
@@ -148,10 +150,10 @@ pub(crate) fn lack(terms: &Terms) -> Option<Option<&'static str>> {
     }
 }
 
-/// Renders the tables of a contract; nothing if its terms are not about answers.
+/// Renders the tables section of a contract page. The section is empty if the terms do not concern questions.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<&TermsStatus>) -> Result<FormSection> {
     let terms = status.map(workflows::terms::in_force);
     let Some(missing) = terms.as_ref().and_then(lack) else {
@@ -174,25 +176,25 @@ pub(crate) async fn section(visit: &PageContext, contract: &str, status: Option<
     Ok(FormSection::new(render(&section)?, upload))
 }
 
-// The page of a table.
+// The page for a single table.
 
 #[derive(Template)]
 #[template(path = "tables/page.html")]
 struct TablePage<'a> {
     frame: Frame,
     contract: &'a str,
-    /// Address of the contract.
+    /// URL of the contract page.
     back: String,
     row: TableRow,
-    /// Whose rows it has.
+    /// Description of how the table identifies people and how many rows each has.
     people: String,
-    /// Names of the columns, and their values in words.
+    /// Each column's name and a description of its allowed values.
     columns: Vec<(String, Safe<String>)>,
     made_up: Vec<Vec<String>>,
-    /// Address of the document that was signed.
+    /// URL of the signed table description.
     document: String,
     file: Option<PresentFile>,
-    /// Whether a new file reaches the clean rooms without the owner's help.
+    /// Whether a new file reaches the clean rooms without the owner having to deliver it.
     is_delivered: bool,
     problem: Option<Problem>,
     /// Warnings about the file that has just replaced the previous one.
@@ -230,16 +232,16 @@ impl ApprovalPage for TablePage<'_> {
     }
 }
 
-/// The encrypted file of a table, on the machine of its owner.
+/// The current encrypted file of a table, stored on the owner's machine.
 struct PresentFile {
-    /// Time of its encryption, in seconds since 1970.
+    /// Time at which the file was encrypted, in seconds since the Unix epoch.
     time: i64,
     path: PathBuf,
-    /// Whether clean rooms read it there. Otherwise the owner takes it to where they do.
+    /// Whether clean rooms read the file from this location. If not, the owner must copy it to their storage.
     is_read: bool,
 }
 
-/// A table that was asked for, with a transaction from before it was read.
+/// A requested table, with a precondition that was taken before the table was read.
 struct Found(Described, Precondition);
 
 impl Found {
@@ -253,7 +255,7 @@ impl Found {
         Ok(Self(found, read_at))
     }
 
-    /// Refuses all but the owner.
+    /// Fails with 403 unless the current member owns the table.
     fn check_owner(&self, visit: &PageContext) -> Result<()> {
         if visit.session.member_id() == Some(&self.0.owner) {
             return Ok(());
@@ -266,7 +268,7 @@ impl Found {
         Ok(Store::new(visit.site.agent(), contract, &self.0.owner, &self.0.name)?)
     }
 
-    /// Returns the encrypted file on this machine, if the reader has brought the table.
+    /// Returns the table's encrypted file on this machine, if the current member owns the table.
     fn file(&self, visit: &PageContext, contract: &str) -> Option<PresentFile> {
         let is_mine = visit.session.member_id() == Some(&self.0.owner);
         let store = is_mine.then(|| self.store(visit, contract).ok()).flatten()?;
@@ -305,7 +307,7 @@ async fn show(visit: PageContext, Path((contract, name)): Path<(String, String)>
     Ok(found.page(&visit, &contract, None, &[]))
 }
 
-/// Answers with the encrypted file, for an owner whose clean room reads another place.
+/// Serves the encrypted file as a download, for an owner whose clean room reads from a different location.
 async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String, String)>) -> Result {
     let found = Found::read(&visit, &contract, &name).await?;
     let present = found.file(&visit, &contract).ok_or_else(|| {
@@ -318,7 +320,7 @@ async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String
         loop {
             let mut part = Vec::with_capacity(PART);
             let read = file.by_ref().take(PART as u64).read_to_end(&mut part);
-            // Without a reader, nobody waits for the rest.
+            // Stop at the end of the file, or when the browser has disconnected.
             if matches!(read, Ok(0)) || sender.blocking_send(read.map(|_| part.into())).is_err() {
                 return;
             }
@@ -329,7 +331,7 @@ async fn encrypted_file(visit: PageContext, Path((contract, name)): Path<(String
     Ok(download("application/octet-stream", name, Body::from_stream(parts)))
 }
 
-/// Takes a newer file with the same description. It also brings back a table that was taken back.
+/// Replaces a table's data with a newer file that has the same description. This also restores a withdrawn table.
 async fn replace(
     visit: PageContext,
     Extension(files): Extension<WaitingFiles>,
@@ -377,7 +379,7 @@ async fn replace(
     Ok(found.page(&visit, &contract, None, &version.warnings))
 }
 
-/// Takes a table back, with its key and its file.
+/// Withdraws a table, along with its key and its encrypted file.
 async fn take_back(
     visit: PageContext,
     Extension(files): Extension<WaitingFiles>,

@@ -1,4 +1,4 @@
-//! Terms of contracts in words.
+//! Renders contract terms as readable sentences.
 
 use askama::{Template, filters::Safe};
 use client::{Names, Service, TermsStatus};
@@ -14,7 +14,7 @@ use crate::{
 
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// A term: its subject, and what the service enforces.
+/// One contract term for display: a label, and a description of what the service enforces.
 pub(crate) struct Fact {
     pub(crate) label: String,
     pub(crate) text: Safe<String>,
@@ -26,8 +26,8 @@ struct Facts {
     facts: Vec<Fact>,
 }
 
-/// Renders the terms of a contract as a list of facts. `status` is that of an accepted contract, whose terms can have been
-/// extended.
+/// Renders a contract's terms as a list of facts. `status` is given for an accepted contract, whose terms may have been
+/// extended since.
 pub(crate) fn html(
     terms: Option<&Value>,
     status: Option<&TermsStatus>,
@@ -41,7 +41,7 @@ pub(crate) fn html(
     .map(Safe)
 }
 
-/// Returns the terms of a contract in words.
+/// Converts a contract's terms into labelled, readable facts.
 pub(crate) fn facts(
     terms: Option<&Value>,
     status: Option<&TermsStatus>,
@@ -54,7 +54,7 @@ pub(crate) fn facts(
         None => Some(TermsDocument::default()),
     });
     let Some(terms) = read else {
-        // Terms of a later version are shown as they are, not left out.
+        // Terms that cannot be parsed, such as those from a newer version, are shown as raw JSON rather than omitted.
         let text = terms.map(Value::to_string).unwrap_or_default();
         return vec![fact("Terms", format!("<code>{}</code>", escape(&text)))];
     };
@@ -78,7 +78,7 @@ pub(crate) fn facts(
         },
     };
     let mut facts = workflows::terms::facts(&terms, status, names);
-    // First what a reader with little time asks for: who, until when, and who gets results.
+    // Lead with the most important terms: the parties, the end date and who receives results.
     facts.sort_by_key(|fact| {
         FIRST
             .iter()
@@ -93,13 +93,12 @@ pub(crate) fn facts(
     shown
 }
 
-/// Label of the term about results.
 const RESULTS: &str = "Results";
 
-/// Label of the fact about budgets.
 const BUDGETS: &str = "Budgets";
 
-/// Describes each budget. The terms state no units, so only `privacy_budgets` are known to be in epsilon.
+/// Describes each budget. The terms do not specify units, so only the budgets in `privacy_budgets` are known to be
+/// measured in epsilon.
 fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> String {
     const KNOWN: &str = "This is a privacy budget, measured in epsilon (ε, differential privacy).";
     const GENERAL: &str = "Workloads must charge a budget before they compute. Privacy budgets for tables are \
@@ -119,13 +118,13 @@ fn budgets(terms: &Terms, phrases: Vec<Phrase>, privacy_budgets: &[&str]) -> Str
     lines.join("<br>")
 }
 
-/// Labels of the terms that come first.
+/// Labels of the terms that are listed first.
 const FIRST: [&str; 3] = ["Parties", "End", RESULTS];
 
-/// Says what can go wrong with a contract: who can stop it, and what is not proven.
+/// Describes a contract's risks: that any party can stop it, and whether the service runs without a TEE.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn risks(site: &Site, service: &Service) -> client::Result<Safe<String>> {
     const STOP: &str =
         "Any party can stop this contract at any time, which prevents its clean rooms from receiving keys.";
@@ -136,7 +135,7 @@ pub(crate) async fn risks(site: &Site, service: &Service) -> client::Result<Safe
     }))
 }
 
-/// Returns a link to a contract.
+/// Renders an HTML link to a contract's page.
 pub(crate) fn link_to(contract: &str) -> String {
     format!(
         "<a href=\"/ui/contracts/{}\"><bdi>{}</bdi></a>",
@@ -152,7 +151,7 @@ fn fact(label: &str, text: String) -> Fact {
     }
 }
 
-/// Returns a phrase as a sentence, HTML.
+/// Renders a phrase as HTML, capitalised and with a full stop.
 fn sentence(words: Phrase) -> String {
     phrase(&words.capitalized()).0 + "."
 }
@@ -182,7 +181,7 @@ fn end(terms: &TermsDocument) -> String {
     }
 }
 
-/// Says on which day a time is, by UTC.
+/// Describes a time as "today", "tomorrow" or "in N days", using UTC dates.
 fn days(seconds: i64) -> String {
     days_after(client::now(), seconds)
 }
@@ -195,7 +194,7 @@ fn days_after(now: i64, seconds: i64) -> String {
     }
 }
 
-/// Splits the id of a secret into its owner, if it names one, and its name. Both are HTML.
+/// Splits a secret ID into its owner, if the ID includes one, and its name. Both are returned as HTML.
 pub(crate) fn secret(id: &str, names: &Names) -> (Option<String>, String) {
     match id.split_once('_').filter(|(owner, _)| crypto::is_sha256(owner)) {
         Some((owner, secret)) => (Some(name(names.of(owner))), name(secret)),
@@ -256,7 +255,7 @@ mod tests {
             ("2027-06-28T23:59:59Z", "today"),
             ("2027-06-29T00:00:00Z", "tomorrow"),
             ("2027-06-29T23:59:59Z", "tomorrow"),
-            // Less than two days away.
+            // Less than 48 hours away, but two calendar days later.
             ("2027-06-30T09:00:00Z", "in 2 days"),
         ] {
             assert_eq!(days_after(now, crate::text::parse(time).unwrap()), expected, "{time}");

@@ -1,4 +1,4 @@
-//! Texts, names, numbers and times in pages.
+//! Escapes and formats strings, names, numbers and times for the web UI.
 
 mod time;
 
@@ -12,11 +12,11 @@ pub(crate) use time::{
     clock, day, for_all, in_full, last_day, last_day_in_words, parse, plain, whole_day_before, zone,
 };
 
-/// Characters that are escaped in a path; points too, which lead out of it.
+/// Characters that are percent-encoded in a URL path segment. Dots are included, because `..` would escape the path.
 const ESCAPED: &percent_encoding::AsciiSet = &percent_encoding::NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
-/// Escapes markup, and makes characters visible that a browser would hide or that change the direction of a text: most texts
-/// are those of other parties. `askama.toml` applies it to every value in a template.
+/// HTML escaper that also reveals invisible characters and characters that change the text direction, because most
+/// displayed text comes from other parties. `askama.toml` applies this escaper to every template value.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Html;
 
@@ -26,7 +26,8 @@ impl Escaper for Html {
     }
 }
 
-/// Formats the name of a download (RFC 6266). Clean rooms choose it, so it is no path, and has no character with a meaning.
+/// Formats the `Content-Disposition` header for a download (RFC 6266). Clean rooms choose the file name, so path
+/// separators and special characters are replaced.
 pub(crate) fn attachment(name: &str) -> String {
     let name: String = name
         .chars()
@@ -46,7 +47,8 @@ pub(crate) fn attachment(name: &str) -> String {
     )
 }
 
-/// Quotes a field of a CSV file (RFC 4180). Spreadsheets take a text for a formula that begins like one, so an apostrophe comes before it.
+/// Quotes a CSV field (RFC 4180). A value that a spreadsheet would interpret as a formula is prefixed with an
+/// apostrophe.
 #[must_use]
 pub fn csv_field(text: &str) -> String {
     let is_formula = text.starts_with(['=', '+', '-', '@', '\t', '\r', '\n']);
@@ -54,7 +56,7 @@ pub fn csv_field(text: &str) -> String {
     format!("\"{mark}{}\"", text.replace('"', "\"\""))
 }
 
-/// Returns a name that every system accepts as part of a file name.
+/// Converts a name into a form that is safe in a file name on every operating system.
 pub(crate) fn file_name(name: &str) -> String {
     let plain = any_ascii::any_ascii(name).to_lowercase();
     let words = plain.split(|c: char| !c.is_ascii_alphanumeric());
@@ -66,7 +68,7 @@ pub(crate) fn file_name(name: &str) -> String {
     }
 }
 
-/// Formats a digest in groups of eight digits, which are copied as one word.
+/// Renders a digest in groups of eight digits. The groups are copied to the clipboard as a single word.
 pub(crate) fn hash(digest: &str) -> Safe<String> {
     let mut html = String::from(r#"<code class="hash">"#);
     let digits: Vec<char> = digest.chars().collect();
@@ -76,7 +78,7 @@ pub(crate) fn hash(digest: &str) -> Safe<String> {
     Safe(html + "</code>")
 }
 
-/// Returns a text as HTML.
+/// Escapes a string for HTML, revealing invisible characters.
 pub(crate) fn escape(text: &str) -> String {
     let mut html = String::with_capacity(text.len() + 16);
     // Writing to a string cannot fail.
@@ -97,13 +99,15 @@ pub(crate) fn with_code(message: &str) -> Safe<String> {
     Safe(html + &escape(rest))
 }
 
-/// Returns a text for a `textarea`, character by character. Browsers drop a line break at its beginning.
+/// Escapes a string for a `textarea`, preserving every character. A line break is prepended because browsers drop the
+/// first one.
 #[must_use]
 pub fn exact(text: &str) -> Safe<String> {
     Safe(format!("\n{}", value(text).0))
 }
 
-/// Returns a text for the value of a field, character by character: it is sent again, so nothing may be spelled out.
+/// Escapes a string for a form field's value. The value is submitted again, so invisible characters must be preserved
+/// rather than spelled out.
 pub(crate) fn value(text: &str) -> Safe<String> {
     let mut html = String::with_capacity(text.len() + 16);
     // Writing to a string cannot fail.
@@ -111,12 +115,12 @@ pub(crate) fn value(text: &str) -> Safe<String> {
     Safe(html)
 }
 
-/// Returns the name of a member or user as HTML.
+/// Renders a member's or user's name as HTML, isolated from the direction of the surrounding text.
 pub(crate) fn name(name: &str) -> String {
     format!("<bdi>{}</bdi>", escape(name))
 }
 
-/// Joins parts of a sentence, as HTML or text: `a`, `a and b`, or `a, b and c`.
+/// Joins HTML or plain-text items into an English list: `a`, `a and b`, or `a, b and c`.
 pub(crate) fn list(parts: &[String]) -> String {
     match parts {
         [] => String::new(),
@@ -125,10 +129,11 @@ pub(crate) fn list(parts: &[String]) -> String {
     }
 }
 
-/// Most names in a sentence.
+/// Maximum number of names listed in a sentence.
 pub(crate) const MAX_NAMED: usize = 8;
 
-/// Joins names for a sentence, as HTML: as [`list`] if they are few, else the first ones and a link to the page with all.
+/// Joins names into an HTML list, like [`list`]. If there are too many, lists the first few and links to `all`, the
+/// page with the full list.
 pub(crate) fn first_names(names: &[String], all: &str) -> Safe<String> {
     let mut parts: Vec<String> = names.iter().take(MAX_NAMED).map(|one| name(one)).collect();
     let more = names.len() - parts.len();
@@ -138,7 +143,7 @@ pub(crate) fn first_names(names: &[String], all: &str) -> Safe<String> {
     Safe(list(&parts))
 }
 
-/// Formats a number with commas: `10,412`.
+/// Formats a number with thousands separators, such as `10,412`.
 pub(crate) fn count(number: usize) -> String {
     match (number / 1000, number % 1000) {
         (0, rest) => rest.to_string(),
@@ -146,17 +151,17 @@ pub(crate) fn count(number: usize) -> String {
     }
 }
 
-/// Returns the beginning of an id, as commands accept it.
+/// Shortens an ID to a prefix that the CLI accepts.
 pub(crate) fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
 
-/// Escapes a segment of a path.
+/// Percent-encodes a URL path segment.
 pub(crate) fn segment(text: &str) -> String {
     percent_encoding::utf8_percent_encode(text, ESCAPED).to_string()
 }
 
-/// Returns a phrase as HTML, with names set apart.
+/// Renders a phrase as HTML, isolating each name from the direction of the surrounding text.
 pub(crate) fn phrase(phrase: &Phrase) -> Safe<String> {
     let part = |part: &Part| match part {
         Part::Name(text) => name(text),

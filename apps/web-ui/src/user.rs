@@ -1,5 +1,6 @@
-//! Several people who use the pages of one member, each with rights of their own. Who they are is decided outside: a request
-//! carries its [`Person`], and the pages of such a [desk](crate::Desk) sign nothing without one.
+//! Support for several users, each with their own permissions, sharing one member's web UI. Authentication happens
+//! outside this crate: each request carries its [`Person`], and a [team portal's UI](crate::Desk) signs nothing without
+//! one.
 
 mod approval_view;
 mod pending_approval;
@@ -23,61 +24,61 @@ tokio::task_local! {
     static PRESENT: Arc<Person>;
 }
 
-/// What a form does.
+/// The permission that a form requires, according to what the form does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Act {
-    /// Makes something for the reader, and changes nothing at the service.
+    /// Generates something for the user without changing anything on the service.
     Look,
-    /// Prepares a draft or a signature, or opens a result, which the service logs. It binds nobody.
+    /// Prepares a draft or signature, or opens a result (which the service logs). This is not binding.
     Prepare,
-    /// Writes, changes or removes a draft or a comment. It binds nobody.
+    /// Creates, edits or removes a draft or comment. This is not binding.
     Draft,
-    /// Answers a proposal or a document.
+    /// Votes on a proposal or document.
     Votes,
-    /// Makes or withdraws a proposal.
+    /// Submits or withdraws a proposal.
     Proposals,
-    /// Gives or withdraws the consent to a contract.
+    /// Grants or withdraws consent to a contract.
     Consent,
-    /// Lets a result leave, or locks it for good.
+    /// Approves a result for release, or locks it permanently.
     Results,
-    /// Asks a question that an approved analysis allows, which spends a part of its budget.
+    /// Asks a question under an approved analysis, which spends part of its budget.
     Ask,
-    /// Lets more people read a sealed text.
+    /// Widens the readership of sealed text.
     Disclosures,
-    /// Stores the key of data for clean rooms.
+    /// Stores a data key for clean rooms.
     Keys,
-    /// Signs the state of the service, or its restart.
+    /// Acknowledges the service state or confirms a restart.
     Confirmations,
-    /// Makes, takes or opens a key of the member. This needs the machine that has the key.
+    /// Creates, imports or unlocks one of the member's keys. This must be done on the machine that holds the key.
     #[serde(rename = "machine")]
     MemberKey,
 }
 
-/// Somebody for whom a page is made. Requests carry it as an extension, in an [`Arc`].
+/// The portal user for whom a page is rendered. Requests carry it as an extension, in an [`Arc`].
 #[derive(Debug)]
 pub struct Person {
-    /// Distinguishes people. What somebody has read is remembered by it.
+    /// A unique ID, also used to track what the user has read.
     pub id: String,
-    /// Displayed name.
+    /// The user's display name.
     pub name: String,
-    /// What the forms may do that the person may send. Others are not shown.
+    /// The user's permissions. Forms that need any other permission are hidden.
     pub acts: Vec<Act>,
-    /// Name of the member, if it is known.
+    /// The member's name, if known.
     pub member: Option<String>,
-    /// Signatures for two people that concern this one.
+    /// The dual approvals that involve this user.
     pub errands: Vec<Errand>,
-    /// That of them whose form stands on the page that is asked for.
+    /// The pending approval, if any, for the form on the requested page.
     pub here: Option<Errand>,
-    /// What keeps the person from signing for now.
+    /// A notice that explains why the user currently cannot sign.
     pub notice: Option<String>,
     /// Requests approval mode: the page responds with an [`ApprovalView`] extension instead of a body.
     pub is_approval: bool,
-    /// Decides on each signature of the request.
+    /// Authorises each signature made during the request.
     pub guard: Arc<dyn SigningGuard>,
 }
 
-/// Returns the person for whom the present page is made; `None` if the pages belong to one.
+/// Returns the portal user for whom the current page is being rendered, or `None` in a single-user web UI.
 pub(crate) fn present() -> Option<Arc<Person>> {
     PRESENT.try_with(Arc::clone).ok()
 }
@@ -94,12 +95,12 @@ pub(crate) fn has_permission(act: Act) -> bool {
     present().is_none_or(|person| person.acts.contains(&act))
 }
 
-/// Makes a page for this person outside of a request for these pages.
+/// Runs `make` with `person` as the current user, for rendering a page outside the web UI's own router.
 pub(crate) fn present_to<T>(person: &Arc<Person>, make: impl FnOnce() -> T) -> T {
     PRESENT.sync_scope(person.clone(), make)
 }
 
-/// Refuses all signatures.
+/// A signing guard that rejects every signature.
 #[derive(Debug)]
 pub(crate) struct Nobody;
 
@@ -114,7 +115,7 @@ impl SigningGuard for Nobody {
     }
 }
 
-/// Makes a page for the person of the request.
+/// Middleware that sets the current user from the request's extension.
 pub(crate) async fn for_person(mut request: Request, next: Next) -> Response {
     match request.extensions_mut().remove::<Arc<Person>>() {
         Some(person) => PRESENT.scope(person, next.run(request)).await,
@@ -122,7 +123,7 @@ pub(crate) async fn for_person(mut request: Request, next: Next) -> Response {
     }
 }
 
-/// What the forms of all pages do, by their paths.
+/// Maps the path of each form to the permission that it requires.
 #[derive(Debug, Clone)]
 pub struct Forms(Arc<[(String, Act)]>);
 
@@ -131,16 +132,16 @@ impl Forms {
         Self(forms.into())
     }
 
-    /// Returns what a form does that is sent to this path; `None` if no form is.
+    /// Returns the permission required by the form at `path`, or `None` if there is no such form.
     #[must_use]
     pub fn act(&self, path: &str) -> Option<Act> {
         let matching = self.0.iter().filter(|(pattern, _)| is_like(pattern, path));
-        // A literal segment is preferred to a parameter, as in the router.
+        // Prefer a literal segment over a parameter, as the router does.
         let exact = matching.min_by_key(|(pattern, _)| pattern.matches('{').count());
         exact.map(|(_, act)| *act)
     }
 
-    /// Returns all paths, with parameters in braces.
+    /// Iterates over all form paths, with parameters in braces, and their permissions.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Act)> {
         self.0.iter().map(|(path, act)| (path.as_str(), *act))
     }
@@ -155,15 +156,16 @@ fn is_like(pattern: &str, path: &str) -> bool {
     same && given.next().is_none()
 }
 
-// Forms that a person may not send: templates leave them out.
+// Placeholders for forms that templates omit because the user lacks permission.
 
-/// Begins the place of a form that was left out. Texts of members pass the escaper, so none of them has it.
+/// Start of the placeholder for an omitted form. Member-supplied text is HTML-escaped, so it cannot forge this marker.
 const LEFT_OUT: &str = "<!--left out: ";
 const END: &str = "-->";
 /// Follows [`LEFT_OUT`] if the form is inside a collapsed `details` element.
 const FOLDED: &str = "folded: ";
 
-/// Returns what a template has in the place of a form that the reader may not send. [`with_notes`] makes a note of it.
+/// Returns the placeholder that a template emits instead of a form that the viewer cannot submit. [`with_notes`] turns
+/// it into a note.
 pub(crate) fn who_may(act: Act) -> Safe<String> {
     permission_note(act, false)
 }
@@ -185,7 +187,8 @@ pub(crate) fn permission_note(act: Act, is_folded: impl Borrow<bool>) -> Safe<St
     Safe(format!("{LEFT_OUT}{folded}{who}{END}"))
 }
 
-/// Says in a finished page who can send the forms that were left out: each sentence once, and in folded parts until then.
+/// Replaces the placeholders in a rendered page with notes on the permission required. Each note appears once, although
+/// notes inside collapsed sections repeat until one has been shown outside them.
 pub(crate) fn with_notes(page: &str) -> String {
     let mut told = Vec::new();
     let mut pieces = page.split(LEFT_OUT);
@@ -206,7 +209,8 @@ pub(crate) fn with_notes(page: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Checks that templates leave out the forms that the reader may not send, and that they ask about the act of the route.
+    /// Checks that templates hide forms that the viewer cannot submit, and that they test the same permission as the
+    /// form's route.
     #[test]
     fn each_form_asks_whether_the_reader_may_send_it() {
         let (_, forms) = crate::routes().into_parts();
@@ -225,12 +229,12 @@ mod tests {
                 for form in html.split("<form ").skip(1) {
                     let (head, _) = form.split_once('>').unwrap();
                     let action = attribute(head, "action");
-                    // A switch shows its state to everybody.
+                    // The consent switch is exempt, because it shows its state to every viewer.
                     if !head.contains(r#"method="post""#) || action.starts_with("/desk/") || head.contains("consent") {
                         continue;
                     }
                     checked += 1;
-                    // Comments know it from their page.
+                    // Comment forms get the permission from their page as `may_write`.
                     let asks = |condition: &&&str| condition.contains("crate::may(") || condition.contains("may_write");
                     let asked = conditions.iter().rfind(asks);
                     let asked = asked.unwrap_or_else(|| panic!("{name}: {action} is for everybody"));
@@ -259,12 +263,12 @@ mod tests {
         value.split('"').next().unwrap()
     }
 
-    /// Returns the templates that no other one includes, with the ones that they include.
+    /// Returns the top-level templates with their includes expanded.
     fn whole_templates() -> Vec<(String, String)> {
         let all = crate::page::tests::templates();
         let mut whole = all.clone();
         let mut included = Vec::new();
-        // An included one can include another.
+        // Repeat, because includes can be nested.
         for _ in 0..3 {
             for (_, text) in &mut whole {
                 for (name, part) in &all {
@@ -292,7 +296,7 @@ mod tests {
             "{shown}"
         );
         assert_eq!(shown.matches(who).count(), 1, "{shown}");
-        // What is said in a folded part is said again where everybody sees it.
+        // A note inside a collapsed section is repeated where it is always visible.
         let folded = permission_note(Act::Votes, true).0;
         let shown = with_notes(&format!("<details>{folded}</details>{left_out}{left_out}"));
         assert_eq!(shown, format!("<details>{note}</details>{note}"));

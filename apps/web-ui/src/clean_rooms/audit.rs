@@ -1,5 +1,5 @@
-//! The audit report of a contract, made on this machine from a fresh copy of the ledger. It can take minutes, so it is made in
-//! the background, and a page shows how far it is.
+//! Generates a contract's audit report locally from a fresh copy of the ledger. This can take minutes, so it runs in
+//! the background while a page shows its progress.
 
 use std::{path::Path as Directory, sync::Arc};
 
@@ -24,10 +24,10 @@ use crate::{
     text::segment,
 };
 
-/// ID of the element in which the stages are announced.
+/// ID of the live region that announces the audit's stages to screen readers.
 const NEWS: &str = "news-of-the-audit";
 
-/// The last report that was asked for. Only one is made at a time.
+/// The most recently requested audit. Only one audit runs at a time.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Audits(Arc<Mutex<Option<Audit>>>);
 
@@ -39,16 +39,16 @@ struct Audit {
 
 #[derive(Debug, Clone)]
 enum Stage {
-    /// Copies the ledger; with the bytes that have arrived.
+    /// The ledger is being downloaded. Holds the number of bytes received.
     Copying(u64),
-    /// Percentage of the ledger that is checked.
+    /// The ledger is being checked. Holds the percentage completed.
     Checking(u64),
     Ready(Arc<Ready>),
     Failed(String),
 }
 
 impl Stage {
-    /// Returns the heading of the page, as HTML.
+    /// Returns the page heading for this stage, as HTML.
     fn headline(&self) -> &'static str {
         match self {
             Self::Copying(_) => "Downloading the ledger…",
@@ -79,10 +79,10 @@ impl Audits {
             .map(|audit| audit.stage.clone())
     }
 
-    /// Begins a report. Returns whether it was not being made already.
+    /// Starts an audit. Returns false if an audit of this contract is already running.
     ///
     /// # Errors
-    /// The report of another contract is being made.
+    /// Fails if an audit of another contract is running.
     fn begin(&self, contract: &str) -> Result<bool> {
         let mut last = self.0.lock();
         if let Some(audit) = last
@@ -139,7 +139,7 @@ fn address(contract: &str) -> String {
     format!("/ui/contracts/{}/audit", segment(contract))
 }
 
-/// Shows the report, or how far it is.
+/// Shows the audit report, or its progress if it is still running.
 pub(super) async fn show(
     visit: PageContext,
     Extension(audits): Extension<Audits>,
@@ -153,7 +153,7 @@ pub(super) async fn show(
     }))
 }
 
-/// Answers with the stage if it has changed.
+/// Responds to a poll with the audit's stage if it has changed.
 pub(super) async fn follow(
     State(site): State<Site>,
     Extension(audits): Extension<Audits>,
@@ -163,7 +163,8 @@ pub(super) async fn follow(
     Ok(part(&site, &audits, &contract)?.answer(&known))
 }
 
-/// Returns the part of the page that shows the stage. Its headline is announced, and the percentages are not.
+/// Returns the live fragment that shows the audit's stage. Screen readers announce its headline but not the
+/// percentages.
 fn part(site: &Site, audits: &Audits, contract: &str) -> Result<Part> {
     let address = address(contract);
     let stage = audits.of(contract);
@@ -181,7 +182,7 @@ fn part(site: &Site, audits: &Audits, contract: &str) -> Result<Part> {
     Ok(Part::new(&format!("{address}/live"), &shown)?.announcing(NEWS, vec![news]))
 }
 
-/// Begins a report.
+/// Starts generating an audit report in the background.
 pub(super) async fn begin(
     State(site): State<Site>,
     Extension(audits): Extension<Audits>,
@@ -211,7 +212,7 @@ pub(super) async fn begin(
     Ok(lead_to(&address(&contract)))
 }
 
-/// Downloads the report as a page or as JSON.
+/// Serves the audit report as an HTML or JSON download.
 pub(super) async fn download(
     Extension(audits): Extension<Audits>,
     Path((contract, form)): Path<(String, String)>,
@@ -270,7 +271,7 @@ async fn make(audits: &Audits, auditor: Arc<dyn Auditor>, session: &Session, con
     })
 }
 
-/// Returns the length of all files of a directory.
+/// Returns the total size of the files in a directory.
 fn length(directory: &Directory) -> u64 {
     let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
     files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()

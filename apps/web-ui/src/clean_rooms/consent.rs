@@ -1,4 +1,5 @@
-//! The member's consent as one switch. It follows the service, since every party can withdraw its own.
+//! The switch with which a member grants or withdraws consent to a contract. It updates live, because any party can
+//! withdraw consent at any time.
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query, State};
@@ -31,25 +32,27 @@ struct ConsentSwitch {
     contract: String,
     action: String,
     form_token: String,
-    /// Digest of the policy and the terms on the page. Consent is given to these, and can be withdrawn whatever they are.
+    /// Digest of the policy and terms that the page shows. Granting consent is bound to this digest, but withdrawing it
+    /// is not.
     seen: String,
-    /// When the switch was shown as off. A later withdrawal invalidates the form (D56).
+    /// When the switch was shown as off. A later withdrawal of consent invalidates the form (D56).
     read_at: Option<Precondition>,
-    /// Whether the member consents; `None` if the contract does not ask it.
+    /// Whether the member consents, or `None` if the contract does not need its consent.
     mine: Option<bool>,
-    /// Names of the other parties who have withdrawn their consent.
+    /// Names of the other parties that have withdrawn consent.
     others: Vec<String>,
-    /// Reason of the service why no clean room gets anything, whatever the parties say.
+    /// The service's reason for releasing nothing to clean rooms, regardless of the parties' consent.
     obstacle: Option<String>,
-    /// Whether the members have agreed on a policy, without which no clean room gets anything.
+    /// Whether the members have accepted an attestation policy, without which clean rooms receive nothing.
     has_policy: bool,
-    /// Number of the member's secrets.
+    /// Number of secrets that the member has stored for the contract.
     secrets: usize,
-    /// The first names of them.
+    /// The names of the member's first few secrets.
     secret_names: Safe<String>,
 }
 
-/// Renders the section, and names who has withdrawn consent; `None` for a contract that is not accepted.
+/// Renders the consent section, and returns it with the parties that have withdrawn consent. Returns `None` if the
+/// contract is not accepted.
 pub(super) async fn section(view: ContractContext<'_>) -> Result<Option<(FormSection, Vec<String>)>> {
     let Some(consent) = load(view).await? else {
         return Ok(None);
@@ -62,7 +65,7 @@ pub(super) async fn section(view: ContractContext<'_>) -> Result<Option<(FormSec
     Ok(Some((section, withdrawn)))
 }
 
-/// What the page around the switch shows.
+/// The state shown by the page that contains the polling switch.
 #[derive(Debug, Deserialize)]
 pub(super) struct ConsentBasis {
     #[serde(default)]
@@ -70,7 +73,8 @@ pub(super) struct ConsentBasis {
     read_at: Option<Precondition>,
 }
 
-/// Answers with the switch if it has changed. The rest of the page has not, so the switch stays bound to what that shows.
+/// Responds to a poll with the consent switch if it has changed. The rest of the page is not refreshed, so the switch
+/// stays bound to the policy and terms that the page shows.
 pub(super) async fn follow(
     context: PartContext,
     Path(contract): Path<String>,
@@ -84,7 +88,7 @@ pub(super) async fn follow(
         read_at: shown.read_at,
         ..now
     };
-    // Every transaction changes the precondition, so it is renewed only if the switch is replaced anyway.
+    // Every transaction changes the precondition, so refresh it only if the switch is being replaced anyway.
     let response = polling::answer(&consent.address(view), &known, &consent)?;
     if response.status() == http::StatusCode::NO_CONTENT {
         return Ok(response);
@@ -104,7 +108,7 @@ impl ConsentSwitch {
         })
     }
 
-    /// Returns the address at which the page asks for changes.
+    /// Returns the URL that the switch polls for changes.
     fn address(&self, view: ContractContext<'_>) -> String {
         let address = format!("{}?seen={}", view.address("consent"), crate::text::segment(&self.seen));
         match self.read_at {
@@ -113,7 +117,7 @@ impl ConsentSwitch {
         }
     }
 
-    /// Reads the precondition, if the form gives consent.
+    /// Fetches the current precondition if the form would grant consent.
     async fn with_current_precondition(self, view: ContractContext<'_>) -> Result<Self> {
         let read_at = match self.mine {
             Some(false) => Some(view.service().precondition(view.contract).await?),
@@ -133,13 +137,13 @@ enum To {
 #[derive(Debug, Deserialize)]
 pub(super) struct Fields {
     to: To,
-    /// Missing in forms that withdraw the consent.
+    /// Digest of the policy and terms shown. Absent when withdrawing consent.
     #[serde(default)]
     seen: String,
     read_at: Option<Precondition>,
 }
 
-/// Gives or withdraws the consent.
+/// Grants or withdraws the member's consent.
 pub(super) async fn switch(
     State(site): State<Site>,
     Path(contract): Path<String>,
@@ -198,7 +202,7 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
         .iter()
         .filter(|other| Some(&other.id) != me.map(|me| &me.id));
     let prefix = me.map(|me| format!("{}_", me.id)).unwrap_or_default();
-    // Secrets are no condition of consent.
+    // Consent does not depend on the secrets, so ignore a failure to list them.
     let secrets: Vec<String> = secrets
         .unwrap_or_default()
         .iter()
@@ -219,24 +223,24 @@ async fn load(view: ContractContext<'_>) -> Result<Option<ConsentSwitch>> {
             .reason
             .filter(|reason| reason.code != WITHDRAWN)
             .map(|reason| reason.message),
-        // A policy that cannot be read is no reason to say that there is none.
+        // If the policy could not be read, do not claim that there is none.
         has_policy: policy.is_none_or(|policy| !policy.claims.is_empty()),
         secrets: secrets.len(),
         secret_names: crate::text::first_names(&secrets, &view.address("secrets")),
     }))
 }
 
-/// Returns the terms in force; `None` for a contract without any.
+/// Returns the terms in force, or `None` if the contract has none.
 fn terms_of(answer: client::Result<TermsStatus>) -> client::Result<Option<TermsDocument>> {
     match answer {
         Ok(status) => Ok(status.terms.as_ref().map(TermsDocument::from)),
-        // Of an earlier version.
+        // Older service versions do not have this endpoint.
         Err(ClientError::Refused { status: 404, .. }) => Ok(None),
         Err(why) => Err(why),
     }
 }
 
-/// Returns what a member consents to.
+/// Returns the terms and policy to which a member consents.
 fn basis(terms: Option<&TermsDocument>, policy: Option<&Policy>) -> serde_json::Value {
     serde_json::json!([terms.map(TermsDocument::normalize), policy.map(|policy| &policy.claims)])
 }
@@ -278,7 +282,7 @@ mod tests {
         let given = form(false);
         assert!(given.contains(r#"name="to" value="on""#) && given.contains(r#"name="seen" value="ab""#));
         assert!(given.contains(r#"name="read_at" value="2.17""#));
-        // It can be withdrawn at any time.
+        // Withdrawing consent is not bound to what the page showed.
         let withdrawn = form(true);
         assert!(withdrawn.contains(r#"name="to" value="off""#) && !withdrawn.contains("seen"));
     }

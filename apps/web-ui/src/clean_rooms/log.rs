@@ -1,4 +1,5 @@
-//! What clean rooms did, newest first. The last run follows the service; earlier ones are closed, and listed page by page.
+//! The log of clean room activity, newest first. The latest run updates live, and earlier runs are collapsed and
+//! paginated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,22 +16,22 @@ use crate::{
     polling::{Known, News, Part},
 };
 
-/// Most pages of a list that one page of this site is made from.
+/// Maximum number of service result pages fetched to render one web page.
 const MAX_PAGES: usize = 5;
 
-/// Most ids of events whose sealed texts are fetched.
+/// Maximum number of event IDs whose sealed text is fetched.
 const MAX_EVENT_IDS: usize = 8;
 
-/// ID of the element in which new lines are announced.
+/// ID of the live region that announces new log lines to screen readers.
 const NEWS: &str = "news-of-clean-rooms";
 
 #[derive(Template)]
 #[template(path = "rooms/log.html")]
 struct Log<'a> {
-    /// The last run, which follows the service.
+    /// The latest run, as a live fragment.
     live: Safe<String>,
     earlier: &'a [Run],
-    /// Address of the runs before these.
+    /// URL of the page with older runs.
     more: Option<String>,
 }
 
@@ -49,7 +50,7 @@ struct Earlier<'a> {
     more: Option<String>,
 }
 
-/// Renders the section.
+/// Renders the log section of a contract's page.
 pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     let (runs, more) = load(view, None).await?;
     let (last, earlier) = runs.split_at(runs.len().min(1));
@@ -58,7 +59,7 @@ pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     Ok(Safe(render(&Log { live, earlier, more })?))
 }
 
-/// Returns the part with the runs since a transaction, newest first.
+/// Returns the live fragment with the runs since sequence number `from`, newest first.
 fn live(view: ContractContext<'_>, from: u64, runs: &[Run]) -> Result<Part> {
     let lines = runs.iter().rev().flat_map(|run| &run.lines);
     let news = lines.map(|line| News {
@@ -74,7 +75,7 @@ pub(super) struct From {
     from: u64,
 }
 
-/// Answers with the runs since a transaction if they have changed.
+/// Responds to a poll with the runs since a sequence number if they have changed.
 pub(super) async fn follow(
     context: PartContext,
     Path(contract): Path<String>,
@@ -92,7 +93,7 @@ pub(super) struct To {
     to: Option<u64>,
 }
 
-/// Shows the runs up to a transaction.
+/// Shows the runs up to a sequence number.
 pub(super) async fn earlier(visit: PageContext, Path(contract): Path<String>, Query(To { to }): Query<To>) -> Result {
     let (runs, more) = load(ContractContext::new(&visit, &contract), to).await?;
     let frame = visit.frame(Section::Contracts);
@@ -104,17 +105,17 @@ pub(super) async fn earlier(visit: PageContext, Path(contract): Path<String>, Qu
     }))
 }
 
-/// The records behind the entries of the log.
+/// The detailed records that log entries refer to.
 #[derive(Default)]
 struct Records {
-    /// By transaction.
+    /// Key releases, by transaction ID.
     releases: BTreeMap<String, Release>,
-    /// By seqno.
+    /// Events, by sequence number.
     events: BTreeMap<u64, Event>,
     results: BTreeMap<String, CleanRoomResult>,
 }
 
-/// Returns the last runs up to a transaction, newest first, and the address of those before.
+/// Returns the latest runs up to sequence number `to`, newest first, and the URL of the page with older runs.
 async fn load(view: ContractContext<'_>, to: Option<u64>) -> Result<(Vec<Run>, Option<String>)> {
     let service = view.service();
     let filter = LogFilter::of_contract(view.contract);
@@ -148,7 +149,7 @@ async fn load(view: ContractContext<'_>, to: Option<u64>) -> Result<(Vec<Run>, O
     Ok((runs.finish(), more))
 }
 
-/// Describes the entries of one transaction.
+/// Describes the log entries of one transaction.
 pub(super) async fn phrases(view: ContractContext<'_>, entries: &[LogEntry]) -> Result<Vec<Phrase>> {
     let at = entries.first().and_then(|entry| seqno(&entry.transaction_id));
     let is_of_rooms = entries.iter().any(is_shown);
@@ -193,7 +194,7 @@ async fn records(view: ContractContext<'_>, entries: &[LogEntry], range: Range) 
     })
 }
 
-/// Fetches the events whose text the log does not have, since it is sealed.
+/// Fetches the events whose text is sealed and therefore missing from the log.
 async fn events(view: ContractContext<'_>, entries: &[LogEntry], range: Range) -> Result<Vec<Event>> {
     let sealed = entries
         .iter()
@@ -221,7 +222,7 @@ async fn bounded<T: serde::de::DeserializeOwned>(mut pages: client::Pages<'_, T>
     Ok(all)
 }
 
-/// Describes an entry, with the state of the result that it announces; `None` for one that says nothing new.
+/// Describes a log entry, along with the state of any result that it announces. Returns `None` for a redundant entry.
 fn describe(entry: &LogEntry, records: &Records, names: &Names) -> Option<(Phrase, Option<ResultState>)> {
     let subject = entry.subject.as_deref().unwrap_or_default();
     let phrase = match entry.kind.as_str() {
@@ -232,7 +233,7 @@ fn describe(entry: &LogEntry, records: &Records, names: &Names) -> Option<(Phras
             return Some((phrase::result(entry, name, names)?, result.map(|result| result.state)));
         }
         "release" => match entry.text.as_deref().unwrap_or_default() {
-            // The announcement of the result says it.
+            // The result's announcement already covers this key release.
             "result-key" => return None,
             kind => phrase::release(kind, subject, records.releases.get(&entry.transaction_id)),
         },
@@ -249,60 +250,62 @@ fn describe(entry: &LogEntry, records: &Records, names: &Names) -> Option<(Phras
     Some((phrase, None))
 }
 
-// The log of clean rooms, in runs.
+// Groups the clean room log into runs.
 //
-// The ledger does not count runs, and evidence is renewed while a clean room works. A run therefore ends where the next one must
-// have begun: a key or the consent is asked for again, a party has changed its consent, or nothing happened for a day.
+// The ledger does not identify runs, and a clean room renews its evidence while it works. A run therefore ends where
+// the next must have begun: when a key or consent check is requested again, a party changes its consent, or nothing
+// happens for a day.
 
-/// Seconds without an entry after which the next one belongs to another run.
+/// Seconds of inactivity after which the next log entry starts a new run.
 const PAUSE: i64 = 24 * 3600;
 
-/// A line of the log.
+/// A line in the clean room log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Line {
-    /// Time in seconds since 1970.
+    /// When the entry was recorded, in Unix seconds.
     pub(super) at: Option<i64>,
     pub(super) transaction: String,
     pub(super) phrase: Phrase,
 }
 
-/// The lines between the start of a clean room and that of the next one.
+/// The log lines from the start of one clean room until the start of the next.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Run {
     pub(super) lines: Vec<Line>,
-    /// Whether its evidence met the policy, since it has received or charged something.
+    /// Whether the clean room's evidence is known to have met the policy, because it received a key release or charged
+    /// a budget.
     pub(super) is_proven: bool,
-    /// Names of the parties who had withdrawn their consent when it began.
+    /// Names of the parties whose consent was withdrawn when the run began.
     pub(super) withdrawn: Vec<String>,
-    /// State of its last result.
+    /// The state of the run's most recent result.
     pub(super) result: Option<ResultState>,
-    /// What it has received.
+    /// The items released to the clean room during this run.
     items: BTreeSet<String>,
     is_over: bool,
 }
 
 impl Run {
-    /// Returns the time of the first line.
+    /// Returns the time of the run's first line.
     pub(super) fn began(&self) -> Option<i64> {
         self.lines.iter().find_map(|line| line.at)
     }
 
-    /// Returns the seqno of the first line.
+    /// Returns the sequence number of the run's first line.
     pub(super) fn first(&self) -> Option<u64> {
         seqno(&self.lines.first()?.transaction)
     }
 }
 
-/// Groups lines, given with their entries, oldest first.
+/// Groups log lines into runs. Lines must be added oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Runs {
     runs: Vec<Run>,
-    /// Parties whose consent is withdrawn.
+    /// The parties whose consent is currently withdrawn.
     withdrawn: Vec<String>,
 }
 
 impl Runs {
-    /// Adds a line. `result` is the state of the result that the entry announces.
+    /// Adds a log line. `result` is the state of the result that the entry announces, if any.
     pub(super) fn add(&mut self, entry: &LogEntry, phrase: Phrase, result: Option<ResultState>) {
         if let (true, Phrase::Act(party, _)) = (entry.kind == "consent" && entry.subject.is_none(), &phrase) {
             self.withdrawn.retain(|other| other != party);
@@ -330,12 +333,12 @@ impl Runs {
                 ..Run::default()
             });
         }
-        // Acts before the first run belong to none.
+        // Member actions before the first run do not belong to any run.
         let Some(run) = self.runs.last_mut() else { return };
         run.is_over |= entry.kind == "consent";
         run.is_proven |= item.is_some() || entry.kind == "charge";
         run.items.extend(item);
-        // Members can review or open the result of an earlier run during this one.
+        // Ignore member actions here, because members can review or open a previous run's result during this run.
         run.result = result.filter(|_| !is_of_member).or(run.result);
         run.lines.push(line);
     }
@@ -347,7 +350,7 @@ impl Runs {
     }
 }
 
-/// Returns the seqno of a transaction id.
+/// Returns the sequence number of a transaction ID.
 pub(super) fn seqno(transaction: &str) -> Option<u64> {
     transaction.parse::<client::TxId>().ok().map(|id| id.seqno)
 }

@@ -1,4 +1,4 @@
-//! Records of clean rooms in words.
+//! Describes clean room log entries in plain language.
 
 use askama::filters::Safe;
 use client::{LogEntry, Names, Release};
@@ -7,22 +7,22 @@ use workflows::log;
 
 use crate::text::{self, escape};
 
-/// Longest text of an event on a page, in characters. Its receipt has all of it.
+/// Maximum length of an event's text on a page. The event's receipt has the full text.
 const MAX_CHARS: usize = 500;
 
-/// What a line of the log says.
+/// The content of a log line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Phrase {
-    /// Words of a clean room.
+    /// A message quoted from a clean room.
     Quoted(String),
     /// A fact that the service has recorded about a clean room.
     Fact(String),
-    /// An act of a member: its name, and what it did.
+    /// An action by a member: the member's name and what it did.
     Act(String, String),
 }
 
 impl Phrase {
-    /// Returns a sentence that needs no heading, as HTML.
+    /// Returns a self-contained sentence, as HTML.
     pub(super) fn sentence(&self) -> Safe<String> {
         Safe(match self {
             Self::Quoted(text) => format!("A clean room reported: <q dir=\"auto\">{}</q>", escape(text)),
@@ -32,7 +32,7 @@ impl Phrase {
     }
 }
 
-/// Describes a release.
+/// Describes a key release.
 pub(super) fn release(kind: &str, item: &str, details: Option<&Release>) -> Phrase {
     let subject = details.and_then(|details| details.subject.as_deref());
     Phrase::Fact(match (kind, subject) {
@@ -50,16 +50,16 @@ pub(super) fn release(kind: &str, item: &str, details: Option<&Release>) -> Phra
     })
 }
 
-/// Describes a charge to budgets.
+/// Describes a budget charge.
 pub(super) fn charge(entry: &LogEntry) -> Phrase {
     Phrase::Fact(log::deed(entry).unwrap_or_default())
 }
 
-/// Describes a step of a result, which is called `name`; `None` for steps that only prepare another one.
+/// Describes a step in the life of the result `name`. Returns `None` for steps that only prepare another step.
 pub(super) fn result(entry: &LogEntry, name: &str, names: &Names) -> Option<Phrase> {
     let done = match entry.text.as_deref()? {
         "announced" => return Some(Phrase::Fact(format!("submitted the result {name}"))),
-        // The share of a reviewer's key, also fetched to approve.
+        // A reviewer fetched its key share, which also happens as part of approving.
         "reviewed" => return None,
         "approved" => "approved",
         "rejected" => "rejected",
@@ -69,13 +69,13 @@ pub(super) fn result(entry: &LogEntry, name: &str, names: &Names) -> Option<Phra
     Some(Phrase::Act(by(entry, names), format!("{done} {name}")))
 }
 
-/// Describes a change of consent; `None` if it was given or withdrawn twice.
+/// Describes a change of consent. Returns `None` if the entry repeats the existing state.
 pub(super) fn consent(entry: &LogEntry, names: &Names) -> Option<Phrase> {
     entry.by.as_ref()?;
     self::entry(entry, names)
 }
 
-/// Describes an act of a member or user; `None` for entries that say nothing to a reader.
+/// Describes an action by a member or user. Returns `None` for entries that are of no interest to a reader.
 pub(super) fn entry(entry: &LogEntry, names: &Names) -> Option<Phrase> {
     if entry.kind == "decision" {
         let state = entry.text.as_deref().unwrap_or_default().to_lowercase();
@@ -84,16 +84,16 @@ pub(super) fn entry(entry: &LogEntry, names: &Names) -> Option<Phrase> {
     Some(Phrase::Act(by(entry, names), log::deed(entry)?))
 }
 
-/// Describes an event. The log has its text, unless that is sealed.
+/// Describes an event, using the text from the log or, if that is sealed, from `sealed`.
 pub(super) fn told(entry: &LogEntry, sealed: Option<&Value>) -> Phrase {
     match &entry.text {
-        // The log has the text of JSON.
+        // The log stores the event's data as serialised JSON.
         Some(text) => event(&serde_json::from_str(text).unwrap_or_else(|_| Value::from(text.as_str()))),
         None => event(sealed.unwrap_or(&Value::Null)),
     }
 }
 
-/// Returns the message of an event.
+/// Extracts the message from an event's data.
 fn event(data: &Value) -> Phrase {
     let text = match (data, data.get("message")) {
         (Value::String(text), _) | (_, Some(Value::String(text))) => text.clone(),
@@ -103,7 +103,7 @@ fn event(data: &Value) -> Phrase {
     Phrase::Quoted(shortened(&text))
 }
 
-/// Returns the name that the owner of a secret has given it: ids begin with that of the owner.
+/// Returns a secret's name without the owner's member ID that prefixes it.
 fn secret(id: &str) -> &str {
     id.split_once('_')
         .filter(|(owner, _)| owner.len() == 64)

@@ -1,5 +1,5 @@
-//! Proofs for those who do not trust the page: the receipt of the acceptance, the audit report, and a statement of the service for
-//! people without this program.
+//! Proofs for those who do not trust the web UI: the acceptance receipt, the audit report, and a signed statement from
+//! the service for people who do not have cgs.
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, State};
@@ -18,16 +18,16 @@ use crate::{
 #[derive(Template)]
 #[template(path = "rooms/proof.html")]
 struct Proof {
-    /// Transaction that accepted the contract.
+    /// ID of the transaction that accepted the contract.
     acceptance: String,
-    /// Address of the audit report, if this program makes one.
+    /// URL of the audit report, if this web UI can generate one.
     audit: Option<String>,
-    /// Address of the form for the statement.
+    /// URL of the form that requests the statement.
     statement: String,
     form_token: String,
 }
 
-/// Renders the section.
+/// Renders the proofs section of a contract's page.
 pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     let contract = view.service().contract(view.contract).await?;
     let html = render(&Proof {
@@ -39,7 +39,8 @@ pub(super) async fn section(view: ContractContext<'_>) -> Result<Safe<String>> {
     Ok(Safe(html))
 }
 
-/// Has the service state that the members have accepted a contract, and downloads the statement with its receipt.
+/// Asks the service for a signed statement that the members accepted a contract, and serves it with its receipt as a
+/// download.
 pub(super) async fn state(
     State(site): State<Site>,
     Path(contract): Path<String>,

@@ -21,14 +21,14 @@ struct Receipt<'a> {
     frame: Frame,
     transaction: TxId,
     proof: &'a Proof,
-    /// What happened, by the log of the service.
+    /// What happened in the transaction, according to the service's log.
     told: Vec<Phrase>,
-    /// Contract that it is about.
+    /// The contract that the transaction concerns.
     contract: Option<String>,
     facts: Vec<Fact>,
 }
 
-/// Shows a receipt.
+/// Shows the receipt for a transaction.
 pub(super) async fn show(visit: PageContext, Path(transaction): Path<String>) -> Result {
     let transaction = parse(&transaction)?;
     let service = visit.service();
@@ -66,7 +66,7 @@ fn label(name: &str) -> String {
     }
 }
 
-/// Replaces the ids of members in a fact by their names.
+/// Replaces the member ID in a vote fact with the member's name.
 fn with_names(mut fact: Fact, visit: &PageContext) -> Fact {
     let is_vote = ["yes", "no", "voted"].contains(&fact.name);
     if let Some(member) = visit
@@ -83,7 +83,7 @@ fn with_names(mut fact: Fact, visit: &PageContext) -> Fact {
     fact
 }
 
-/// Downloads a receipt with the writes of its transaction, for those who have only the certificate of the service.
+/// Serves a receipt and its transaction's writes as a download that can be verified with only the service certificate.
 pub(super) async fn download(State(site): State<Site>, Path(transaction): Path<String>) -> Result {
     let transaction = parse(&transaction)?;
     let proof = client::receipts::fetch(site.session().await?.service(), transaction).await?;

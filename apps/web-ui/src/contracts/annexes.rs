@@ -1,4 +1,4 @@
-//! The annexes of a contract: documents that were agreed beside its text, with the day of that.
+//! A contract's annexes: the documents agreed alongside it, with their acceptance dates.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -9,35 +9,35 @@ use workflows::{TextKind, title};
 
 use crate::{context::AT_ONCE, questions::catalog::is_for_questions};
 
-/// A document that was agreed.
+/// An accepted document that belongs to a contract.
 #[derive(Debug, Clone)]
 pub(super) struct Annex {
     pub(super) kind: TextKind,
     pub(super) id: String,
     pub(super) title: Option<String>,
-    /// Time of its acceptance, in seconds since 1970.
+    /// When the document was accepted, in Unix seconds.
     pub(super) time: Option<i64>,
     contract: String,
-    /// Whether it is a table or an analysis, which the page shows elsewhere.
+    /// Whether the document is a table description or an analysis, which the contract page shows in a separate section.
     has_own_part: bool,
 }
 
-/// The documents that were read. What is agreed never changes.
+/// A cache of annexes. Accepted documents never change, so they need not be refetched.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Annexes(Arc<Mutex<KnownAnnexes>>);
 
 #[derive(Debug, Default)]
 struct KnownAnnexes {
-    /// Address of their service.
+    /// URL of the service from which the documents were fetched.
     url: String,
     documents: HashMap<(TextKind, String), Annex>,
 }
 
 impl Annexes {
-    /// Returns the annexes of a contract, in the order of their acceptance.
+    /// Returns a contract's annexes in order of acceptance.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if a request to the service fails.
     pub(super) async fn of(&self, contract: &str, service: &Service) -> client::Result<Vec<Annex>> {
         let (documents, of_users) = tokio::join!(
             service.changes(ChangeKind::AcceptedDocuments),
@@ -57,7 +57,7 @@ impl Annexes {
             }
             let is_known = |(kind, change): &&(TextKind, Change)| {
                 let annex = known.documents.get(&(*kind, change.id.clone()));
-                // The index of the service had no time yet.
+                // Refetch an annex that was cached before the service had indexed its acceptance time.
                 annex.is_some_and(|annex| annex.time.is_some() || change.time.is_none())
             };
             accepted.iter().filter(|one| !is_known(one)).collect()

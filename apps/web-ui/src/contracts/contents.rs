@@ -1,5 +1,4 @@
-//! What contracts say, so that they are found by a party or by their text. Texts are kept between searches, and read again when they
-//! have changed.
+//! A search index of contract text and parties. The text is cached between searches and refetched when it changes.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,38 +13,38 @@ use workflows::TextKind;
 
 use crate::context::AT_ONCE;
 
-/// Most contracts whose texts are searched. Of more, only the names are.
+/// Maximum number of contracts for full-text search. Above this, only names are searched.
 pub(super) const MAX_CONTRACTS: usize = 2000;
 
-/// Longest text that is kept, in bytes.
+/// Maximum amount of text cached per contract.
 const MAX_TEXT_BYTES: usize = 64 << 10;
 
-/// The texts that were read last.
+/// The cache of searchable contract text.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Contents(Arc<Mutex<Texts>>);
 
 #[derive(Debug, Default)]
 struct Texts {
-    /// Address of their service.
+    /// URL of the service from which the contracts were fetched.
     url: String,
     contracts: HashMap<String, Arc<FoundContract>>,
 }
 
-/// A contract as it is searched.
+/// The searchable content of a contract.
 #[derive(Debug, Default)]
 pub(super) struct FoundContract {
-    /// Transaction of its last change.
+    /// ID of the transaction that last changed the contract.
     changed: String,
-    /// Ids of its parties; none if all members decide.
+    /// The parties' IDs. Empty if all members are parties.
     pub(super) parties: Vec<String>,
-    /// The text, in lower case.
+    /// The contract text in lower case.
     pub(super) text: String,
 }
 
-/// Returns the contents of contracts by name; `None` if there are too many.
+/// Returns each contract's searchable content by name, or `None` if there are too many contracts.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(super) async fn read(
     contents: &Contents,
     service: &Service,
@@ -58,7 +57,7 @@ pub(super) async fn read(
         service.changes(ChangeKind::Contracts),
         service.changes(ChangeKind::AcceptedContracts)
     );
-    // An acceptance is the last change of a contract.
+    // Acceptance is always a contract's last change, so it overrides any draft change.
     let changes = drafts?.into_iter().chain(accepted?);
     let changed: HashMap<String, String> = changes.map(|change| (change.id, change.transaction_id)).collect();
     let mut texts = contents.0.lock().await;
@@ -88,7 +87,8 @@ pub(super) async fn read(
 }
 
 impl FoundContract {
-    /// Reads a contract. One that was removed in the meantime is found by its name only.
+    /// Fetches a contract's searchable content. If the contract has just been removed, only its name remains
+    /// searchable.
     async fn of(service: &Service, id: &str, changed: Option<&String>) -> Self {
         let Ok(now) = TextKind::Contract.read(service, id).await else {
             return Self::default();

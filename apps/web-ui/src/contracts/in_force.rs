@@ -1,5 +1,5 @@
-//! What holds under an accepted contract, with marks where it has changed since its reader has looked at it last. Operators can be
-//! allowed to change some of it without the reader's vote.
+//! The rules in force under an accepted contract, highlighting changes since the viewer last looked. Operators may be
+//! allowed to change some of them without the viewer's vote.
 
 use client::{ContractState, Service, Switch, TermsStatus};
 use serde::{Deserialize, Serialize};
@@ -14,24 +14,24 @@ use crate::{
     read_marks::shown,
 };
 
-/// What holds under a contract.
+/// The terms, attestation policy, images and outputs currently in force under a contract.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct InForce {
     terms: Value,
     policy: Map<String, Value>,
-    /// Container images of the deployment.
+    /// The deployment's container images.
     images: Vec<String>,
-    /// What leaves clean rooms besides their results.
+    /// Outputs that may leave the clean rooms in addition to results.
     outputs: Vec<String>,
 }
 
-/// Options of a contract that let something out of its clean rooms, with their words.
+/// Contract options that let data out of the clean rooms, as `(option, label)`.
 const OUTPUTS: [(&str, &str); 2] = [("logging", "logs"), ("telemetry", "telemetry")];
 
-/// Returns what may leave the clean rooms of an accepted contract besides their results, such as `logs`.
+/// Returns the outputs other than results, such as `logs`, that may leave an accepted contract's clean rooms.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(super) async fn outputs(service: &Service, now: &CurrentText) -> client::Result<Vec<String>> {
     if now.state != ContractState::Accepted {
         return Ok(Vec::new());
@@ -64,7 +64,8 @@ impl InForce {
         }
     }
 
-    /// Returns the parts about what has changed, and notes that the present state is shown.
+    /// Returns page sections that describe what changed since the viewer last looked, and records the current state as
+    /// seen.
     pub(super) fn changes(&self, contract: &str, visit: &PageContext) -> Result<Vec<Part>> {
         let thing = format!("in-force/{contract}");
         match shown::lately(visit.site.agent(), visit.service(), &thing, self) {

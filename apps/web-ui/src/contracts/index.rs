@@ -7,12 +7,12 @@ use supervisor::Mutex;
 
 use crate::state::Site;
 
-/// Number of contracts from which on a page shows the kept list, and has it read again for the next one.
+/// With at least this many contracts, a stale cached list is served while it is refreshed in the background.
 const MANY: usize = 1000;
 
 pub(super) type Contracts = BTreeMap<String, ContractState>;
 
-/// The list that was read last.
+/// The cached contract list.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Index(Arc<Mutex<IndexState>>);
 
@@ -25,26 +25,26 @@ struct IndexState {
 #[derive(Debug, Clone)]
 struct KeptContracts {
     url: String,
-    /// The latest transaction that was known before the list was read. Without a later one, the list is current.
+    /// The latest transaction seen before the list was fetched. The list is current until a later transaction is seen.
     at: Option<TxId>,
     contracts: Arc<Contracts>,
 }
 
-/// All contracts.
+/// The names and states of all contracts, possibly from the cache.
 pub(super) struct ListedContracts {
     pub(super) contracts: Arc<Contracts>,
-    /// Whether the service has changed since, and the list is being read again.
+    /// Whether the service state has changed since the list was cached, and a refresh is under way.
     pub(super) is_old: bool,
 }
 
 impl Index {
-    /// Returns whether the caller has to read the list.
+    /// Marks a refresh as running. Returns true if none was running, in which case the caller must perform it.
     fn begins_reading(&self) -> bool {
         !std::mem::replace(&mut self.0.lock().is_reading, true)
     }
 }
 
-/// Returns all contracts.
+/// Returns all contracts, using the cached list where possible.
 pub(super) async fn contracts(index: &Index, site: &Site, service: &Service) -> client::Result<ListedContracts> {
     let url = service.connection().url();
     let now = service.connection().highest_seen();
@@ -67,7 +67,7 @@ pub(super) async fn contracts(index: &Index, site: &Site, service: &Service) -> 
                     tracing::warn!(%why, "failed to refresh the contract list");
                 }
             };
-            // After a panic too, the next request may read the list.
+            // Catch panics so that the flag is always cleared and a later request can refresh the list.
             let _ = supervisor::caught(reading).await;
             index.0.lock().is_reading = false;
         });
@@ -78,7 +78,7 @@ pub(super) async fn contracts(index: &Index, site: &Site, service: &Service) -> 
     })
 }
 
-/// Reads the list, and keeps it.
+/// Fetches the contract list and caches it.
 async fn read(index: &Index, service: &Service) -> client::Result<Arc<Contracts>> {
     let url = service.connection().url().to_owned();
     let at = service.connection().highest_seen();
@@ -88,7 +88,7 @@ async fn read(index: &Index, service: &Service) -> client::Result<Arc<Contracts>
         of(ContractState::Proposed),
         of(ContractState::Accepted)
     );
-    // One that changes its state in the meantime is in two lists; the later state counts.
+    // A contract that changes state between the requests appears in two lists. The later state wins.
     let all = [drafts?, proposed?, accepted?];
     let contracts = all
         .into_iter()

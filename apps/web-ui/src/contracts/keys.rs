@@ -1,4 +1,4 @@
-//! The key of a member's data, stored for the clean rooms of a contract.
+//! Stores a member's data key for use by a contract's clean rooms.
 
 use askama::Template;
 use axum::extract::Path;
@@ -17,7 +17,7 @@ use crate::{
     text::segment,
 };
 
-/// The form, shown again with what is wrong.
+/// The key upload form, shown again with a validation error.
 #[derive(Template)]
 #[template(path = "contracts/store.html")]
 struct ContractsKeysPage<'a> {
@@ -26,15 +26,15 @@ struct ContractsKeysPage<'a> {
     address: String,
     name: &'a str,
     problem: String,
-    /// Whether there is another value of this name.
+    /// Whether a different secret with this name already exists.
     is_taken: bool,
-    /// Whether the key can be one that signs or proves a name.
+    /// Whether the value may be a private key used for signing or authentication.
     is_private_key: bool,
-    /// Whether that was ticked as meant.
+    /// Whether the user confirmed that storing a private key is intended.
     is_meant: bool,
 }
 
-/// Stores a key. It goes to the service only, and no page shows it again.
+/// Stores a data key. The key is sent only to the service and is never displayed again.
 pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: Files) -> Result {
     let name = form.text("name").trim().to_owned();
     let is_replacing = !form.text("replace").is_empty();
@@ -52,7 +52,8 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: File
         };
         Ok(page_with(StatusCode::UNPROCESSABLE_ENTITY, &storing))
     };
-    // The service accepts keys for contracts that do not exist, where no clean room would find them.
+    // Check that the contract exists. The service accepts keys for unknown contracts, where no clean room would find
+    // them.
     visit.service().contract(&id).await?;
     let value = match value(&form) {
         Ok(value) => value,
@@ -104,13 +105,14 @@ pub(super) async fn store(visit: PageContext, Path(id): Path<String>, form: File
     }
 }
 
-/// Returns whether a value is a private key, and none that only decrypts data.
+/// Returns whether a value is a private key other than a data decryption key.
 fn is_private_key(value: &str) -> bool {
     let found = ExposedKey::find(value.as_bytes());
     found.is_some_and(|key| !key.is_of_data())
 }
 
-/// Returns the value to store: the typed text, or that of the file. Other content is stored in base64, as clean rooms expect it.
+/// Returns the secret to store, from either the text field or the uploaded file. Binary files are base64-encoded, as
+/// clean rooms expect.
 fn value(form: &Files) -> Result<Zeroizing<String>, String> {
     let typed = form.text("value");
     let file = form.file("file").map(|file| file.content.as_ref()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The page of a contract.
+//! The contract page.
 
 use askama::{Template, filters::Safe};
 use axum::{
@@ -44,16 +44,16 @@ use crate::{
     user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 
-/// Most secrets on the page of the contract. A page of their own has all.
+/// Maximum number of secrets shown on the contract page. A separate page lists them all.
 const MAX_SECRETS: usize = 20;
 
-/// Most open proposals that a part of the page links to.
+/// Maximum number of open proposals that one section of the page links to.
 const MAX_PROPOSALS: usize = 5;
 
-/// Most container images that are listed.
+/// Maximum number of container images listed.
 const MAX_IMAGES: usize = 20;
 
-/// Longest purpose in the first lines of the page, in characters.
+/// Maximum length of a purpose that is quoted at the top of the page.
 const MAX_PURPOSE_CHARS: usize = 200;
 
 #[derive(Template)]
@@ -61,91 +61,92 @@ const MAX_PURPOSE_CHARS: usize = 200;
 struct ContractPage<'a> {
     frame: Frame,
     now: &'a CurrentText,
-    /// Time since which the contract is in force.
+    /// When the contract came into force.
     since: Option<i64>,
-    /// Author and time of the draft.
+    /// The draft's author and timestamp.
     draft: Option<&'a EarlierDraft>,
     author: Option<String>,
     purpose: Option<String>,
-    /// Version of another author that the draft was merged with just now.
+    /// The other author's version with which the draft was just merged.
     merged: Option<&'a String>,
-    /// Those who have signed it.
+    /// The members that have signed the contract, as HTML.
     signed: Safe<String>,
-    /// Why an agreed contract is not in force.
+    /// Why an accepted contract is not in force.
     over: Option<&'a Reason>,
-    /// The contract that has taken its place.
+    /// The contract that replaced this contract.
     later: Option<&'a String>,
     /// Proposals about the contract that await the member's vote.
     awaiting: Vec<&'a InboxItem>,
     parts: Parts,
     terms: Safe<String>,
-    /// What the marks in the terms mean.
+    /// A legend for the markers shown in the terms.
     marks: Option<String>,
-    /// What can go wrong.
+    /// The section on the contract's risks.
     risks: Safe<String>,
-    /// The last charges to the budgets.
+    /// The most recent budget charges.
     spending: Safe<String>,
-    /// The releases of software that its clean rooms run.
+    /// The software versions that the contract's clean rooms run.
     software: Safe<String>,
-    /// What questions can be about.
+    /// The tables that can be queried.
     tables: FormSection,
     whole: Whole,
     annexes: Vec<Annex>,
-    /// The last proposal of the draft, which was not accepted.
+    /// The draft's most recent proposal, if it was not accepted.
     ended: Option<Ended>,
     policy: Option<AgreedPolicy>,
-    /// What may leave clean rooms besides their results, in words.
+    /// Labels for the outputs that may leave the clean rooms in addition to results.
     outputs: Vec<String>,
-    /// What has changed since the reader has looked at the contract last.
+    /// Changes since the viewer last looked at the contract.
     changes: Vec<Part>,
     deployment: Option<AgreedImages>,
     secrets: Vec<SecretRow>,
-    /// Number of all secrets.
+    /// Total number of secrets, including those not shown.
     all_secrets: usize,
-    /// Whether the reader can store keys, and propose a policy and a deployment.
+    /// Whether the viewer is a member, and so can store keys and propose a policy or deployment.
     is_member: bool,
-    /// Name of the key that was stored just now.
+    /// Name of the key that was just stored.
     stored: Option<&'a str>,
-    /// What its owner has to know about pods.
+    /// Advice for the key's owner on using the stored key in pods.
     note_for_pods: Option<String>,
     discussions: Discussions,
     next: FormSection,
-    /// Why the draft cannot be proposed as it stands.
+    /// Why the draft cannot be proposed in its current form.
     obstacle: Option<&'a str>,
 }
 
-/// The policy of the clean rooms.
+/// The attestation policy for the contract's clean rooms.
 struct AgreedPolicy {
     html: Safe<String>,
-    /// The policy that was accepted for later, with its time.
+    /// An accepted policy that takes effect later, with its start time.
     next: Option<(Option<i64>, Safe<String>)>,
     warnings: Vec<String>,
-    /// Whether it is a policy as `cgs dev` sets it: any program may run, and the service has no TEE.
+    /// Whether this is the kind of policy that `cgs dev` sets: any workload may run, and the service has no TEE.
     is_for_simulation: bool,
     proposals: Vec<String>,
 }
 
-/// The accepted deployment.
+/// The container images in the accepted deployment.
 struct AgreedImages {
     images: Vec<String>,
-    /// Number of further images.
+    /// Number of images omitted from the list.
     more_images: usize,
     proposals: Vec<String>,
 }
 
-/// A note after a draft was saved.
+/// Query parameters that add a notice to the contract page, for example after saving a draft.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct PageNote {
-    /// Version of another author that the draft was merged with.
+    /// The other author's version with which the draft was merged.
     merged: Option<String>,
-    /// Name of the key that was stored just now.
+    /// Name of the key that was just stored.
     stored: Option<String>,
-    /// Place of the clause on which a comment begins.
+    /// Index of the clause on which the viewer is starting a comment.
     on: Option<String>,
 }
 
 impl PageNote {
-    /// Returns the name of the key that was stored just now. Anybody can write a link with this note, so it is looked for.
+    /// Returns the name of the key that was just stored, if that key exists. The name comes from the URL, which anyone
+    /// can craft.
     fn stored_key(&self, visit: &PageContext, secrets: &[String]) -> Option<&str> {
         let owner = visit.session.member_id().unwrap_or_default();
         let is_stored = |name: &&str| secrets.contains(&format!("{owner}_{name}"));
@@ -273,10 +274,10 @@ impl ContractPage<'_> {
     }
 }
 
-/// Renders the terms. A budget that protects a table is a privacy budget.
+/// Renders the contract's terms. Budgets that protect a table are shown as privacy budgets.
 async fn terms_html(now: &CurrentText, status: Option<&TermsStatus>, visit: &PageContext) -> Result<Safe<String>> {
     let tables = if status.is_some_and(|status| !status.budgets.is_empty()) {
-        // A reader who cannot list the tables still gets the general note about units.
+        // A viewer who cannot list the tables still sees the general note about budget units.
         catalog::tables(visit.service(), &now.id).await.unwrap_or_default()
     } else {
         Vec::new()
@@ -286,7 +287,7 @@ async fn terms_html(now: &CurrentText, status: Option<&TermsStatus>, visit: &Pag
 }
 
 impl AgreedPolicy {
-    /// Renders a policy; `None` for a draft without one.
+    /// Renders an attestation policy. Returns `None` for a draft that has no policy.
     fn of(policy: PolicyStatus, is_agreed: bool, is_virtual: bool) -> askama::Result<Option<Self>> {
         let html = policy::html(&policy.present.claims)?;
         let next = match &policy.next {
@@ -312,14 +313,14 @@ fn awaiting<'a>(visit: &'a PageContext, contract: &str) -> Vec<&'a InboxItem> {
     visit.inbox.items.iter().filter(is_about_it).collect()
 }
 
-/// Returns what the owner of a key that was stored just now has to know about pods.
+/// Returns advice on using a newly stored key in pods, for the key's owner.
 async fn note_for_pods(visit: &PageContext, contract: &str, stored: Option<&str>) -> Option<String> {
     let owner = visit.session.member_id().unwrap_or_default();
     let id = format!("{owner}_{}", stored?);
     workflows::pods::note_for_pods(visit.service(), contract, &id).await
 }
 
-/// Returns the terms in force; `None` for a contract that is not accepted.
+/// Returns the terms in force, or `None` if the contract is not accepted.
 async fn status(service: &Service, id: &str) -> client::Result<Option<TermsStatus>> {
     match service.contract_terms(id).await {
         Err(ClientError::Refused { status: 404 | 405, .. }) => Ok(None),
@@ -327,7 +328,8 @@ async fn status(service: &Service, id: &str) -> client::Result<Option<TermsStatu
     }
 }
 
-/// Returns the signatures below an agreed text. `signers` are the parties; none if all members have decided.
+/// Returns the signatures shown below an accepted contract or document. `signers` lists the parties, or is `None` if
+/// all members voted.
 pub(crate) fn signatures(
     now: &CurrentText,
     log: &[LogEntry],
@@ -352,7 +354,7 @@ pub(crate) fn signatures(
     signatures
 }
 
-/// Returns the purpose that a contract states in JSON, in the words of the parties.
+/// Extracts the purpose that the parties wrote in a JSON contract, if it is short enough to quote.
 fn purpose(data: &Value) -> Option<String> {
     let text = ["purpose", "title", "description"]
         .into_iter()
@@ -361,7 +363,7 @@ fn purpose(data: &Value) -> Option<String> {
     is_short.then(|| text.trim().trim_end_matches('.').to_owned())
 }
 
-/// Names the members who have signed an agreed text, with the verb, as HTML.
+/// Lists the members that signed an accepted contract as HTML, followed by "has" or "have".
 fn signed(now: &CurrentText, signers: Option<&[String]>, names: &Names) -> Safe<String> {
     let has_signed = |vote: &&Vote| vote.vote && signers.is_none_or(|signers| signers.contains(&vote.member_id));
     let votes = now.votes.iter().flatten().filter(has_signed);
@@ -387,7 +389,7 @@ impl AgreedImages {
     }
 }
 
-/// Collects the container images of a template.
+/// Collects the container images in a deployment template.
 fn find_images(value: &Value, images: &mut Vec<String>) {
     match value {
         Value::Object(members) => {
@@ -399,16 +401,16 @@ fn find_images(value: &Value, images: &mut Vec<String>) {
     }
 }
 
-// The secrets of a contract, by name.
+// The list of a contract's secrets, by name.
 
-/// A secret. Both parts are HTML.
+/// A secret's owner and name, both as HTML.
 struct SecretRow {
     owner: Option<Safe<String>>,
     name: Safe<String>,
 }
 
 impl SecretRow {
-    /// Returns those on the page of the contract.
+    /// Returns rows for the first `MAX_SECRETS` secrets, which the contract page shows.
     fn first(ids: &[String], names: &Names) -> Vec<Self> {
         ids.iter().take(MAX_SECRETS).map(|id| Self::new(id, names)).collect()
     }
@@ -427,19 +429,19 @@ impl SecretRow {
 struct SecretsPage<'a> {
     frame: Frame,
     contract: &'a str,
-    /// Address of the contract.
+    /// URL of the contract page.
     address: String,
-    /// Address of this list.
+    /// URL of this list.
     list: String,
     search: &'a Search,
     rows: Vec<SecretRow>,
-    /// Number of secrets that match.
+    /// Number of secrets that match the search.
     found: usize,
     total: usize,
     pages: usize,
 }
 
-/// Shows all secrets, page by page.
+/// Shows a paginated list of all the contract's secrets.
 pub(super) async fn show_secrets(
     visit: PageContext,
     Path(id): Path<String>,
@@ -465,7 +467,7 @@ pub(super) async fn show_secrets(
     }))
 }
 
-// The deployment of a contract, compared with its text.
+// Checks of a contract's deployment against the contract text.
 
 #[derive(Template)]
 #[template(path = "contracts/deployment.html")]
@@ -475,7 +477,7 @@ struct DeploymentPage<'a> {
     judged: Judged,
 }
 
-/// Judgements about the deployments of a contract, as a part of its page.
+/// The page fragment that shows the check results for a contract's deployments.
 #[derive(Template)]
 #[template(path = "contracts/judged.html")]
 struct Judged {
@@ -483,7 +485,7 @@ struct Judged {
 }
 
 struct JudgedPlan {
-    /// Proposals that would make the deployment; none for the agreed one.
+    /// The proposals that would create this deployment. Empty for the accepted deployment.
     proposals: Vec<String>,
     verdict: String,
     findings: Safe<String>,
@@ -509,7 +511,7 @@ impl Judged {
     }
 }
 
-/// Shows the judgements on a page of their own.
+/// Shows the deployment check results on a separate page.
 pub(super) async fn show_deployment(visit: PageContext, Path(id): Path<String>) -> Result {
     let service = visit.service();
     let (now, judged) = tokio::join!(TextKind::Contract.read(service, &id), Judged::of(service, &id));
@@ -520,7 +522,8 @@ pub(super) async fn show_deployment(visit: PageContext, Path(id): Path<String>) 
     }))
 }
 
-/// Answers the page of the contract, which asks for the judgements when it is shown: they take as long as all its other parts.
+/// Serves the deployment check results as a fragment. The contract page loads it lazily, because the checks take as
+/// long as the rest of the page.
 pub(super) async fn part(site: axum::extract::State<Site>, Path(id): Path<String>) -> Result {
     let session = site.session().await?;
     Ok(Html(render(&Judged::of(session.service(), &id).await?)?).into_response())

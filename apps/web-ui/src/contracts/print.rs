@@ -1,5 +1,5 @@
-//! The foot of each printed page: the name of the text with its digest, and the number of the page. Styles in a page are forbidden, so
-//! this is a stylesheet.
+//! The footer for printed pages: the document's name and digest, and the page number. It is served as a stylesheet
+//! because inline styles are forbidden.
 
 use axum::{
     extract::Query,
@@ -11,20 +11,21 @@ use workflows::CurrentText;
 
 use crate::text::segment;
 
-/// What the foot names.
+/// The document details shown in the print footer.
 #[derive(Debug, Deserialize)]
 pub(super) struct Printed {
     name: String,
-    /// SHA-256 of the text, hex.
+    /// Hex-encoded SHA-256 hash of the text.
     digest: String,
 }
 
-/// Returns the address of the stylesheet for a text.
+/// Returns the URL of the print stylesheet for a contract or document.
 pub(crate) fn address(now: &CurrentText) -> String {
     format!("/ui/static/print.css?name={}&digest={}", segment(&now.id), now.digest())
 }
 
-/// Returns the stylesheet. Names of contracts and documents have no character that ends a string in one.
+/// Serves the print stylesheet. Valid contract and document names contain no character that could terminate a CSS
+/// string.
 pub(super) async fn style(Query(printed): Query<Printed>) -> Response {
     let Printed { name, digest } = printed;
     let is_name = name

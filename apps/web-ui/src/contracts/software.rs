@@ -1,11 +1,11 @@
-//! The signed releases of software that the clean rooms of a contract run, and how a party stops them.
+//! Shows the signed software versions that a contract's clean rooms run, and how a party can stop them.
 
 use askama::{Template, filters::Safe};
 use client::{ClientError, Service, SoftwareStatus};
 
 use crate::{error_page::Result, page::render};
 
-/// Most releases on the page of a contract. `cgs software list` has all.
+/// Maximum number of software versions shown on the contract page. `cgs software list` shows them all.
 const MAX_RELEASES: usize = 5;
 
 #[derive(Template)]
@@ -15,14 +15,14 @@ struct Software<'a> {
     status: SoftwareStatus,
 }
 
-/// Renders the releases; nothing for a contract whose clean rooms have run none.
+/// Renders the software versions, or nothing if the contract's clean rooms have not run any.
 pub(super) async fn html(service: &Service, id: &str, is_agreed: bool) -> Result<Safe<String>> {
     let none = || Safe(String::new());
     if !is_agreed {
         return Ok(none());
     }
     let mut status = match service.software(id).await {
-        // Of an earlier version.
+        // Older service versions do not have this endpoint.
         Err(ClientError::Refused { status: 404 | 405, .. }) => return Ok(none()),
         status => status?,
     };

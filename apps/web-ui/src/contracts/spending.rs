@@ -1,4 +1,4 @@
-//! What clean rooms have charged to the budgets of a contract last.
+//! Shows the most recent charges that clean rooms made to a contract's budgets.
 
 use askama::{Template, filters::Safe};
 use client::{Charge, ClientError, Service, TermsStatus};
@@ -9,7 +9,7 @@ use crate::{
     text::{escape, moment, parse, phrase},
 };
 
-/// Most charges on the page of a contract. `cgs contract spending` lists all.
+/// Maximum number of charges shown on the contract page. `cgs contract spending` lists them all.
 const MAX_CHARGES: usize = 5;
 
 #[derive(Template)]
@@ -24,13 +24,13 @@ struct ChargeRow {
     transaction: String,
 }
 
-/// Renders the last charges of a contract; nothing for one without budgets.
+/// Renders a contract's most recent charges, or nothing if it has no budgets.
 pub(super) async fn html(service: &Service, id: &str, status: Option<&TermsStatus>) -> Result<Safe<String>> {
     if status.is_none_or(|status| status.budgets.is_empty()) {
         return Ok(Safe(String::new()));
     }
     let charges = match service.last_charges(id, MAX_CHARGES).await {
-        // The page is shown while the service indexes its ledger.
+        // Show the page without charges while the service is still indexing its ledger.
         Err(ClientError::NotYet { .. }) => Vec::new(),
         charges => charges?,
     };

@@ -1,4 +1,4 @@
-//! Texts as numbered clauses, and how those of two versions differ.
+//! Renders plain text as numbered clauses, and diffs two versions clause by clause.
 
 use std::time::Duration;
 
@@ -15,33 +15,34 @@ use super::{
 };
 use crate::text::escape;
 
-/// Time for the comparison of the clauses of two texts.
+/// Time limit for the clause-level diff of two documents.
 const TIMEOUT: Duration = Duration::from_millis(50);
 
-/// Unchanged clauses that may be shown with the changed ones, without an extra list.
+/// If a diff has at most this many unchanged clauses, they are shown with the changed clauses instead of in a separate
+/// list.
 pub(super) const FEW: usize = 4;
 
-/// A clause in a list.
+/// A clause prepared for rendering as an HTML list item.
 pub(super) struct ClauseItem {
-    /// Its number, or its place.
+    /// The clause's own number, or its position if it has no number.
     pub(super) number: String,
     /// `None` if the clause has no letters.
     direction: Option<Direction>,
     pub(super) class: Vec<&'static str>,
     pub(super) id: Option<String>,
     pub(super) role: Role,
-    /// Its words, in which changes can be marked.
+    /// The clause text as HTML, possibly with changes marked.
     pub(super) words: String,
-    /// HTML that is not typeset, in the place of the words: two versions side by side.
+    /// Side-by-side HTML of two versions. If set, it replaces `words` and is not typeset.
     sides: Option<String>,
-    /// HTML after the words.
+    /// HTML appended after the clause text.
     pub(super) beside: String,
 }
 
 impl ClauseItem {
     pub(super) fn new(clause: &Clause<'_>, role: Role, words: String) -> Self {
         Self {
-            // A title has no number, also if the others are counted.
+            // A title is never numbered, even when the other clauses are numbered automatically.
             number: if role == Role::Title {
                 String::new()
             } else {
@@ -62,7 +63,7 @@ impl ClauseItem {
         self
     }
 
-    /// Stands for clauses that are not open.
+    /// Creates a placeholder for a run of collapsed, unchanged clauses.
     pub(super) fn gap(clauses: usize) -> Self {
         let words = match clauses {
             1 => "1 unchanged clause".to_owned(),
@@ -97,7 +98,7 @@ impl ClauseItem {
     }
 }
 
-/// Renders a text.
+/// Renders plain text as an HTML list of numbered clauses.
 pub(super) fn sheet(text: &str) -> String {
     let clauses = split(text);
     let items = clauses.iter().zip(roles(&clauses));
@@ -107,7 +108,8 @@ pub(super) fn sheet(text: &str) -> String {
     )
 }
 
-/// Renders clauses in the direction of their text, which those without letters take over.
+/// Renders clauses as a list with the overall writing direction of `text`. Clauses without letters inherit that
+/// direction.
 pub(super) fn list(text: &str, items: impl Iterator<Item = ClauseItem>) -> String {
     list_with_frame(text, items, SheetFrame::Own)
 }
@@ -158,26 +160,26 @@ fn direction(clause: &Clause<'_>) -> Option<Direction> {
     })
 }
 
-/// A text with all its clauses, in which the changes since another one are marked.
+/// A fully rendered document in which the changes since another version are marked.
 pub(crate) struct Marked {
     pub(crate) html: Safe<String>,
-    /// Number of changed clauses; of lines, for JSON.
+    /// Number of changed clauses, or of changed lines for a JSON document.
     pub(crate) changes: usize,
 }
 
-/// Compares clauses by their texts; numbers move when a clause is added.
+/// Diffs clauses by their text alone, because inserting a clause shifts the numbers of later clauses.
 fn compare<'a>(before: &[Clause<'a>], after: &[Clause<'a>], limit: TimeLimit) -> Vec<DiffOp> {
     let [before, after] = [before, after].map(|all| all.iter().map(|clause| clause.text).collect::<Vec<_>>());
     capture_diff_slices_deadline(Algorithm::Patience, &before, &after, Some(limit.within(TIMEOUT)))
 }
 
-/// A row of a comparison: a clause of each text that belongs together.
+/// One row of a diff: the corresponding clauses from the old and new versions.
 pub(super) struct ClausePair<'a, 'b> {
     before: Option<&'b Clause<'a>>,
     after: Option<&'b Clause<'a>>,
-    /// Place of the later clause in its text.
+    /// Index of the clause in the new version.
     pub(super) at: Option<usize>,
-    /// Whether their [numbers differ](has_another_number).
+    /// Whether the two clauses' [numbers differ](has_another_number).
     is_renumbered: bool,
     pub(super) role: Role,
 }
@@ -192,7 +194,7 @@ impl<'a, 'b> ClausePair<'a, 'b> {
         !self.is_renumbered && pair.is_some_and(|(before, after)| before.text == after.text)
     }
 
-    /// Returns the clause with its changes.
+    /// Returns the clause as a list item with its changes marked inline.
     pub(super) fn item(&self, limit: TimeLimit) -> Option<ClauseItem> {
         let clause = self.clause()?;
         let words = if self.is_same() {
@@ -208,7 +210,8 @@ impl<'a, 'b> ClausePair<'a, 'b> {
         Some(ClauseItem::new(clause, self.role, words))
     }
 
-    /// Returns both clauses side by side if they differ. Each text has a name.
+    /// Returns a list item that shows both versions of the clause side by side if they differ. `left` and `right` label
+    /// the versions.
     pub(super) fn sides(&self, (left, right): (&str, &str), limit: TimeLimit) -> Option<ClauseItem> {
         if self.is_same() {
             return self.item(limit).map(ClauseItem::same);
@@ -234,7 +237,7 @@ impl<'a, 'b> ClausePair<'a, 'b> {
     }
 }
 
-/// Compares two texts, clause by clause.
+/// Pairs up the corresponding clauses of two versions of a document.
 pub(super) fn rows<'a, 'b>(
     before: &'b [Clause<'a>],
     after: &'b [Clause<'a>],
@@ -268,8 +271,9 @@ pub(super) fn rows<'a, 'b>(
     rows
 }
 
-/// Returns whether a clause has another number, and not because both are counted: then another clause before it was added or removed.
-/// A line can begin with a number that is none of a clause, such as a price or a number of days, and a change of that must be seen.
+/// Returns `true` if the clause's number changed in a way that the user must see. If both numbers are sequential
+/// (`are_counted`), the change only means that a preceding clause was added or removed, and is ignored. However, a line
+/// can also start with a price or a number of days, and a change to such a number must be shown.
 fn has_another_number(before: &Clause<'_>, after: &Clause<'_>, are_counted: bool) -> bool {
     match (before.own_number(), after.own_number()) {
         (None, None) => false,
@@ -278,7 +282,7 @@ fn has_another_number(before: &Clause<'_>, after: &Clause<'_>, are_counted: bool
     }
 }
 
-/// Returns for each clause whether its number follows the one before it.
+/// Returns, for each clause, whether its number directly follows the previous clause number.
 fn counted(clauses: &[Clause<'_>]) -> Vec<bool> {
     let mut last: Option<Vec<usize>> = None;
     let is_counted = |clause: &Clause<'_>| {
@@ -294,7 +298,8 @@ fn counted(clauses: &[Clause<'_>]) -> Vec<bool> {
     clauses.iter().map(is_counted).collect()
 }
 
-/// Returns whether a number follows another one: `4.2`, `5` and `4.1.1` follow `4.1`. The first one is `1`.
+/// Returns `true` if `number` directly follows `before`. For example, `4.2`, `5` and `4.1.1` all follow `4.1`.
+/// Numbering starts at `1`.
 fn is_next(before: &[usize], number: &[usize]) -> bool {
     let Some((last, section)) = number.split_last() else {
         return false;
@@ -303,8 +308,8 @@ fn is_next(before: &[usize], number: &[usize]) -> bool {
     before.get(..section.len()) == Some(section) && earlier.checked_add(1) == Some(*last)
 }
 
-/// Returns what tells the clauses of a text apart, for a note of those that were read: their words, with the numbers that are not
-/// counted.
+/// Returns an identifying string for each clause, used to record which clauses the user has read. The string is the
+/// clause text, prefixed by its number if that number is not sequential.
 pub(crate) fn identities(data: &Value) -> Vec<String> {
     let Value::String(text) = data else {
         return vec![data.to_string()];
@@ -317,7 +322,7 @@ pub(crate) fn identities(data: &Value) -> Vec<String> {
         .collect()
 }
 
-/// Marks the clauses of a text whose [identity](identities) is new, each as a whole.
+/// Renders a document, marking in full each clause whose [identity](identities) is new.
 pub(crate) fn marked_where(data: &Value, is_new: impl Fn(&str) -> bool) -> Marked {
     let identities = identities(data);
     let changes = identities.iter().filter(|identity| is_new(identity)).count();
@@ -336,7 +341,7 @@ pub(crate) fn marked_where(data: &Value, is_new: impl Fn(&str) -> bool) -> Marke
     }
 }
 
-/// Returns a clause, marked as a whole if it is new.
+/// Returns a list item for a clause, marked in full as an insertion if `is_new` is set.
 pub(super) fn marked_item(clause: &Clause<'_>, role: Role, is_new: bool) -> ClauseItem {
     let words = if is_new {
         mark("ins", clause.text)
@@ -346,7 +351,7 @@ pub(super) fn marked_item(clause: &Clause<'_>, role: Role, is_new: bool) -> Clau
     ClauseItem::new(clause, role, words)
 }
 
-/// Returns the text of a clause, if asked for with its number.
+/// Returns the clause text, prefixed by the clause's own number if `has_number` is set.
 fn text_of(clause: &Clause<'_>, has_number: bool) -> String {
     match clause.own_number().filter(|_| has_number) {
         Some(number) => format!("{number}. {}", clause.text),
@@ -354,7 +359,7 @@ fn text_of(clause: &Clause<'_>, has_number: bool) -> String {
     }
 }
 
-/// Marks the changes of a text.
+/// Renders a clause-by-clause diff of two plain-text documents.
 pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Difference {
     let all = if after.is_empty() { before } else { after };
     let before = split(before);
@@ -379,7 +384,8 @@ pub(super) fn difference(before: &str, after: &str, limit: TimeLimit) -> Differe
     }
 }
 
-/// Returns for each clause whether it is shown at first: the changed ones with their neighbours, and all if only few are left.
+/// Returns, for each clause, whether it is initially visible. Changed clauses and their neighbours are visible. If only
+/// a few clauses are unchanged, all are visible.
 pub(super) fn near(is_changed: &[bool]) -> Vec<bool> {
     let changes = is_changed.iter().filter(|is_changed| **is_changed).count();
     let shows_all = is_changed.len() - changes <= FEW;
@@ -457,7 +463,7 @@ mod tests {
             changed.contains("<del>30.</del> <ins>3.</ins> The parties agree."),
             "{changed}"
         );
-        // Also not if clauses are added before it.
+        // The changed number is also marked when clauses are inserted before it.
         let longer = "1. Purpose\n2. Law\n3. Notice in days:\n28. The parties agree.\n";
         let changed = difference(&text("30"), longer).changed.0;
         assert!(changed.contains("<del>30.</del> <ins>28.</ins>"), "{changed}");
@@ -485,7 +491,7 @@ mod tests {
             "{}",
             found.html.0
         );
-        // A clause that was added before does not change the others.
+        // Inserting a clause does not mark the later, renumbered clauses as new.
         let longer = json!("1. New\n2. Purpose\n3. Data stay 30 days.\n4. Law\n");
         let found = marked_where(&longer, |clause| !known.iter().any(|one| one == clause));
         assert_eq!(found.changes, 1);

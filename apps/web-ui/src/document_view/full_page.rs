@@ -1,5 +1,5 @@
-//! A text on a page of its own: folded to what has changed, with links from change to change, its headings, and what is said about its
-//! clauses. Everything works without scripts.
+//! The full-page view of a document. Unchanged clauses are collapsed, each change links to the next, and the page
+//! includes a table of contents and comments on clauses. The view needs no JavaScript.
 
 use std::collections::BTreeMap;
 
@@ -14,40 +14,41 @@ use super::{
 };
 use crate::{signatures::Signature, text::escape};
 
-/// Most headings that are listed. Of more, only the main ones are.
+/// Maximum number of headings in the table of contents. If there are more, only the main headings are listed.
 const MAX_HEADINGS: usize = 80;
 
-/// Longest heading in a list, in characters.
+/// Maximum length of a heading in the table of contents, in characters.
 const MAX_HEADING_CHARS: usize = 80;
 
-/// What a reader knows of a text.
+/// The baseline against which changes are marked: how much of the document the user has already read.
 pub(crate) enum Since<'a> {
-    /// All of it, or nothing: no change is marked.
+    /// The user has read either all of the document or none of it, so no changes are marked.
     Nothing,
-    /// An earlier version. The sentence "3 of 299 clauses have changed" goes on with these words.
+    /// The user has read this previous version. The string completes the sentence "3 of 299 clauses have changed …".
     Version(&'a Value, String),
-    /// Digests of its clauses. The sentence says what has changed.
+    /// Only the digests of the clauses that the user has read are known. The string describes what has changed.
     Clauses(&'a dyn Fn(&str) -> bool, String),
 }
 
-/// What stands at the clauses of a text beside their words.
+/// Comments and comment links displayed with a document's clauses.
 #[derive(Debug, Default)]
 pub(crate) struct Beside {
-    /// Address of the page where a comment on a clause can be written; `None` if the reader writes none.
+    /// URL of the page for commenting on a clause, or `None` if the user cannot comment.
     pub(crate) comments_at: Option<String>,
-    /// HTML below clauses, by their places.
+    /// HTML to show below a clause, keyed by clause index.
     pub(crate) below: BTreeMap<usize, String>,
 }
 
-/// A text on its page.
+/// A document rendered for its full-page view.
 pub(crate) struct Whole {
     pub(crate) html: Safe<String>,
-    /// Links to its headings, as a list; `None` if it has less than two.
+    /// Table of contents as a list of links, or `None` if the document has fewer than two headings.
     pub(crate) headings: Option<Safe<String>>,
 }
 
 impl Whole {
-    /// Renders a text with its signatures. The changes since the reader has read it come first, and the rest is one press away.
+    /// Renders a document with its signatures. Changes since the user last read it are shown first, and one click
+    /// expands the rest.
     pub(crate) fn new(data: &Value, since: &Since<'_>, beside: &Beside, signatures: &[Signature]) -> Self {
         let limit = TimeLimit::new();
         let Value::String(text) = data else {
@@ -103,13 +104,13 @@ impl Whole {
     }
 }
 
-/// Says how much of a text has changed: `1 of 299 clauses has changed`.
+/// Formats a change count, such as `1 of 299 clauses has changed`.
 pub(crate) fn changed(changes: usize, total: usize, units: &str) -> String {
     let have = if changes == 1 { "has" } else { "have" };
     format!("{changes} of {total} {units} {have} changed")
 }
 
-/// Renders a document that is JSON.
+/// Renders a structured JSON document, as opposed to plain text.
 fn document(data: &Value, since: &Since<'_>, signatures: &[Signature], limit: TimeLimit) -> Safe<String> {
     let frame = SheetFrame::for_signatures(signatures);
     let whole = || with_signatures(Safe(json::sheet_with_frame(data, frame)), signatures).0;
@@ -133,7 +134,7 @@ fn document(data: &Value, since: &Since<'_>, signatures: &[Signature], limit: Ti
     }
 }
 
-/// Shows two texts with their names side by side: one column where they agree, two where they differ.
+/// Renders two labelled documents side by side, using one column where they agree and two where they differ.
 pub(super) fn sides(left: (&str, &str), right: (&str, &str), limit: TimeLimit) -> String {
     let one = split(left.1);
     let other = split(right.1);
@@ -155,23 +156,24 @@ pub(super) fn sides(left: (&str, &str), right: (&str, &str), limit: TimeLimit) -
     folded.note + &folded.sheet
 }
 
-/// A clause on its page.
+/// A clause as displayed in the full-page view.
 struct ShownClause {
     item: ClauseItem,
-    /// Place in the text; `None` for a clause that is not in it any more.
+    /// Index of the clause in the document, or `None` if the clause was removed.
     at: Option<usize>,
     is_changed: bool,
 }
 
-/// A text of which only the changed clauses are open at first, with their neighbours and headings.
+/// A document in which only the changed clauses, their neighbours and their headings are initially expanded.
 struct Folded {
-    /// What has changed, with a link to the first change and the switch for the other clauses. It stands before the sheet.
+    /// HTML shown above the document: a summary of the changes, a link to the first change, and the toggle for the
+    /// collapsed clauses.
     note: String,
     sheet: String,
 }
 
 impl Folded {
-    /// Folds a text. `note` is the sentence about its changes; empty if there are none.
+    /// Collapses the unchanged clauses of a document. `note` summarises the changes, and is empty if there are none.
     fn new(text: &str, shown: Vec<ShownClause>, beside: &Beside, note: &str, frame: SheetFrame) -> Self {
         let is_open = open(&shown, beside);
         let ids = ids(&shown);
@@ -216,7 +218,7 @@ impl Folded {
     }
 }
 
-/// Returns the sentence about the changes with a link to the first one, and the switch for the clauses that stay.
+/// Renders the change summary, with a link to the first change and the toggle for the unchanged clauses.
 fn introduction(note: &str, changed: &[String], is_folded: bool) -> String {
     if note.is_empty() {
         return String::new();
@@ -234,8 +236,8 @@ fn introduction(note: &str, changed: &[String], is_folded: bool) -> String {
     format!(r#"<p class="changes">{}.{link}</p>{fold}"#, escape(note))
 }
 
-/// Returns for each clause whether it is open at first: the changed ones, their neighbours, the headings above them, and those that
-/// somebody has commented on. Without a change, all are.
+/// Returns, for each clause, whether it is initially expanded. This applies to changed clauses, their neighbours, the
+/// headings above them, and clauses with comments. If nothing changed, all clauses are expanded.
 fn open(shown: &[ShownClause], beside: &Beside) -> Vec<bool> {
     let is_changed: Vec<bool> = shown.iter().map(|one| one.is_changed).collect();
     if !is_changed.contains(&true) {
@@ -261,7 +263,7 @@ fn open(shown: &[ShownClause], beside: &Beside) -> Vec<bool> {
     is_open
 }
 
-/// Returns the ids of clauses, which links lead to. Those of clauses that are gone are counted.
+/// Returns the HTML anchor ID of each clause. Removed clauses are numbered separately.
 fn ids(shown: &[ShownClause]) -> Vec<String> {
     let mut gone = 0;
     let id = |one: &ShownClause| match one.at {
@@ -274,12 +276,12 @@ fn ids(shown: &[ShownClause]) -> Vec<String> {
     shown.iter().map(id).collect()
 }
 
-/// Returns the id of the clause at a place of a text.
+/// Returns the HTML anchor ID of the clause at index `at`.
 pub(crate) fn clause_id(at: usize) -> String {
     format!("clause-{at}")
 }
 
-/// Returns the link to a comment on a clause, and what was said about it.
+/// Renders the link for commenting on a clause, followed by the clause's existing comments.
 fn said(at: Option<usize>, number: &str, beside: &Beside) -> String {
     let Some(at) = at else { return String::new() };
     let link = |address: &String| {
@@ -297,8 +299,8 @@ fn said(at: Option<usize>, number: &str, beside: &Beside) -> String {
     link + beside.below.get(&at).map(String::as_str).unwrap_or_default()
 }
 
-/// Returns links to the headings of a text, as a list; `None` if it has less than two. `page` is the address of the page with the text;
-/// empty for the present one.
+/// Renders a table of contents, or returns `None` if the document has fewer than two headings. `page` is the URL of the
+/// page that shows the document, or empty for the current page.
 pub(crate) fn headings(text: &str, page: &str) -> Option<Safe<String>> {
     let clauses = split(text);
     let roles = roles(&clauses);
@@ -339,7 +341,7 @@ mod tests {
 
     use super::*;
 
-    /// Creates a text of 200 clauses, in which one or more have `word`.
+    /// Creates a document of 200 clauses, in which the clauses listed in `changed` contain `word`.
     fn text(changed: &[usize], word: &str) -> Value {
         let clause = |number: usize| {
             let word = if changed.contains(&number) { word } else { "has" };
@@ -361,7 +363,7 @@ mod tests {
         assert!(html.contains(
             r#"<li data-n="150" id="clause-149"><p>Clause 150 <del>has</del> <ins>lacks</ins> some words.</p></li>"#
         ));
-        // The others are one press away, in their order.
+        // The unchanged clauses are collapsed but still present, in their original order.
         assert_eq!(
             (
                 html.matches("<li data-n").count(),
@@ -406,7 +408,7 @@ mod tests {
             below: BTreeMap::from([(20, "<b>Why?</b>".to_owned())]),
         };
         let html = since_version(&text(&[], ""), &text(&[150], "lacks"), &beside);
-        // It is open although the clause stays.
+        // A clause with comments is expanded even though it is unchanged.
         let clause = html.split(r#"<li data-n="21" id="clause-20">"#).nth(1).unwrap();
         let link = r##"<a class="say" href="/ui/contracts/trial?on=20#clause-20"><span>Comment</span><span class="unseen"> on clause 21</span></a><b>Why?</b></li>"##;
         assert!(clause.split("</p>").nth(1).unwrap().starts_with(link), "{clause:.300}");

@@ -1,4 +1,4 @@
-//! JSON documents, one member a line, in colours.
+//! Renders and diffs JSON documents with syntax highlighting, one object member per line.
 
 use std::time::Duration;
 
@@ -12,14 +12,15 @@ use super::{
 };
 use crate::text::escape;
 
-/// Time for the comparison of the lines of two documents.
+/// Time limit for the line-level diff of two documents.
 const TIMEOUT: Duration = Duration::from_millis(50);
-/// Unchanged lines that are shown beside changed ones.
+/// Number of unchanged context lines shown around a change.
 const CONTEXT: usize = 3;
-/// Longest unchanged line beside changed ones, in characters. The whole document follows them.
+/// Maximum length of a context line, in characters. Longer lines are truncated, since the full document follows the
+/// diff.
 const MAX_SAME_CHARS: usize = 120;
 
-/// Renders a document.
+/// Renders a JSON document as syntax-highlighted HTML.
 pub(super) fn sheet(data: &Value) -> String {
     sheet_with_frame(data, SheetFrame::Own)
 }
@@ -35,25 +36,25 @@ fn sheet_of(html: &str, frame: SheetFrame) -> String {
         SheetFrame::Own => r#" class="sheet""#,
         SheetFrame::Shared => "",
     };
-    // Names and values of several languages stand side by side.
+    // `lang` is empty because keys and values can be in different languages.
     format!(r#"<pre{class} lang="" translate="no">{html}</pre>"#)
 }
 
 fn lines(data: Option<&Value>) -> Vec<String> {
     match data {
         None => Vec::new(),
-        // Compared with other JSON, so that a text never looks like it.
+        // Keep a string quoted and on one line, so that a diff never confuses it with structured JSON.
         Some(text @ Value::String(_)) => vec![text.to_string()],
         Some(data) => text_diff::lines(data).lines().map(str::to_owned).collect(),
     }
 }
 
-/// Marks strings and numbers. Names of members stay ink.
+/// Highlights the strings and numbers in a line of JSON. Object keys keep the default text colour.
 fn colour(line: &str) -> String {
     let mut html = String::new();
     let mut rest = line;
     if line.trim_start().starts_with('|') {
-        // A line of a longer text.
+        // This line is part of a multi-line string value.
         return string(line);
     }
     while let Some(first) = rest.chars().next() {
@@ -75,7 +76,7 @@ fn colour(line: &str) -> String {
     html
 }
 
-/// Marks a string. One from right to left does not change the order of what stands around it.
+/// Highlights a JSON string. A right-to-left string is isolated so that it does not reorder the surrounding tokens.
 fn string(token: &str) -> String {
     let direction = if text_diff::is_right_to_left(token) == Some(true) {
         r#" dir="rtl""#
@@ -85,7 +86,7 @@ fn string(token: &str) -> String {
     format!("<i{direction}>{}</i>", escape(token))
 }
 
-/// Returns the length of the string that a text begins with.
+/// Returns the byte length of the JSON string literal at the start of `text`.
 fn end_of_string(text: &str) -> usize {
     let mut is_escaped = false;
     for (at, c) in text.char_indices().skip(1) {
@@ -103,7 +104,7 @@ fn compare(before: &[String], after: &[String], limit: TimeLimit) -> Vec<DiffOp>
     capture_diff_slices_deadline(Algorithm::Myers, before, after, Some(limit.within(TIMEOUT)))
 }
 
-/// Marks the changed lines of a document.
+/// Renders a line-by-line diff of two JSON documents.
 pub(super) fn difference(before: Option<&Value>, after: Option<&Value>, limit: TimeLimit) -> Difference {
     let old = lines(before);
     let new = lines(after);
@@ -147,13 +148,14 @@ pub(super) fn difference(before: Option<&Value>, after: Option<&Value>, limit: T
     }
 }
 
-/// Returns the beginning of an unchanged line that would push the changed ones off the screen.
+/// Truncates a context line that is long enough to push the changed lines off the screen. Returns `None` if the line is
+/// short enough.
 fn beginning(line: &str) -> Option<String> {
     let (end, _) = line.char_indices().nth(MAX_SAME_CHARS)?;
     Some(line.get(..end)?.to_owned() + "…")
 }
 
-/// Marks words in lines that belong together, and whole lines else.
+/// Marks changed words if the old and new lines pair up one to one. Otherwise, marks whole lines.
 fn changed(old: &[String], new: &[String], limit: TimeLimit) -> Vec<String> {
     if old.len() == new.len() {
         let lines = old.iter().zip(new);
@@ -183,7 +185,7 @@ pub(super) fn sides(left: (&str, &Value), right: (&str, &Value), limit: TimeLimi
             marked_other.extend(other.iter().map(|line| colour(line)));
             continue;
         }
-        // Empty lines keep both sides level.
+        // Pad the shorter side with empty lines to keep both sides aligned.
         for at in 0..one.len().max(other.len()) {
             let [one, other] = match (one.get(at), other.get(at)) {
                 (Some(one), Some(other)) => side_by_side(one, other, limit),

@@ -1,15 +1,16 @@
-//! The language of a text, so that browsers read, hyphenate and spell it in that, and do not translate what is signed.
+//! Detects a document's language, so that browsers can read it aloud, hyphenate it and spell-check it correctly. Also
+//! prevents browsers from translating text that users sign.
 
 use isolang::Language;
 use whatlang::Lang;
 
-/// Longest beginning of a text by which its language is recognized, in bytes.
+/// Maximum length of the prefix used for language detection, in bytes.
 const MAX_BYTES: usize = 4 << 10;
 
-/// Fewest letters of a Chinese text: a short one can as well be Japanese.
+/// Minimum number of letters needed to classify text as Chinese. Shorter text could equally be Japanese.
 const MIN_CHINESE: usize = 60;
 
-/// Returns the language of a text as a tag (BCP 47), such as `de`; empty when unsure.
+/// Returns the BCP 47 language tag of `text`, such as `de`, or an empty string if detection is unreliable.
 pub(crate) fn language(text: &str) -> &'static str {
     let beginning = text.get(..text.floor_char_boundary(MAX_BYTES)).unwrap_or_default();
     let Some(found) = whatlang::detect(beginning).filter(whatlang::Info::is_reliable) else {
@@ -24,7 +25,7 @@ pub(crate) fn language(text: &str) -> &'static str {
     }
 }
 
-/// Returns the attributes of an element with a text that people sign.
+/// Returns the `lang` and `translate` attributes for an HTML element that contains text to be signed.
 pub(crate) fn attributes(text: &str) -> String {
     format!(r#" lang="{}" translate="no""#, language(text))
 }

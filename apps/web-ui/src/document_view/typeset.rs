@@ -1,24 +1,25 @@
-//! The layout of a clause: its heading, the hanging marks of its sub-clauses, and its columns. No character is added, left out or
-//! moved: what is signed is what stands here.
+//! Lays out a clause: its heading, the hanging markers of its sub-clauses, and its tables. No character is added,
+//! removed or moved, so the user sees exactly the text that is signed.
 
 use text_diff::text_table;
 use text_diff::{Mark, Role, mark};
 
-/// Most columns that fit on a phone.
+/// Maximum number of table columns that fit on a phone screen.
 const MAX_NARROW: usize = 4;
 
-/// Elements in the HTML of a clause, which mark its changes.
+/// HTML elements that mark changes within a clause.
 const MARKUP: [&str; 3] = ["ins", "del", "mark"];
 
-/// Sets the clauses of a text one after the other.
+/// Lays out the clauses of a document in order.
 #[derive(Debug, Default)]
 pub(super) struct Typesetter {
-    /// The letter of the last sub-clause: `(i)` after `(h)` is a letter, and else a Roman number.
+    /// Letter of the previous sub-clause. It disambiguates `(i)`, which is a letter after `(h)` and a Roman numeral
+    /// otherwise.
     letter: Option<char>,
 }
 
 impl Typesetter {
-    /// Sets a clause. `html` is its text, escaped, in which changes can be marked.
+    /// Lays out one clause. `html` is the escaped clause text, which may contain change markup.
     pub(super) fn set(&mut self, html: &str, role: Role) -> String {
         let lines: Vec<&str> = html.split_inclusive('\n').collect();
         if !lines.iter().all(|line| is_whole(line)) {
@@ -53,7 +54,7 @@ impl Typesetter {
                 set += first;
                 continue;
             };
-            // The sub-clause goes on to the next one.
+            // A sub-clause continues until the next sub-clause or table.
             let more = (0..rest.len()).take_while(|at| {
                 let lines = rest.get(*at..).unwrap_or_default();
                 lines.first().is_some_and(|line| hanging(line).is_none()) && columns(lines) == 0
@@ -66,7 +67,7 @@ impl Typesetter {
         set
     }
 
-    /// Returns the level of a sub-clause after those before it.
+    /// Returns the nesting level of a sub-clause, taking the preceding sub-clauses into account.
     fn level(&mut self, item: &HangingItem) -> usize {
         let before = self.letter;
         let is_next = |letter: char| before.is_some_and(|before| u32::from(before) + 1 == u32::from(letter));
@@ -82,19 +83,19 @@ impl Typesetter {
     }
 }
 
-/// A line that begins with the mark of a sub-clause.
+/// A line that starts with a sub-clause marker, such as `(a)`.
 struct HangingItem {
-    /// The line, with its mark set apart.
+    /// The line as HTML, with the marker in its own element.
     html: String,
     level: usize,
-    /// The only letter of the mark.
+    /// The marker's letter, if it contains exactly one.
     letter: Option<char>,
 }
 
 fn hanging(line: &str) -> Option<HangingItem> {
     let Mark { length, level } = mark(line)?;
     let (sign, words) = line.split_at_checked(length)?;
-    // The blanks after the mark have changed.
+    // The marker contains change markup, because the whitespace after it changed.
     if sign.contains('<') {
         return None;
     }
@@ -107,7 +108,7 @@ fn hanging(line: &str) -> Option<HangingItem> {
     })
 }
 
-/// Sets the rows of a table below each other. One with many columns can be moved sideways.
+/// Renders table rows with aligned columns. A table with many columns scrolls horizontally.
 fn columns_of(rows: &[&str]) -> String {
     let row = |line: &&str| {
         let cells = cells(line).into_iter().map(|cell| format!("<span>{cell}</span>"));
@@ -125,7 +126,7 @@ fn columns_of(rows: &[&str]) -> String {
     }
 }
 
-/// Returns whether each mark of a change that begins in a piece of HTML also ends there.
+/// Returns `true` if every change-markup element that opens in the HTML fragment also closes in it.
 fn is_whole(html: &str) -> bool {
     MARKUP.iter().all(|name| {
         let begins = html.matches(&format!("<{name}>")).count();
@@ -133,8 +134,8 @@ fn is_whole(html: &str) -> bool {
     }) && !html.trim_start().starts_with("</")
 }
 
-/// Returns the number of lines at the beginning that are rows of a table: one with bars between its cells, or at least two whose columns
-/// are separated by tabs or by several blanks.
+/// Counts the leading lines that form a table. A table is either at least one row with `|` between its cells, or at
+/// least two rows whose columns are separated by tabs or multiple spaces.
 fn columns(lines: &[&str]) -> usize {
     let Some(first) = lines.first().map(|line| cells(line)).filter(|cells| cells.len() > 1) else {
         return 0;
@@ -149,7 +150,8 @@ fn columns(lines: &[&str]) -> usize {
     if rows > 1 || has_bars { rows } else { 0 }
 }
 
-/// Splits a line after the blanks between its columns. Two blanks after a sentence separate none.
+/// Splits a line into cells, breaking after the whitespace between columns. Two spaces after a sentence do not count as
+/// a separator.
 fn cells(line: &str) -> Vec<&str> {
     if text_table::cells(line).is_some() {
         return text_table::with_bars(line);
@@ -190,7 +192,7 @@ mod tests {
         Typesetter::default().set(html, role)
     }
 
-    /// Returns the characters outside tags.
+    /// Strips the HTML tags from `html`.
     fn text(html: &str) -> String {
         html.split('<')
             .map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text))

@@ -1,4 +1,4 @@
-//! Changed words in a line or a clause.
+//! Word-level diffs within a line or clause.
 
 use std::time::Duration;
 
@@ -8,21 +8,22 @@ use similar::{ChangeTag, TextDiff};
 use super::TimeLimit;
 use crate::text::escape;
 
-/// Marks the words that change in a text: the old ones struck out, the new ones underlined.
+/// Renders a word-level diff, with removed words struck through and added words underlined.
 pub(crate) fn words(before: &str, after: &str, limit: TimeLimit) -> Safe<String> {
     Safe(inline(before, after, limit))
 }
 
-/// Time for the comparison of two texts. After it the result is correct, and longer than necessary.
+/// Time limit for one word-level diff. Once it expires, the diff is still correct but may be longer than necessary.
 const WORDS_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// Smallest part of common words at which single words are marked, and not the whole text.
+/// Minimum similarity ratio for marking individual words. Below it, the whole string is marked as replaced.
 const MIN_SIMILARITY: f32 = 0.3;
 
-/// A piece of a text that is the same in both versions, or only in one.
+/// A run of text that occurs in both versions or in only one.
 type Piece = (ChangeTag, String);
 
-/// Returns the pieces of two texts in their order; `None` if they have little in common, or the time of the page is over.
+/// Returns the diff segments of two strings in order, or `None` if the strings have little in common or the page's time
+/// limit has expired.
 fn pieces(before: &str, after: &str, limit: TimeLimit) -> Option<Vec<Piece>> {
     if limit.is_over() {
         return None;
@@ -40,7 +41,7 @@ fn pieces(before: &str, after: &str, limit: TimeLimit) -> Option<Vec<Piece>> {
     (difference.ratio() >= MIN_SIMILARITY).then(|| joined(pieces))
 }
 
-/// Joins changes that only a blank separates, so that a changed phrase is marked as one.
+/// Merges changes that are separated only by a space, so that a changed phrase is marked as a unit.
 fn joined(pieces: Vec<Piece>) -> Vec<Piece> {
     let mut all: Vec<Piece> = Vec::new();
     let mut removed = String::new();
@@ -75,7 +76,7 @@ fn take(all: &mut Vec<Piece>, removed: &mut String, added: &mut String) {
     }
 }
 
-/// Marks changes in one flow.
+/// Renders deletions and insertions inline, in a single run of text.
 pub(super) fn inline(before: &str, after: &str, limit: TimeLimit) -> String {
     let whole = || {
         let one = |tag: &str, text: &str| {
@@ -99,7 +100,7 @@ pub(super) fn inline(before: &str, after: &str, limit: TimeLimit) -> String {
             ChangeTag::Insert => html += &mark("ins", &text),
             ChangeTag::Delete => {
                 html += &mark("del", &text);
-                // The words beside each other would read as one.
+                // Separate the deleted word from the inserted word, which would otherwise run together.
                 if !text.ends_with(char::is_whitespace) {
                     html.push(' ');
                 }
@@ -109,7 +110,7 @@ pub(super) fn inline(before: &str, after: &str, limit: TimeLimit) -> String {
     html
 }
 
-/// Marks what each of two texts has that the other has not.
+/// Renders both strings, highlighting in each the words that the other lacks.
 pub(super) fn side_by_side(left: &str, right: &str, limit: TimeLimit) -> [String; 2] {
     let Some(pieces) = pieces(left, right, limit) else {
         return [left, right].map(|text| mark("mark", text));
@@ -128,7 +129,7 @@ pub(super) fn side_by_side(left: &str, right: &str, limit: TimeLimit) -> [String
     [side(ChangeTag::Insert), side(ChangeTag::Delete)]
 }
 
-/// Marks a text without the blanks around it.
+/// Escapes `text` and wraps it in `tag`, leaving leading and trailing whitespace outside the element.
 pub(super) fn mark(tag: &str, text: &str) -> String {
     let words = text.trim();
     if words.is_empty() {

@@ -1,5 +1,5 @@
-//! Comments on the clauses of a contract. Each is a member document of the contract, whose id says so: it has its author in the ledger,
-//! and is removed like any other draft.
+//! Comments on a contract's clauses. Each comment is a member document of the contract, recognised by its ID prefix, so
+//! the ledger records its author and it can be removed like any other draft.
 
 use std::collections::HashMap;
 
@@ -24,76 +24,76 @@ use crate::{
     text::list,
 };
 
-/// Begins the ids of comments, before digits that stand for the contract.
+/// Prefix of comment IDs. It is followed by hex digits derived from the contract's name.
 const PREFIX: &str = "comment-";
 
-/// Most comments that are shown, the latest ones.
+/// Maximum number of comments shown. The most recent are kept.
 pub(super) const MAX_SHOWN: usize = 200;
 
-/// Longest comment, in characters.
+/// Maximum length of a comment.
 const MAX_CHARS: usize = 4000;
 
-/// Longest beginning of a clause that a comment quotes, in characters.
+/// Maximum length of the clause excerpt that a comment quotes.
 const MAX_QUOTE_CHARS: usize = 80;
 
-/// Returns the beginning of the ids of the comments on a contract.
+/// Returns the ID prefix shared by all comments on a contract.
 pub(super) fn prefix_of(contract: &str) -> String {
     let digest = hex::encode(crypto::sha256(contract.as_bytes()));
     format!("{PREFIX}{}-", digest.get(..12).unwrap_or_default())
 }
 
-/// The content of the document.
+/// A comment as stored in its member document.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StoredComment {
     pub(super) comment: String,
-    /// Number of the clause; empty for the whole text.
+    /// The clause number, or empty for a comment on the whole contract.
     #[serde(default)]
     pub(super) clause: String,
-    /// Beginning of the clause.
+    /// The opening words of the clause.
     #[serde(default)]
     pub(super) words: String,
-    /// Version of the draft that the author has read.
+    /// The draft version that the author was viewing.
     #[serde(default)]
     version: String,
-    /// Place of the clause in that version.
+    /// Index of the clause in the version that the author was viewing.
     #[serde(skip_serializing_if = "Option::is_none")]
     at: Option<usize>,
-    /// Id of the comment that this one answers.
+    /// ID of the comment to which this comment replies.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) to: Option<String>,
-    /// Whether it settles the discussion, or begins it again.
+    /// `true` if the comment resolves the discussion, or `false` if it reopens it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) settled: Option<bool>,
 }
 
-/// A comment as it is shown.
+/// A comment prepared for display.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ShownComment {
     pub(super) id: String,
     pub(super) stored: StoredComment,
-    /// The person, for the own company; else the member.
+    /// The user's name for comments from the viewer's own organisation, otherwise the member's name.
     pub(super) author: String,
     pub(super) is_mine: bool,
     pub(super) time: Option<i64>,
-    /// Whether the reader has not seen it yet.
+    /// Whether the viewer has not seen this comment before.
     pub(super) is_new: bool,
 }
 
 /// A comment as the service lists it.
 pub(super) struct ListedComment {
     id: String,
-    /// Its last change. Who has written a document last is its author, whatever it says.
+    /// The comment's last change. The author is whoever last wrote the document, regardless of what its content claims.
     change: Option<Change>,
 }
 
 impl StoredComment {
-    /// Returns the place of the clause in the present text, and whether it still begins as it was; `None` for the whole text, and for a
-    /// clause that is gone.
+    /// Returns the index of the commented clause in the current text, and whether its opening words are unchanged.
+    /// Returns `None` for a comment on the whole contract or on a removed clause.
     pub(super) fn place(&self, clauses: &[text_diff::Clause<'_>]) -> Option<(usize, bool)> {
         if self.words.is_empty() {
             return None;
         }
-        // Several clauses can begin with the same words.
+        // Several clauses may start with the same words, so choose the nearest to the original position.
         let distance = |at: usize| (at.abs_diff(self.at.unwrap_or_default()), at);
         let nearest = |fits: &dyn Fn(&text_diff::Clause<'_>) -> bool| {
             let places = clauses.iter().enumerate().filter(|(_, clause)| fits(clause));
@@ -108,7 +108,7 @@ impl StoredComment {
     }
 }
 
-/// Returns the comments of a contract, the latest last.
+/// Lists a contract's comments, oldest first.
 pub(super) async fn listed(contract: &str, service: &Service) -> client::Result<Vec<ListedComment>> {
     let prefix = prefix_of(contract);
     let mut ids = service.member_documents().await?;
@@ -116,7 +116,7 @@ pub(super) async fn listed(contract: &str, service: &Service) -> client::Result<
     if ids.is_empty() {
         return Ok(Vec::new());
     }
-    // The latest change comes first.
+    // The service lists changes newest first, so keep the first change for each document.
     let mut written: HashMap<String, Change> = HashMap::new();
     for change in service.changes(ChangeKind::Documents).await? {
         written.entry(change.id.clone()).or_insert(change);
@@ -136,7 +136,7 @@ fn transaction(change: &Change) -> Option<TxId> {
     change.transaction_id.parse().ok()
 }
 
-/// Reads comments, with the names of their authors.
+/// Fetches the listed comments and their authors' names.
 pub(super) async fn read(
     now: &CurrentText,
     listed: Vec<ListedComment>,
@@ -156,7 +156,7 @@ pub(super) async fn read(
     let seen = latest.and_then(|latest| seen_before(now, &latest, visit));
     let mut comments = Vec::new();
     for (ListedComment { id, change }, document) in listed.into_iter().zip(documents) {
-        // One that was removed in the meantime, or that another program has written.
+        // Skip comments that were just removed, or that another client wrote in a different format.
         let Ok(document) = document else { continue };
         let Ok(stored) = serde_json::from_value::<StoredComment>(document.data) else {
             continue;
@@ -179,14 +179,15 @@ pub(super) async fn read(
     Ok(comments)
 }
 
-/// Returns the transaction of the latest comment that the reader had seen before the new ones, for a day after the first look at those.
+/// Returns the transaction ID of the last comment that the viewer had seen before the new comments arrived. The value
+/// persists for a day after the viewer first sees the new comments.
 fn seen_before(now: &CurrentText, latest: &str, visit: &PageContext) -> Option<TxId> {
     let thing = format!("comments/{}", now.id);
     let before = shown::lately(visit.site.agent(), visit.service(), &thing, &latest.to_owned());
     before?.parse().ok()
 }
 
-/// Returns the beginning of a clause in one line.
+/// Returns a single-line excerpt from the start of a clause.
 fn quote(text: &str) -> String {
     let line = text.lines().next().unwrap_or_default().trim();
     let mut quote: String = line.chars().take(MAX_QUOTE_CHARS).collect();
@@ -196,20 +197,20 @@ fn quote(text: &str) -> String {
     quote
 }
 
-/// A new comment, or an answer to one.
+/// The form for a new comment or reply.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct CommentFields {
-    /// Place of the clause; empty for the whole text.
+    /// Index of the clause, or empty for a comment on the whole contract.
     clause: String,
     comment: String,
-    /// Version that the page has shown.
+    /// The draft version that the page showed.
     version: String,
-    /// Id of the comment that it answers.
+    /// ID of the comment being replied to.
     to: String,
-    /// Id of the last answer that the page has shown.
+    /// ID of the last reply that the page showed.
     after: String,
-    /// `yes` settles the discussion, and `no` begins it again.
+    /// `yes` resolves the discussion, and `no` reopens it.
     settled: String,
 }
 
@@ -253,7 +254,7 @@ pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new):
         settled,
         ..about
     };
-    // A form that is sent twice makes one comment.
+    // Derive the ID from the content, so that submitting the form twice creates only one comment.
     let content = json!([visit.session.member_id(), stored, new.after]).to_string();
     let digest = hex::encode(crypto::sha256(content.as_bytes()));
     let document = prefix_of(&id) + digest.get(..12).unwrap_or_default();
@@ -276,15 +277,15 @@ pub(super) async fn write(visit: PageContext, Path(id): Path<String>, Form(new):
     }
 }
 
-/// Returns a comment without words on the chosen clause.
+/// Returns an empty comment anchored to the selected clause.
 async fn about_clause(now: &CurrentText, new: &CommentFields, service: &Service) -> client::Result<StoredComment> {
-    // A comment on an earlier version stays one, and says so if the clause has changed since.
+    // A comment on a previous version stays anchored to that version, and is flagged if the clause has since changed.
     let data = if now.version == new.version {
         now.data.clone()
     } else {
         match now.earlier(service, &new.version).await {
             Ok(earlier) => earlier.data,
-            // Nobody knows which clause was meant, so the comment is on the whole text.
+            // That version is unavailable, so the clause is unknown. Attach the comment to the whole contract.
             Err(ClientError::Refused { .. } | ClientError::Malformed { .. }) => Value::Null,
             Err(other) => return Err(other),
         }
@@ -301,7 +302,7 @@ async fn about_clause(now: &CurrentText, new: &CommentFields, service: &Service)
     })
 }
 
-/// Returns an answer without words, on the clause of the comment that it answers; `None` if there is no such comment.
+/// Returns an empty reply anchored to the same clause as its parent comment, or `None` if the parent does not exist.
 async fn answered(contract: &str, comment: &str, service: &Service) -> client::Result<Option<StoredComment>> {
     if !comment.starts_with(&prefix_of(contract)) {
         return Ok(None);
@@ -319,13 +320,13 @@ async fn answered(contract: &str, comment: &str, service: &Service) -> client::R
     }))
 }
 
-/// Names a comment.
+/// The form that identifies a comment to remove.
 #[derive(Debug, Deserialize)]
 pub(super) struct NamedComment {
     comment: String,
 }
 
-/// Removes a comment of the reader.
+/// Removes one of the viewer's own comments.
 pub(super) async fn remove(visit: PageContext, Path(id): Path<String>, Form(named): Form<NamedComment>) -> Result {
     if !named.comment.starts_with(&prefix_of(&id)) {
         return Err(Refusal::invalid(
@@ -348,7 +349,7 @@ async fn remove_one(visit: &PageContext, contract: &str, comment: &str) -> Resul
                 id: &comment,
             };
             match service.delete_draft(draft, None).await {
-                // The form was sent twice.
+                // The comment is already gone, so the form was submitted twice.
                 Err(ClientError::Refused { status: 404, .. }) => Ok(()),
                 removed => removed,
             }
@@ -357,11 +358,11 @@ async fn remove_one(visit: &PageContext, contract: &str, comment: &str) -> Resul
     Ok(())
 }
 
-/// Removes all comments on a draft that is removed itself, since they would belong to the next contract of its name. Only services of an
-/// earlier version need this.
+/// Removes all comments on a draft that is being removed, because a later contract with the same name would inherit
+/// them. Only older service versions need this.
 ///
 /// # Errors
-/// 409 if something else belongs to the draft. Then the draft stays, and so do its comments.
+/// Returns 409 if anything else is attached to the draft. The draft and its comments are then left in place.
 pub(super) async fn remove_all(visit: &PageContext, contract: &str) -> Result<()> {
     let Belongings { comments, others } = Belongings::of(contract, visit.service()).await?;
     if !others.is_empty() {
@@ -378,11 +379,11 @@ pub(super) async fn remove_all(visit: &PageContext, contract: &str) -> Result<()
     Ok(())
 }
 
-/// What belongs to the draft of a contract.
+/// The items attached to a contract draft.
 struct Belongings {
     /// Ids of the comments that can be removed.
     comments: Vec<String>,
-    /// Everything else, in words.
+    /// Descriptions of all attached items other than removable comments.
     others: Vec<String>,
 }
 
@@ -446,9 +447,9 @@ mod tests {
         };
         let text = "1. Purpose\n\n(a) If a party\n\n2. Data\n\n(a) If a party\n\n3. Law";
         assert_eq!(place(&stored("2", "Data", 2), text), Some((2, true)));
-        // The nearest one of several that are alike.
+        // Among identical clauses, the nearest is chosen.
         assert_eq!(place(&stored("", "(a) If a party", 4), text), Some((3, true)));
-        // It was moved, changed, or removed.
+        // The clause was moved, changed or removed.
         assert_eq!(place(&stored("7", "Law", 9), text), Some((4, true)));
         assert_eq!(place(&stored("2", "Fields", 2), text), Some((2, false)));
         assert_eq!(place(&stored("", "Fields", 2), text), None);

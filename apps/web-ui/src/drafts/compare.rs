@@ -1,4 +1,4 @@
-//! The versions of a text, any two side by side.
+//! Compares any two versions of a contract or document side by side.
 
 use askama::{Template, filters::Safe};
 use client::{ClientError, ContractState};
@@ -16,7 +16,7 @@ use crate::{
     text::plain,
 };
 
-/// Most versions that a page lists, the latest ones.
+/// Maximum number of versions listed. The most recent are shown.
 const MAX_VERSIONS: usize = 100;
 
 #[derive(Template)]
@@ -24,9 +24,9 @@ const MAX_VERSIONS: usize = 100;
 struct DraftsComparePage<'a> {
     frame: Frame,
     now: &'a CurrentText,
-    /// The latest first.
+    /// The listed versions, newest first.
     versions: &'a [ListedVersion],
-    /// Number of all versions.
+    /// Total number of versions, including those not listed.
     total: usize,
     left: &'a str,
     right: &'a str,
@@ -43,7 +43,7 @@ struct ListedVersion {
 }
 
 impl ListedVersion {
-    /// Returns the version without markup, for an option of a list.
+    /// Returns a plain-text label for this version in a drop-down list.
     fn label(&self) -> String {
         let author = self
             .author
@@ -59,7 +59,7 @@ impl ListedVersion {
     }
 }
 
-/// Selects two versions.
+/// Query parameters that select the two versions to compare.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct WantedVersions {
@@ -107,7 +107,7 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
     let total = versions.len();
     versions.truncate(MAX_VERSIONS);
     let known = |id: &str| versions.iter().position(|version| version.id == id);
-    // The agreed text is that of the last draft.
+    // The accepted text is identical to the last draft, so start the default comparison one version earlier.
     let latest = usize::from(now.state == ContractState::Accepted && total > 2);
     let right = known(&wanted.right).unwrap_or(latest);
     let left = known(&wanted.left).unwrap_or((right + 1).min(versions.len().saturating_sub(1)));
@@ -121,7 +121,7 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
     let (one, other) = tokio::join!(text(&now, &left.id, &visit), text(&now, &right.id, &visit));
     let one = one?;
     let other = other?;
-    // Of a sealed text, the service keeps only the latest version.
+    // The service keeps only the latest version of sealed text.
     let is_sealed = now.seal != Seal::None;
     let sides = if is_sealed {
         document_view::document(&now.data)
@@ -141,7 +141,7 @@ pub(super) async fn show(kind: TextKind, visit: PageContext, id: String, wanted:
     }))
 }
 
-/// Returns the text of a version.
+/// Returns the content of the given version.
 async fn text(now: &CurrentText, version: &str, visit: &PageContext) -> Result<Value> {
     if now.version == version {
         return Ok(now.data.clone());

@@ -1,4 +1,4 @@
-//! Two changes of the same places, and the decision between them.
+//! Resolves conflicts when two authors edit the same part of a draft.
 
 use std::collections::HashMap;
 
@@ -29,48 +29,48 @@ struct DraftsConflictPage<'a> {
     kind: TextKind,
     id: &'a str,
     headline: String,
-    /// Author of the other version.
+    /// Author of the conflicting version.
     other: Option<String>,
-    /// Reason why the decision is not complete.
+    /// Why the submitted resolution is incomplete.
     problem: Option<String>,
     places: Vec<Place>,
     edit: EditedText,
-    /// The other version, and its text if the service keeps only the latest one.
+    /// The conflicting version's ID, plus its text if the service keeps only the latest version.
     theirs: (&'a str, Option<String>),
     sides: Safe<String>,
 }
 
-/// A place to decide.
+/// A single conflict for the user to resolve.
 struct Place {
-    /// `Clause 3`, or `Place 1`.
+    /// The conflict's heading, such as `Clause 3` or `Place 1`.
     name: String,
-    /// Path of a JSON member.
+    /// Path of the conflicting field in a JSON document.
     path: String,
     before: Option<Safe<String>>,
     theirs: Safe<String>,
     yours: Safe<String>,
-    /// Label and text of the third choice.
+    /// Label and text of the third option, offered in addition to "theirs" and "yours".
     other: (&'static str, String),
     choice: String,
 }
 
-/// Fields of the decision, by name.
+/// The conflict resolution form's fields, by name.
 pub(super) type MergeFields = HashMap<String, String>;
 
-/// Shows the places that two changes touch.
+/// Shows the conflicts between two edits for the user to resolve.
 pub(super) async fn ask(visit: &PageContext, found: &Disagreement) -> Response {
     shown(visit, found, &MergeFields::new(), None).await
 }
 
-/// What follows from the fields of a decision.
+/// The result of processing a conflict resolution form.
 pub(super) enum Decided {
-    /// Both changes are one, which can be saved. `edit` is its field, if that fails.
+    /// The edits were merged and can be saved. `edit` refills the editor if saving fails.
     Saves { edit: EditedText, change: TextChange },
-    /// The page asks again.
+    /// Conflicts remain, so the conflict page is shown again.
     Asks(Response),
 }
 
-/// Puts two changes together as the fields say.
+/// Merges two edits according to the choices in the form.
 pub(super) async fn decide(kind: TextKind, visit: &PageContext, id: &str, fields: &MergeFields) -> Result<Decided> {
     let field = |name: &str| fields.get(name).map(String::as_str).unwrap_or_default();
     let is_json = field("json") == "true";
@@ -89,7 +89,7 @@ pub(super) async fn decide(kind: TextKind, visit: &PageContext, id: &str, fields
         None => earlier(service, &theirs, field("version")).await?,
     };
     if theirs.version != field("theirs") {
-        // The decision is about the version that the page has shown. Later ones are merged after it.
+        // The choices refer to the version that the page showed. Any later versions are merged afterwards.
         theirs.data = match parsed("their-text") {
             Some(text) => text,
             None => earlier(service, &theirs, field("theirs")).await?,
@@ -222,7 +222,7 @@ impl Place {
     }
 }
 
-/// Returns the first sentence of the page.
+/// Returns a headline that summarises the conflicts.
 fn headline(conflicts: &[Conflict]) -> String {
     let changed = |conflict: &Conflict| {
         let clause = conflict

@@ -1,4 +1,5 @@
-//! The comments on a contract as discussions: each stands at its clause, with its answers, until it is settled.
+//! Groups a contract's comments into discussion threads. Each thread is shown at its clause, with its replies, until it
+//! is resolved.
 
 use std::collections::BTreeMap;
 
@@ -19,58 +20,58 @@ use crate::{
     user,
 };
 
-/// Number of characters after which the name of a clause in a list ends, with the present word.
+/// Length at which a clause's label in a list is cut off, after finishing the current word.
 const MAX_LABEL_CHARS: usize = 16;
 
-/// Longest word in the name of a clause, in characters.
+/// Maximum length of a single word in a clause's label.
 const MAX_WORD_CHARS: usize = 80;
 
-/// The comments on a contract.
+/// The rendered discussions on a contract.
 #[derive(Default)]
 pub(crate) struct Discussions {
-    /// What stands at the clauses.
+    /// The content shown alongside individual clauses.
     pub(crate) beside: Beside,
-    /// The part about all comments; `None` without any for a reader who writes none.
+    /// The page's comments section, or `None` if there are no comments and the viewer cannot write any.
     pub(crate) section: Option<Safe<String>>,
-    /// Whether the reader can comment.
+    /// Whether the viewer can comment.
     pub(crate) may_write: bool,
 }
 
-/// A comment with its answers.
+/// A comment and its replies.
 #[derive(Debug, Default)]
 struct Discussion {
-    /// The latest answer comes last.
+    /// The thread's comments, oldest first.
     comments: Vec<ShownComment>,
     is_settled: bool,
-    /// Place of its clause, and whether that still begins as it was.
+    /// Index of the thread's clause, and whether the clause's opening words are unchanged.
     place: Option<(usize, bool)>,
 }
 
-/// A clause to choose.
+/// An option in the clause selector.
 struct ClauseChoice {
     at: usize,
     label: String,
 }
 
-/// A discussion with the fields for an answer.
+/// A rendered discussion thread with its reply form.
 #[derive(Template)]
 #[template(path = "drafts/discussion.html")]
 struct OneDiscussion<'a> {
     now: &'a CurrentText,
     discussion: &'a Discussion,
-    /// Whether it stands at its clause, and need not quote it.
+    /// Whether the thread is shown next to its clause, and so need not quote it.
     is_at_clause: bool,
     may_write: bool,
     form_token: &'a str,
 }
 
-/// The fields for a comment.
+/// The form for a new comment.
 #[derive(Template)]
 #[template(path = "drafts/comment.html")]
 struct NewComment<'a> {
     now: &'a CurrentText,
     clauses: &'a [ClauseChoice],
-    /// Place of the clause that is chosen.
+    /// Index of the preselected clause.
     on: Option<usize>,
     form_token: &'a str,
 }
@@ -78,13 +79,13 @@ struct NewComment<'a> {
 #[derive(Template)]
 #[template(path = "drafts/comments.html")]
 struct CommentsSection<'a> {
-    /// Discussions that stand at their clauses.
+    /// Discussions shown next to their clauses rather than in this section.
     elsewhere: Vec<&'a Discussion>,
-    /// The others, as HTML.
+    /// The remaining discussions, rendered as HTML.
     here: Vec<Safe<String>>,
-    /// Number of earlier comments that are left out.
+    /// Number of older comments that are not shown.
     earlier: usize,
-    /// The fields for another comment; `None` if they stand at a clause, or the reader writes none.
+    /// The new-comment form, or `None` if it is shown at a clause or the viewer cannot comment.
     new: Option<Safe<String>>,
     may_write: bool,
 }
@@ -102,17 +103,18 @@ impl Discussion {
         self.comments.iter().any(|comment| comment.is_new)
     }
 
-    /// Returns the address of its clause in the page.
+    /// Returns the HTML anchor of the thread's clause.
     fn clause(&self) -> String {
         self.place.map(|(at, _)| clause_id(at)).unwrap_or_default()
     }
 }
 
 impl Discussions {
-    /// Reads the comments on a contract. `on` is the clause on which the reader begins one. A text that not everybody may read has none.
+    /// Loads a contract's discussions. `on` is the clause on which the viewer is starting a comment. Sealed contracts
+    /// have no comments.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if a request to the service fails.
     pub(crate) async fn of(now: &CurrentText, on: Option<usize>, visit: &PageContext) -> Result<Self> {
         if now.seal != Seal::None {
             return Ok(Self::default());
@@ -143,7 +145,7 @@ impl Discussions {
         let mut elsewhere = Vec::new();
         let mut here = Vec::new();
         for discussion in &discussions {
-            // Below an agreed text stand its signatures, and nothing beside its clauses.
+            // An accepted contract shows its signatures below the text, and no comments next to its clauses.
             match discussion.place.filter(|_| is_open) {
                 Some((at, _)) => {
                     *below.entry(at).or_default() += &html(discussion, true)?;
@@ -186,7 +188,7 @@ impl Discussions {
     }
 }
 
-/// Puts answers below the comments that they answer. Those whose comment was removed stand for themselves.
+/// Groups replies under their parent comments. A reply whose parent was removed starts its own thread.
 fn discussions(comments: Vec<ShownComment>, clauses: &[text_diff::Clause<'_>]) -> Vec<Discussion> {
     let mut discussions: Vec<Discussion> = Vec::new();
     for comment in comments {
@@ -196,7 +198,7 @@ fn discussions(comments: Vec<ShownComment>, clauses: &[text_diff::Clause<'_>]) -
         });
         match answered {
             Some(discussion) => {
-                // Who says something about a settled matter begins it again.
+                // Replying to a resolved discussion reopens it.
                 discussion.is_settled = comment.stored.settled.unwrap_or_default();
                 discussion.comments.push(comment);
             }
@@ -210,7 +212,8 @@ fn discussions(comments: Vec<ShownComment>, clauses: &[text_diff::Clause<'_>]) -
     discussions
 }
 
-/// Returns the clauses of a text by their numbers and first words. Other documents are commented on as a whole.
+/// Returns the clauses of a plain-text contract, labelled by number and opening words. Other formats can only be
+/// commented on as a whole.
 fn choices(data: &Value) -> Vec<ClauseChoice> {
     let clauses = data.as_str().map(text_diff::clauses).unwrap_or_default();
     let clause = |(at, clause): (usize, &text_diff::Clause<'_>)| ClauseChoice {
@@ -222,7 +225,7 @@ fn choices(data: &Value) -> Vec<ClauseChoice> {
     clauses.iter().enumerate().map(clause).collect()
 }
 
-/// Returns the words by which a reader finds a clause in a list.
+/// Returns a clause's opening words, for use as its label in a list.
 fn first_words(text: &str) -> String {
     let mut words = String::new();
     let mut rest = text.split_whitespace().peekable();

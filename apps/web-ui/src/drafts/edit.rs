@@ -1,4 +1,4 @@
-//! The field for the text of a draft: saves a change, merged with those of others, and proposes the draft.
+//! The draft editor: saves an edit, merging it with concurrent edits, and proposes the draft.
 
 use askama::Template;
 use axum::response::Response;
@@ -23,7 +23,7 @@ use crate::{
     text::segment,
 };
 
-/// The field for the text of a draft.
+/// The page for editing a draft's text.
 #[derive(Template)]
 #[template(path = "drafts/edit.html")]
 struct DraftsEditPage<'a> {
@@ -31,7 +31,7 @@ struct DraftsEditPage<'a> {
     kind: TextKind,
     id: &'a str,
     edit: &'a EditedText,
-    /// Reason why the text is not saved.
+    /// Why the text could not be saved.
     problem: Option<&'a str>,
 }
 
@@ -50,7 +50,7 @@ pub(super) async fn form(kind: TextKind, visit: PageContext, id: String) -> Resu
     Ok(shown(&visit, kind, &id, &EditedText::of(&now), None))
 }
 
-/// Saves what the reader has decided about two changes of the same places.
+/// Saves a draft using the user's choices from the conflict resolution form.
 pub(super) async fn save_decided(
     kind: TextKind,
     visit: PageContext,
@@ -77,7 +77,7 @@ pub(super) async fn save(kind: TextKind, visit: PageContext, id: String, edit: E
     finish(kind, &visit, &id, &edit, change).await
 }
 
-/// Saves a change, and shows its page, the places that conflict, or the field again.
+/// Saves an edit, then shows the draft page, the conflict page or the editor again, depending on the outcome.
 async fn finish(kind: TextKind, visit: &PageContext, id: &str, edit: &EditedText, change: TextChange) -> Result {
     let named = id.to_owned();
     let outcome = visit
@@ -86,7 +86,7 @@ async fn finish(kind: TextKind, visit: &PageContext, id: &str, edit: &EditedText
         .await;
     Ok(match outcome {
         Ok(Outcome::Saved { merged: None, version }) => {
-            // Who has changed a text elsewhere sees here what that was.
+            // After a file upload, highlight what the user changed outside the web UI.
             if let Some(version) = version.filter(|_| edit.is_from_file) {
                 note_changed(kind, visit, id, (&edit.version, version));
             }
@@ -112,13 +112,13 @@ async fn finish(kind: TextKind, visit: &PageContext, id: &str, edit: &EditedText
     })
 }
 
-/// Has the page of a draft mark what has changed since the version `base`.
+/// Makes the draft page highlight the changes since version `base`.
 fn note_changed(kind: TextKind, visit: &PageContext, id: &str, (base, version): (&str, TxId)) {
     let readings = visit.site.readings().of(kind.draft(None, id), visit.service());
     readings.note_merged(base, version);
 }
 
-/// Shows the field. Its text is not lost by an error.
+/// Renders the editor, preserving the user's text if there is an error.
 pub(super) fn shown(
     visit: &PageContext,
     kind: TextKind,
@@ -136,16 +136,16 @@ pub(super) fn shown(
     form_page(&editing, problem)
 }
 
-/// A signed proposal.
+/// The form with which a member proposes a draft.
 #[derive(Debug, Deserialize)]
 pub(super) struct SignedProposal {
-    /// Digest of the text and terms on the page.
+    /// Digest of the text and terms that the page showed.
     seen: String,
     #[serde(default)]
     reason: String,
 }
 
-/// Proposes a draft as the page has shown it, and votes for it with the reason.
+/// Proposes the draft exactly as the page showed it, and votes for it with the given reason.
 pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, signed: SignedProposal) -> Result {
     let now = kind.read(visit.service(), &id).await?;
     if let Some(address) = own_proposal(&now, &visit).await? {
@@ -165,7 +165,7 @@ pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, sign
         .signed(|service| async move {
             let made = service.propose_privately(&PrivateActions::new(&[action])?).await?;
             if made.is_open() {
-                // The proposal stands without the vote too, which its page then asks for.
+                // The proposal exists even if this vote fails. Its page then prompts for the vote.
                 let voted = match reason.as_str() {
                     "" => service.vote(&made.id, &Ballot::Accept).await,
                     reason => service.vote_with_reason(&made.id, &Ballot::Accept, reason).await,
@@ -178,7 +178,8 @@ pub(super) async fn propose(kind: TextKind, visit: PageContext, id: String, sign
     Ok(lead_to(&change::address(&proposal)))
 }
 
-/// Returns the address of the member's own proposal of a text: a form that is sent twice proposes it once.
+/// Returns the URL of the member's own existing proposal of this draft, so that submitting the form twice proposes it
+/// only once.
 async fn own_proposal(now: &CurrentText, visit: &PageContext) -> client::Result<Option<String>> {
     if now.state == ContractState::Draft || now.proposal.is_empty() {
         return Ok(None);
@@ -191,7 +192,7 @@ async fn own_proposal(now: &CurrentText, visit: &PageContext) -> client::Result<
     Ok(is_mine.then(|| change::address(&now.proposal)))
 }
 
-/// Checks a reason before anything is sent. Its line breaks become blanks.
+/// Validates a vote's reason before anything is sent, replacing line breaks with spaces.
 fn reason(typed: &str, seal: Seal) -> Result<String> {
     let reason = typed.split_whitespace().collect::<Vec<_>>().join(" ");
     let refused = |why: String| Err(Refusal::invalid("Nothing was signed.", why));
@@ -224,7 +225,7 @@ async fn propose_to_approvers(visit: &PageContext, now: &CurrentText) -> Result 
     Ok(lead_to(&now.address()))
 }
 
-/// Returns the approvers of a user document: those of its draft, or the usual ones.
+/// Returns a user document's approvers, as listed in its draft or else the default approvers.
 pub(super) async fn approvers(now: &CurrentText, visit: &PageContext) -> client::Result<Vec<Approver>> {
     let Some(document) = &now.user_document else {
         return Ok(Vec::new());

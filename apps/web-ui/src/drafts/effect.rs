@@ -1,29 +1,29 @@
-//! What the text of a file changes in a draft. The page says it before anybody saves: the file can be the wrong one.
+//! Previews how an uploaded file would change a draft, so that the user notices a wrong file before saving.
 
 use askama::filters::Safe;
 use serde_json::Value;
 
 use crate::document_view::{self, Difference, TimeLimit};
 
-/// Smallest text in which many changes are a warning, in clauses.
+/// Minimum number of clauses before the page warns that most of the text has changed.
 const MIN_CLAUSES: usize = 5;
 
-/// Most bytes of the changed clauses that are shown: those of a longer change are on the page of the draft, once it is saved.
+/// Maximum size of the changed clauses in the preview. Larger changes are shown on the draft page after saving.
 const MAX_SHOWN_BYTES: usize = 400_000;
 
-/// The changes of a text.
+/// A summary of how an uploaded file would change a draft.
 #[derive(Debug, Clone)]
 pub(super) struct Effect {
-    /// Such as `3 of 299 clauses change`.
+    /// A summary of the change count, such as `3 of 299 clauses changed`.
     pub(super) count: String,
-    /// Whether hardly anything stays as it is.
+    /// Whether so much has changed that the file is probably a different document.
     pub(super) is_other_text: bool,
-    /// The changed clauses, as a sheet; `None` if there are none.
+    /// The changed clauses as HTML, or `None` if there are none or they exceed `MAX_SHOWN_BYTES`.
     changed: Option<String>,
 }
 
 impl Effect {
-    /// Compares the present text with the one that would be saved.
+    /// Compares the current text with the text that would be saved.
     pub(super) fn new(before: &Value, after: &Value) -> Self {
         let difference = document_view::difference(Some(before), Some(after), TimeLimit::new());
         let Difference {
@@ -37,7 +37,7 @@ impl Effect {
                 0 => "The file matches the current text, so nothing will change".to_owned(),
                 _ => difference.count(after),
             },
-            // Four of five.
+            // At least four fifths of the clauses changed.
             is_other_text: total >= MIN_CLAUSES && changes * 5 >= total * 4,
             changed: (changes > 0 && changed.0.len() <= MAX_SHOWN_BYTES).then(|| changed.0.clone()),
         }

@@ -1,4 +1,4 @@
-//! Terms of a draft as fields of a form. Terms without fields stay as they are.
+//! Maps a draft's terms to and from form fields. Terms that have no form field are left unchanged.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use protocol::{
 use serde_json::{Map, Value, json};
 use workflows::CurrentText;
 
-/// Kinds of releases whose limits have fields, with the ends of their names, and with their words.
+/// The kinds of key release whose limits are editable, as `(kind, field name suffix, label)`.
 const KINDS: [(LimitedKind, &str, &str); 4] = [
     (LimitedKind::Secret, "", "Keys"),
     (LimitedKind::Token, "-token", "Cloud access tokens"),
@@ -18,7 +18,8 @@ const KINDS: [(LimitedKind, &str, &str); 4] = [
     (LimitedKind::Signature, "-signature", "Signatures"),
 ];
 
-/// Windows of a limit, in seconds, with their words. Without one, a limit is for all runs together.
+/// Time windows offered for a release limit, as `(seconds, label)`. A limit without a window applies to all runs
+/// combined.
 const WINDOWS: [(&str, &str); 5] = [
     ("", "in total"),
     ("3600", "per hour"),
@@ -27,37 +28,37 @@ const WINDOWS: [(&str, &str); 5] = [
     ("2592000", "per 30 days"),
 ];
 
-/// The terms that have fields.
+/// The contract terms that can be edited in the form.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct TermFields {
-    /// The version whose terms are changed.
+    /// The draft version whose terms are being edited.
     pub(super) version: String,
     parties: BTreeSet<String>,
     reviewers: BTreeSet<String>,
     recipients: BTreeSet<String>,
-    /// Reviewers who look at results first, although they receive them.
+    /// Reviewers who see results first even though they are also recipients.
     first: BTreeSet<String>,
-    /// Number of reviewers who must approve a result; empty for all.
+    /// Number of reviewers who must approve a result. Empty means all of them.
     pub(super) needs: String,
-    /// Last day, `2027-06-30`, by UTC.
+    /// The contract's last day in UTC, such as `2027-06-30`.
     pub(super) until: String,
-    /// The limits of [`KINDS`].
+    /// One key release limit for each entry in [`KINDS`].
     pub(super) limits: [LimitFields; KINDS.len()],
     pub(super) replaces: String,
     pub(super) sealed: bool,
 }
 
-/// The fields of a limit.
+/// The form fields for one key release limit.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct LimitFields {
-    /// Most releases; empty without a limit.
+    /// Maximum number of releases. Empty means no limit.
     pub(super) most: String,
-    /// Length of a window in seconds; empty for all runs together.
+    /// Length of the time window in seconds. Empty means that the limit applies to all runs combined.
     pub(super) per: String,
 }
 
 impl LimitFields {
-    /// Returns the windows to choose from, and the present one if it is another.
+    /// Returns the standard time window options, plus the current window if it is non-standard.
     pub(super) fn windows(&self) -> Vec<(String, String)> {
         let usual = WINDOWS.map(|(seconds, words)| (seconds.to_owned(), words.to_owned()));
         let other = (!usual.iter().any(|(seconds, _)| *seconds == self.per))
@@ -67,25 +68,24 @@ impl LimitFields {
 }
 
 impl TermFields {
-    /// Returns the limits with the ends of the names of their fields, and their words.
+    /// Returns each limit with its field name suffix and label.
     pub(super) fn limits(&self) -> impl Iterator<Item = (&LimitFields, &'static str, &'static str)> {
         let limits = self.limits.iter().zip(KINDS);
         limits.map(|(limit, (_, end, words))| (limit, end, words))
     }
 
-    /// Returns whether there are terms besides parties, last day and seal.
+    /// Returns whether any terms other than the parties, last day and sealing are set.
     pub(super) fn has_more(&self) -> bool {
         let has_limits = self.limits.iter().any(|limit| !limit.most.is_empty());
         let has_results = !(self.reviewers.is_empty() && self.recipients.is_empty() && self.first.is_empty());
         has_limits || has_results || !self.needs.is_empty() || !self.replaces.is_empty()
     }
 
-    /// Returns the roles of a member: party, reviewer, recipient, and reviewer who looks first.
+    /// Returns whether a member is a party, a reviewer, a recipient and a first reviewer, in that order.
     pub(super) fn roles(&self, member: &str) -> [bool; 4] {
         [&self.parties, &self.reviewers, &self.recipients, &self.first].map(|members| members.contains(member))
     }
 
-    /// Reads the fields of a form.
     pub(super) fn of_form(form: &[(String, String)]) -> Self {
         let mut fields = Self::default();
         for (name, value) in form {
@@ -98,7 +98,7 @@ impl TermFields {
                 "first" => drop(fields.first.insert(value)),
                 "needs" => fields.needs = value,
                 "until" => fields.until = value,
-                // Blanks in the names of contracts are hyphens.
+                // Convert spaces to hyphens, as for contract names.
                 "replaces" => fields.replaces = value.split_whitespace().collect::<Vec<_>>().join("-"),
                 "sealed" => fields.sealed = value == "yes",
                 name => {
@@ -115,7 +115,7 @@ impl TermFields {
         fields
     }
 
-    /// Reads the terms of a draft.
+    /// Fills the form fields from a draft's terms.
     pub(super) fn of_terms(version: &str, terms: Option<&Value>) -> Self {
         let Terms {
             parties,
@@ -160,7 +160,8 @@ impl TermFields {
         }
     }
 
-    /// Returns the terms of an accepted contract for its next version, which replaces it. An end that has passed is left out.
+    /// Fills the form fields for a contract that replaces the accepted contract `earlier`. An expiry date in the past
+    /// is dropped.
     pub(super) fn of_next(earlier: &CurrentText) -> Self {
         let mut fields = Self::of_terms("", earlier.terms.as_ref());
         if earlier
@@ -174,7 +175,7 @@ impl TermFields {
         fields
     }
 
-    /// Returns the terms of a sealed contract that the same parties read as another one.
+    /// Returns the terms for a new sealed contract with the same parties as `other`.
     pub(super) fn sealed_for_parties_of(other: &CurrentText) -> Self {
         Self {
             parties: Self::of_terms("", other.terms.as_ref()).parties,
@@ -183,10 +184,10 @@ impl TermFields {
         }
     }
 
-    /// Returns terms with these fields.
+    /// Returns `terms` updated with the values in these fields.
     ///
     /// # Errors
-    /// A sentence about a field that the service would refuse.
+    /// Returns a user-facing message about a value that the service would reject.
     pub(super) fn apply(&self, terms: Option<&Value>) -> Result<Value, String> {
         let old = terms.and_then(Value::as_object).cloned().unwrap_or_default();
         if self.parties.is_empty() && self.sealed {
@@ -227,7 +228,8 @@ impl TermFields {
         Ok(new.into())
     }
 
-    /// Returns the end: that of the last day, by UTC. An unchanged day keeps its time.
+    /// Returns the `validUntil` timestamp: the end of the last day in UTC. If the day is unchanged, the existing time
+    /// is kept.
     fn end(&self, old: &Map<String, Value>) -> Result<Option<Value>, String> {
         if self.until.is_empty() {
             return Ok(None);
@@ -253,7 +255,8 @@ impl TermFields {
             .cloned()
             .unwrap_or_default();
         for (limit, (kind, _, words)) in self.limits.iter().zip(KINDS) {
-            // Those of a single key, and further ones of a kind, have no fields.
+            // Limits on a single key, and additional limits of the same kind, have no form fields and are left
+            // unchanged.
             let before = limits
                 .iter()
                 .position(|entry| Limit::from_json_lossy(entry).is_some_and(|limit| has_field(&limit, &kind)));
@@ -327,18 +330,19 @@ impl TermFields {
     }
 }
 
-/// Returns the id of a recipient that is a member.
+/// Returns a recipient's ID if the recipient is a member.
 fn member(recipient: &Value) -> Option<String> {
     let is_member = recipient.get("idType").is_some_and(|kind| kind == "member");
     recipient.text("id").filter(|_| is_member).map(str::to_owned)
 }
 
-/// Returns whether a limit is for all releases of a kind, which has fields.
+/// Returns whether a limit covers all releases of `kind`, and so is editable in the form.
 fn has_field(limit: &Limit, kind: &LimitedKind) -> bool {
     limit.kind == *kind && limit.item.is_none()
 }
 
-/// Returns the last day of an end, `2027-06-30` for `2027-07-01T00:00:00Z`; empty without an end.
+/// Converts an expiry timestamp to the last valid day, such as `2027-06-30` for `2027-07-01T00:00:00Z`. Returns an
+/// empty string if there is no expiry.
 fn last_day(end: &str) -> String {
     let whole = crate::text::parse(end).and_then(crate::text::whole_day_before);
     whole.map_or_else(|| end.get(..10).unwrap_or_default().to_owned(), |day| day.to_string())

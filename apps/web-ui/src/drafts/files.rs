@@ -1,5 +1,5 @@
-//! Texts as files: a lawyer takes a draft to a word processor, and brings the changed one back. The file remembers its version, so that
-//! changes of others in the meantime are merged.
+//! Downloads and uploads drafts as files, so that a lawyer can edit them in a word processor. Each file records the
+//! version it came from, so that edits made by others in the meantime can be merged.
 
 use std::collections::BTreeSet;
 
@@ -24,13 +24,13 @@ use crate::{
     page,
 };
 
-/// Longest file that is taken, in bytes.
+/// Maximum size of an uploaded file.
 pub(super) const MAX_FILE_BYTES: usize = 16 << 20;
 
-/// Most earlier versions with which a file is compared, the latest ones.
+/// Maximum number of recent versions with which an uploaded file is compared.
 const MAX_COMPARED: usize = 20;
 
-/// Returns the text as a file to download.
+/// Serves a contract or document as a file download.
 pub(super) async fn download(kind: TextKind, visit: PageContext, id: String, form: String) -> Result {
     let now = kind.read(visit.service(), &id).await?;
     if now.seal == Seal::Closed && sealed_commitment(&now.data).is_some() {
@@ -57,19 +57,20 @@ pub(super) async fn download(kind: TextKind, visit: PageContext, id: String, for
     Ok(page::download(media, disposition, content))
 }
 
-/// Names a version of a draft in its file.
+/// Returns the marker embedded in a downloaded file to identify its draft and version.
 fn mark(now: &CurrentText) -> String {
     format!("{} {} {}", now.kind.collection(), now.id, now.version)
 }
 
-/// Returns the name of a file without its version.
+/// Returns the base file name for a draft, without the version.
 fn plain_name(id: &str) -> String {
     id.chars()
         .filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c))
         .collect()
 }
 
-/// Returns the version that a file was made from: by its mark, or by its name, such as `trial-2.31 (1).docx`.
+/// Returns the version from which a file was created, using its embedded marker or its file name, such as
+/// `trial-2.31 (1).docx`.
 fn version_of(now: &CurrentText, read: &docx::FileText, name: &str) -> Option<TxId> {
     let marked = read
         .mark
@@ -83,7 +84,8 @@ fn version_of(now: &CurrentText, read: &docx::FileText, name: &str) -> Option<Tx
     marked.or_else(named)?.trim().parse().ok()
 }
 
-/// Returns the version whose lines are most like those of a text: a word processor can lose the mark, and people rename files.
+/// Returns the version whose lines best match `text`. This fallback is needed because word processors can drop the
+/// marker and users rename files.
 async fn nearest(now: &CurrentText, service: &Service, text: &str) -> client::Result<TxId> {
     let versions = service.draft_versions(now.draft())?.all().await?;
     let versions = versions.iter().rev().filter(|version| version.version != now.version);
@@ -101,8 +103,8 @@ async fn nearest(now: &CurrentText, service: &Service, text: &str) -> client::Re
     })
 }
 
-/// Returns the version that is most like a text; `versions` has the latest first. Of several it is the oldest one: a clause that both
-/// the text and a later version have changed is then a conflict, and that of the version is not replaced without a word.
+/// Returns the version most similar to `text`. `versions` must be newest first. Ties go to the oldest version, so that
+/// a clause changed in both the file and a later version becomes a conflict instead of being silently overwritten.
 fn most_like<'a>(text: &str, versions: &'a [(String, Value)]) -> Option<&'a str> {
     let of_file: BTreeSet<String> = lines::words(text).into_iter().collect();
     let difference = |data: &Value| {
@@ -110,12 +112,12 @@ fn most_like<'a>(text: &str, versions: &'a [(String, Value)]) -> Option<&'a str>
         of_file.symmetric_difference(&of_version).count()
     };
     let (_, oldest) = versions.iter().rev().min_by_key(|(_, data)| difference(data))?;
-    // Between versions with the same text, nobody has changed it.
+    // Among versions with identical text, choose the newest, since nothing changed between them.
     let (version, _) = versions.iter().find(|(_, data)| data == oldest)?;
     Some(version)
 }
 
-/// Puts the text of a file into the field of a draft, as a change of the version that it was made from.
+/// Loads an uploaded file into the draft editor, as an edit of the version from which the file was created.
 pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: Files) -> Result {
     let now = kind.read(visit.service(), &id).await?;
     if now.state != ContractState::Draft {
@@ -151,7 +153,7 @@ pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: F
                 .into(),
         );
     }
-    // The service keeps only the latest version of a sealed text, so changes of others cannot be merged.
+    // The service keeps only the latest version of sealed text, so concurrent edits cannot be merged.
     if now.seal != Seal::None && version.is_some_and(|version| version.to_string() != now.version) {
         let why = "Someone has saved a newer version since you downloaded this file, and changes to a sealed text \
              cannot be merged. Download the latest version and make your changes again.";
@@ -168,7 +170,7 @@ pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: F
         if read.mark.is_empty() {
             read.text = lines::set_as(&text_diff::editable(&base).0, &read.text);
         }
-        // What others have saved since that version is put together with it first.
+        // For the preview, first merge in any edits that others have saved since the file's version.
         let mine = Value::from(read.text.as_str());
         let after = if version == now.version {
             mine
@@ -189,7 +191,7 @@ pub(super) async fn take(kind: TextKind, visit: PageContext, id: String, form: F
     Ok(edit::shown(&visit, kind, &id, &changed, None))
 }
 
-/// Puts the text of a file into the field of a new draft.
+/// Loads an uploaded file into the form for a new draft.
 pub(super) async fn begin(visit: PageContext, form: Files) -> Result {
     let mut new = NewText::of_form(form.texts());
     new.look_at_contract(visit.service()).await?;

@@ -1,18 +1,18 @@
-//! How the lines of a text are set apart. A word processor makes a paragraph of each line, so all clauses of a file would differ from
-//! those of a text whose clauses have several lines.
+//! Restores a draft's line spacing after a round trip through a word processor. Word processors turn every line into a
+//! paragraph, which would otherwise make every multi-line clause appear changed.
 
 use similar::{Algorithm, DiffOp, capture_diff_slices};
 
-/// Most lines that are compared.
+/// Maximum number of lines to compare.
 const MAX_LINES: usize = 20_000;
 
-/// A line that is not empty, with what stands between it and the one before.
+/// A non-empty line and the whitespace that separates it from the previous line.
 struct Line<'a> {
     gap: &'a str,
     text: &'a str,
 }
 
-/// Returns the lines of a text.
+/// Splits `text` into its non-empty lines.
 fn lines(text: &str) -> Vec<Line<'_>> {
     let mut lines = Vec::new();
     let mut start = 0;
@@ -31,7 +31,7 @@ fn lines(text: &str) -> Vec<Line<'_>> {
     lines
 }
 
-/// Returns the words of each line, however its blanks are.
+/// Returns each non-empty line with its whitespace normalised.
 pub(super) fn words(text: &str) -> Vec<String> {
     let words = lines(text)
         .into_iter()
@@ -39,7 +39,7 @@ pub(super) fn words(text: &str) -> Vec<String> {
     words.collect()
 }
 
-/// Returns the text with its lines set apart as those of an earlier one, where they have a counterpart there.
+/// Returns `text` with the line spacing of `earlier`, wherever the lines correspond.
 pub(super) fn set_as(earlier: &str, text: &str) -> String {
     let (before, after) = (lines(earlier), lines(text));
     if before.is_empty() || before.len().max(after.len()) > MAX_LINES {
@@ -60,7 +60,7 @@ pub(super) fn set_as(earlier: &str, text: &str) -> String {
                 new_len,
             } => (old_index..old_index + old_len, new_index..new_index + new_len),
             DiffOp::Delete { .. } => continue,
-            // A new line is set apart as the one that follows.
+            // An inserted line takes the spacing of the line that follows it.
             DiffOp::Insert {
                 old_index,
                 new_index,
@@ -74,7 +74,7 @@ pub(super) fn set_as(earlier: &str, text: &str) -> String {
         for (place, index) in new.enumerate() {
             let gap = before.get(old.start + place).filter(|_| old.start + place < old.end);
             let gap = gap.map(|line| line.gap).or(last);
-            // The first line of a text follows nothing.
+            // The first line has no preceding gap to restore.
             if let Some((own, gap)) = gaps.get_mut(index).zip(gap.filter(|gap| !gap.is_empty() && index > 0)) {
                 *own = gap;
             }

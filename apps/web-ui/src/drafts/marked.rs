@@ -1,4 +1,5 @@
-//! A draft as a member reads it again: what has changed since is marked, and a rejection stands above it.
+//! Shows a draft to a returning reader, highlighting what has changed since their last visit and showing any rejection
+//! above the text.
 
 use askama::filters::Safe;
 use client::ContractState;
@@ -17,37 +18,37 @@ use crate::{
     signatures::Signature,
 };
 
-/// A proposal of a draft that was not accepted.
+/// A proposal of the draft that was not accepted.
 pub(crate) struct Ended {
     pub(crate) decided: Decided,
-    /// Those who have rejected it, by name, with their reasons.
+    /// The names of the members that voted against, with their reasons.
     pub(crate) against: Vec<(String, Option<String>)>,
 }
 
-/// What a member knows of a draft already.
+/// A draft's changes relative to the version that the member last read.
 #[derive(Default)]
 pub(crate) struct Marked {
     known: KnownWords,
-    /// The terms with their marks; `None` if the member has read no other version.
+    /// The terms with changes highlighted, or `None` if the member has not read another version.
     pub(crate) terms: Option<Safe<String>>,
-    /// What the marks in the terms mean; `None` if these have not changed.
+    /// A legend for the highlights in the terms, or `None` if the terms have not changed.
     pub(crate) marks: Option<String>,
-    /// Its last proposal, if that was not accepted.
+    /// The draft's most recent proposal, if it was not accepted.
     pub(crate) ended: Option<Ended>,
 }
 
-/// The words of a text that a member has read before.
+/// The text that the member previously read, used as the baseline for highlighting.
 #[derive(Default)]
 enum KnownWords {
     #[default]
     Nothing,
     Version(Box<LastRead>),
-    /// Of a sealed text nobody keeps the earlier words.
+    /// Previous versions of sealed text are not stored, so only the set of unread clauses is known.
     Sealed(Unread),
 }
 
 impl Marked {
-    /// Compares a draft with the version that the member has read last, and notes that it is shown.
+    /// Compares a draft with the version that the member last read, and records the current version as shown.
     pub(crate) async fn of(now: &CurrentText, visit: &PageContext) -> Result<Self> {
         if now.state == ContractState::Accepted {
             return Ok(Self::default());
@@ -94,7 +95,7 @@ impl Marked {
         })
     }
 
-    /// Renders the text with its marks, signatures and comments.
+    /// Renders the text with its highlighted changes, signatures and comments.
     pub(crate) fn text(&self, now: &CurrentText, beside: &Beside, signatures: &[Signature]) -> Whole {
         match &self.known {
             KnownWords::Nothing => Whole::new(&now.data, &Since::Nothing, beside, signatures),
@@ -110,7 +111,8 @@ impl Marked {
     }
 }
 
-/// Compares a sealed text with the clauses that the reader has seen, and notes that it is shown; `None` if nothing has changed.
+/// Compares sealed text with the clauses that the viewer has already seen, and records it as shown. Returns `None` if
+/// nothing has changed.
 fn unread(now: &CurrentText, visit: &PageContext) -> Option<Unread> {
     let service = visit.service();
     let sealed = SealedClauses::new(&now.id, &now.data);
@@ -119,7 +121,7 @@ fn unread(now: &CurrentText, visit: &PageContext) -> Option<Unread> {
     unread.filter(Unread::is_changed)
 }
 
-/// Returns the terms with marks where they have changed since the reader has read them, and whether they have.
+/// Renders the terms, highlighting changes since the viewer last read them. Also returns whether anything changed.
 fn terms_since(read: &LastRead, now: &CurrentText, visit: &PageContext) -> Result<(Safe<String>, bool)> {
     let none = Value::Object(serde_json::Map::new());
     let earlier = read.draft.terms.as_ref().unwrap_or(&none);

@@ -1,4 +1,4 @@
-//! The changed text of a draft: read from its field, merged with versions that others have saved in the meantime, and saved.
+//! Parses an edited draft, merges it with versions that others have saved in the meantime, and saves it.
 
 use client::{ClientError, ContractState, Service, TxId};
 use serde::Deserialize;
@@ -9,31 +9,31 @@ use workflows::{CurrentText, Seal, TextKind};
 
 use super::effect::Effect;
 
-/// A text in its field.
+/// The contents of the draft editor form.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct EditedText {
     pub(super) text: String,
-    /// The version that is changed.
+    /// The version being edited.
     #[serde(default)]
     pub(super) version: String,
     /// Whether the text is JSON.
     #[serde(default)]
     pub(super) json: bool,
-    /// The text of that version, if the service keeps only the latest one.
+    /// The text of the version being edited, included when the service keeps only the latest version.
     pub(super) before: Option<String>,
-    /// Whether the text was taken from a file.
+    /// Whether the text came from an uploaded file.
     #[serde(default)]
     pub(super) is_from_file: bool,
-    /// What to know of that file.
+    /// Notes for the user about the uploaded file.
     #[serde(skip)]
     pub(super) remarks: Vec<String>,
-    /// What it changes.
+    /// A preview of what the uploaded file changes.
     #[serde(skip)]
     pub(super) effect: Option<Effect>,
 }
 
 impl EditedText {
-    /// Returns the present text for its field.
+    /// Fills the editor form with the current text.
     pub(super) fn of(now: &CurrentText) -> Self {
         let (text, is_text) = text_diff::editable(&now.data);
         let before = (now.seal == Seal::Open).then(|| text.clone());
@@ -47,33 +47,34 @@ impl EditedText {
     }
 }
 
-/// Most concurrent versions with which a change is merged before it is given up.
+/// Maximum number of concurrent versions to merge before giving up on a save.
 const MAX_MERGES: usize = 10;
 
-/// A changed draft.
+/// An edit to a draft, ready to be saved.
 #[derive(Debug, Clone)]
 pub(super) struct TextChange {
     pub(super) data: Value,
-    /// The version that was changed.
+    /// The version on which the edit is based.
     pub(super) version: String,
-    /// Its text; `None` if the service has it.
+    /// The base version's text, or `None` if it can be fetched from the service.
     pub(super) before: Option<Value>,
 }
 
-/// What became of a change.
+/// The result of trying to save an edit.
 pub(super) enum Outcome {
-    /// It is saved, as `version` if that is new. `merged` is the version of another author that it was merged with.
+    /// The edit was saved. `version` is set if a new version was created, and `merged` is the other author's version
+    /// that was merged in, if any.
     Saved {
         merged: Option<String>,
         version: Option<TxId>,
     },
-    /// Another version changes the same places.
+    /// A concurrent version changed the same part of the text.
     Conflict(Box<Disagreement>),
-    /// Nothing was saved, for this reason.
+    /// Nothing was saved, for the given reason.
     Refused(String),
 }
 
-/// Two changes that touch the same places.
+/// Two concurrent edits that change the same parts of a draft.
 pub(super) struct Disagreement {
     pub(super) base: Value,
     pub(super) mine: TextChange,
@@ -81,10 +82,10 @@ pub(super) struct Disagreement {
     pub(super) conflicts: Vec<Conflict>,
 }
 
-/// Saves a change as the next version of its draft, merged with versions that others have saved in the meantime.
+/// Saves an edit as the draft's next version, merging it with any versions that others have saved in the meantime.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(super) async fn save_draft(
     service: &Service,
     kind: TextKind,
@@ -134,7 +135,7 @@ pub(super) async fn save_draft(
     ))
 }
 
-/// Merges two changes, and returns the places that both touch.
+/// Performs a three-way merge, returning the merged text and the conflicts.
 pub(super) fn merge(base: &Value, mine: &Value, theirs: &Value) -> (Value, Vec<Conflict>) {
     let mut conflicts = Vec::new();
     let merged = combine(base, mine, theirs, &mut |conflict| {
@@ -144,7 +145,7 @@ pub(super) fn merge(base: &Value, mine: &Value, theirs: &Value) -> (Value, Vec<C
     (merged.unwrap_or_default(), conflicts)
 }
 
-/// Returns the reason why a text cannot be changed.
+/// Returns the reason why a contract or document cannot be edited, or `None` if it is a draft.
 pub(super) fn refusal(now: &CurrentText) -> Option<String> {
     let why = match now.state {
         ContractState::Draft => return None,
@@ -157,8 +158,8 @@ pub(super) fn refusal(now: &CurrentText) -> Option<String> {
     Some(format!("This {} {why}", now.kind.noun()))
 }
 
-/// Returns the text of an earlier version. It is empty if the service no longer has it, so that both changes count as changes of
-/// the whole text.
+/// Returns the text of a previous version, as the base for a merge. If the service no longer has it, the base is empty,
+/// so both edits count as replacing the whole text.
 pub(super) async fn earlier(service: &Service, now: &CurrentText, version: &str) -> client::Result<Value> {
     match now.earlier(service, version).await {
         Ok(earlier) if now.seal == Seal::None => Ok(earlier.data),
@@ -169,10 +170,10 @@ pub(super) async fn earlier(service: &Service, now: &CurrentText, version: &str)
     }
 }
 
-/// Parses the text of a field.
+/// Parses the editor's contents as plain text or JSON.
 ///
 /// # Errors
-/// A sentence about its fault.
+/// Returns a user-facing message that describes the problem.
 pub(super) fn parse(text: &str, is_json: bool) -> Result<Value, String> {
     if text.trim().is_empty() {
         return Err("The text is empty.".into());

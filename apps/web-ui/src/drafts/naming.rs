@@ -1,17 +1,18 @@
-//! Names of new texts. Paths contain them, so they have few kinds of characters, and the page makes one from a title in any language.
+//! Generates names for new contracts and documents from a title in any language. Names appear in URL paths, so they use
+//! a restricted character set.
 
 use client::{ClientError, Service};
 use workflows::TextKind;
 
 use crate::document_view::language;
 
-/// Longest name that is made from a title, in characters.
+/// Maximum length of a name generated from a title.
 const MAX_CHARS: usize = 48;
 
-/// Most names that are tried until one is free.
+/// Maximum number of candidate names to try when looking for an unused name.
 const MAX_TRIES: usize = 20;
 
-/// Letters that German, and languages that nobody has recognized, write with two.
+/// Two-letter transliterations of umlauts, used for German and for unrecognised languages.
 const GERMAN: [(char, &str); 6] = [
     ('ä', "ae"),
     ('ö', "oe"),
@@ -21,15 +22,16 @@ const GERMAN: [(char, &str); 6] = [
     ('Ü', "Ue"),
 ];
 
-/// Returns whether the service accepts a name.
+/// Returns whether `name` is a valid name on the service.
 pub(super) fn is_name(kind: TextKind, name: &str, service: &Service) -> bool {
     service.draft_versions(kind.draft(None, name)).is_ok()
 }
 
-/// Returns a free name, made from a title if that has letters with a usual Latin form; else one with the present day.
+/// Suggests an unused name, based on the title if it can be transliterated to Latin letters and on today's date
+/// otherwise.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn offered(kind: TextKind, title: &str, text: &str, service: &Service) -> client::Result<String> {
     let neutral = || {
         let day = jiff::Timestamp::from_second(client::now()).map(|now| now.strftime("%Y-%m-%d").to_string());
@@ -46,9 +48,10 @@ pub(crate) async fn offered(kind: TextKind, title: &str, text: &str, service: &S
     Ok(name)
 }
 
-/// Makes a name from a title: `vertrag-mueller`. Scripts without a usual Latin form, and titles without letters, have none.
+/// Converts a title to a name such as `vertrag-mueller`. Returns `None` for titles without letters, and for scripts
+/// with no standard Latin transliteration.
 fn of_title(title: &str, text: &str) -> Option<String> {
-    // Latin, Greek and Cyrillic letters, with their accents.
+    // These ranges cover Latin, Greek and Cyrillic letters, including accented forms.
     let has_latin_form = |c: char| c < '\u{530}' || ('\u{1e00}'..'\u{2000}').contains(&c);
     let letters = title.chars().filter(|c| c.is_alphabetic());
     if !letters.clone().all(has_latin_form) || letters.count() < 2 {
@@ -78,7 +81,7 @@ fn of_title(title: &str, text: &str) -> Option<String> {
     (!name.is_empty()).then_some(name)
 }
 
-/// Returns the name of the next version: `trial-2` after `trial`, and `trial-3` after that.
+/// Increments a name's numeric suffix: `trial` becomes `trial-2`, which becomes `trial-3`.
 pub(super) fn next_name(name: &str) -> String {
     let numbered = name
         .rsplit_once('-')

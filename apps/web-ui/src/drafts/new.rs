@@ -1,4 +1,4 @@
-//! A new draft of a contract or a document.
+//! Creates a new contract or document draft.
 
 use askama::Template;
 use axum::{extract::Query, response::Response};
@@ -24,34 +24,34 @@ use crate::{
     page::{Frame, Section, lead_to},
 };
 
-/// Fields of a new draft.
+/// The form fields for a new draft.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct NewText {
-    /// `document`, `user-document`, or a contract.
+    /// `document` or `user-document`. Any other value means a contract.
     kind: String,
-    /// Contract that a document belongs to.
+    /// The contract to which a new document belongs.
     contract: String,
     pub(super) id: String,
     pub(super) text: String,
-    /// Accepted contract of which this is the next version.
+    /// The accepted contract that this draft will replace.
     after: String,
-    /// Removed draft that is written again.
+    /// The removed draft that is being recreated.
     again: String,
-    /// `text` for one that looks like JSON, and is none.
+    /// Set to `text` for content that looks like JSON but is meant as plain text.
     #[serde(rename = "as")]
     form: String,
-    /// Sealed contract beside which this one is written, for the same parties.
+    /// A sealed contract that this draft accompanies, and whose parties it shares.
     beside: String,
-    /// `yes` if all members may read an annex to a sealed contract.
+    /// Set to `yes` to confirm that all members may read an annex to a sealed contract.
     open: String,
-    /// Whether the text of the contract that a document belongs to is sealed.
+    /// Whether the contract to which the document belongs is sealed.
     #[serde(skip)]
     has_sealed_contract: bool,
-    /// What to know of the file that the text was taken from.
+    /// Notes for the user about the uploaded file.
     #[serde(skip)]
     pub(super) remarks: Vec<String>,
-    /// What that text changes in the one that was in the field.
+    /// A preview of how the uploaded file changes the text that was in the editor.
     #[serde(skip)]
     pub(super) effect: Option<Effect>,
 }
@@ -62,7 +62,7 @@ struct DraftsNewPage<'a> {
     frame: Frame,
     kind: TextKind,
     new: &'a NewText,
-    /// Terms of a contract.
+    /// The terms fields, used when the draft is a contract.
     fields: &'a TermFields,
     members: Voters<'a>,
     has_parties: bool,
@@ -75,7 +75,7 @@ impl NewText {
         Self::deserialize(MapDeserializer::<_, serde::de::value::Error>::new(fields)).unwrap_or_default()
     }
 
-    /// Notes whether the contract of a document is sealed.
+    /// Looks up whether the document's contract is sealed, and sets `has_sealed_contract`.
     pub(super) async fn look_at_contract(&mut self, service: &Service) -> client::Result<()> {
         let contract = self.contract.trim();
         if self.kind() != TextKind::Contract && !contract.is_empty() {
@@ -92,22 +92,22 @@ impl NewText {
         }
     }
 
-    /// Returns whether the text looks like JSON, so that the page asks what it is meant as.
+    /// Returns whether the text looks like JSON but does not parse, in which case the page asks which format is
+    /// intended.
     fn is_unsure(&self) -> bool {
         is_json(&self.text) && parse(&self.text, true).is_err()
     }
 
-    /// Returns the name as the service accepts it: blanks become hyphens.
+    /// Returns the name with spaces replaced by hyphens, as the service requires.
     fn name(&self) -> String {
         self.id.split_whitespace().collect::<Vec<_>>().join("-")
     }
 
-    /// Replaces a name that the service does not accept by one that is made from it, or from the title of the text. Returns what to tell
-    /// the reader.
+    /// Replaces an invalid name with a name derived from it or from the text's title. Returns a message for the user.
     async fn take_name(&mut self, data: &Value, is_sealed: bool, service: &Service) -> client::Result<String> {
         let typed = std::mem::take(&mut self.id);
         let typed = typed.trim();
-        // Everybody sees the name, also of a sealed text.
+        // Names are public, so never derive one from the title of sealed text.
         let title = title(data).filter(|_| !is_sealed).unwrap_or_default();
         let source = if typed.is_empty() { title } else { typed };
         self.id = offered(self.kind(), source, &self.text, service).await?;
@@ -127,7 +127,7 @@ impl NewText {
         Ok(format!("{why} Save it as {name}, or choose another name.{title}"))
     }
 
-    /// Returns whether there is a draft with exactly this text and these terms.
+    /// Returns whether a draft with exactly this text and these terms already exists.
     async fn is_saved(&self, service: &Service, (data, terms): &(Value, Option<Value>)) -> bool {
         let now = self.kind().read(service, &self.name()).await;
         now.is_ok_and(|now| now.state == ContractState::Draft && now.data == *data && now.terms == *terms)
@@ -193,7 +193,7 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         return Ok(shown(&visit, &new, &fields, Some(why)));
     }
     let is_json = new.form != "text" && is_json(&new.text);
-    // Terms without fields go on in the next version.
+    // Terms that have no form field carry over from the previous version.
     let earlier = match (new.after.as_str(), new.again.as_str()) {
         ("", "") => None,
         ("", again) => {
@@ -216,7 +216,7 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         let why = new.take_name(&data, is_sealed, visit.service()).await?;
         return Ok(shown(&visit, &new, &fields, Some(&why)));
     }
-    // What was removed has no readers any more.
+    // Check for new readers only when replacing a contract. A removed draft no longer has readers to compare with.
     if disclosure == Disclosure::Asked
         && !new.after.is_empty()
         && let Some(readers) = NewReaders::of(earlier.as_ref(), terms.as_ref())
@@ -238,7 +238,7 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
         .await
     {
         Ok(_) => Ok(lead_to(&new.kind().address(&new.name()))),
-        // The form was sent twice, and the first time it was saved.
+        // The form was submitted twice, and the first submission saved the draft.
         Err(why) if why.status() == 409 && new.is_saved(visit.service(), &sent).await => {
             Ok(lead_to(&new.kind().address(&new.name())))
         }
@@ -253,7 +253,8 @@ pub(super) async fn save(visit: PageContext, form: Vec<(String, String)>, disclo
     }
 }
 
-/// Returns whether a text is meant as JSON. A text can begin with a bracket, too: `{Company A} and …`.
+/// Returns whether the input appears to be intended as JSON. Plain text can also start with a bracket, as in
+/// `{Company A} and …`.
 fn is_json(text: &str) -> bool {
     let text = text.trim_start();
     let is_object = text
@@ -262,7 +263,7 @@ fn is_json(text: &str) -> bool {
     is_object || (text.starts_with('[') && parse(text, true).is_ok())
 }
 
-/// Shows the fields. Their texts are not lost by an error.
+/// Renders the new-draft form, preserving the user's input if there is an error.
 pub(super) fn shown(visit: &PageContext, new: &NewText, fields: &TermFields, problem: Option<&str>) -> Response {
     let writing = DraftsNewPage {
         frame: visit.frame(Section::Contracts),

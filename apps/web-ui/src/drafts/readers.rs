@@ -1,4 +1,4 @@
-//! Who reads a sealed text. Somebody who may sign is asked before more people can.
+//! Controls who can read sealed text. A user with signing rights must confirm any change that widens its readership.
 
 use askama::{Template, filters::Safe};
 use axum::response::Response;
@@ -14,26 +14,26 @@ use crate::{
     text::first_names,
 };
 
-/// Says whether more people may read a sealed text than before.
+/// Whether a request may widen the readership of sealed text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Disclosure {
-    /// Somebody who may sign has agreed to it.
+    /// A user with signing rights has confirmed the disclosure.
     Allowed,
-    /// The question comes first.
+    /// The user must be asked for confirmation first.
     Asked,
 }
 
-/// Who could read a text with other terms, and cannot with the present ones.
+/// The additional readers who would gain access to sealed text under new terms.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum NewReaders {
-    /// Everybody, since the text is not sealed any more.
+    /// Everyone, because the text would no longer be sealed.
     All,
-    /// Ids of new parties.
+    /// The IDs of the added parties.
     Parties(Vec<String>),
 }
 
 impl NewReaders {
-    /// Returns the new readers of a text whose terms change; `None` without any.
+    /// Returns the readers that a change of terms adds, or `None` if it adds none.
     pub(super) fn of(before: Option<&Value>, after: Option<&Value>) -> Option<Self> {
         if !is_sealed(before) {
             return None;
@@ -54,10 +54,11 @@ fn parties(terms: Option<&Value>) -> Vec<&str> {
     parties.into_iter().flatten().filter_map(Value::as_str).collect()
 }
 
-/// Returns whether the text of a contract is sealed. That of its documents never is.
+/// Returns whether a contract's text is sealed. A contract's documents are never sealed, and a nonexistent contract
+/// counts as unsealed.
 ///
 /// # Errors
-/// Those of the service. A contract that does not exist has no seal.
+/// Fails if the request to the service fails.
 pub(super) async fn has_sealed_text(contract: &str, service: &Service) -> client::Result<bool> {
     match service.contract_json(contract).await {
         Ok(contract) => Ok(is_sealed(contract.get("terms"))),
@@ -66,39 +67,39 @@ pub(super) async fn has_sealed_text(contract: &str, service: &Service) -> client
     }
 }
 
-/// Asks whether more people may read a sealed text.
+/// The page that asks for confirmation before sealed text is disclosed to more readers.
 #[derive(Template)]
 #[template(path = "drafts/readers.html")]
 struct ReadersQuestion<'a> {
     frame: Frame,
-    /// Address of the contract, and its name.
+    /// URL of the contract page. `id` is the contract's name.
     address: &'a str,
     id: &'a str,
-    /// Whether the text would not be sealed any more.
+    /// Whether the text would no longer be sealed.
     is_for_all: bool,
-    /// Names of the present readers, and of the new ones.
+    /// Names of the current readers. `new_readers` lists the readers who would be added.
     readers: Safe<String>,
     new_readers: Safe<String>,
-    /// Fields of the form that would let them read it.
+    /// The original form's fields, which are resubmitted with the user's decision.
     fields: Vec<&'a (String, String)>,
-    /// Where that form goes, and where the same goes with the seal.
+    /// The form's target URL for disclosing the text. `keep` is the target for keeping it sealed.
     disclose: &'a str,
     keep: &'a str,
 }
 
-/// A form whose terms let more people read a sealed text.
+/// A submitted form whose terms would widen the readership of sealed text.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Disclosing<'a> {
-    /// Contract whose text is sealed, and its terms.
+    /// The sealed contract's name. `terms` holds its current terms.
     pub(super) contract: &'a str,
     pub(super) terms: Option<&'a Value>,
     pub(super) form: &'a [(String, String)],
-    /// Where the form goes once somebody agrees, and where it goes otherwise.
+    /// The form's target URL if the user confirms the disclosure. `keep` is the target otherwise.
     pub(super) disclose: &'a str,
     pub(super) keep: &'a str,
 }
 
-/// Shows the question. The form is sent again with the answer.
+/// Shows the disclosure confirmation page, which resubmits the form with the user's decision.
 pub(super) fn ask(visit: &PageContext, new: &NewReaders, disclosing: Disclosing<'_>) -> Response {
     let present = parties(disclosing.terms);
     let new_ids: Vec<&str> = match new {

@@ -1,4 +1,5 @@
-//! A draft that somebody has removed: who it was, its last version, and the way to write it again. The ledger keeps all versions.
+//! The page for a removed draft: who removed it, its last version, and a way to recreate it. The ledger retains every
+//! version.
 
 use askama::{Template, filters::Safe};
 use client::{ClientError, EarlierDraft, LogEntry, LogFilter, Service, sealed_commitment};
@@ -15,7 +16,7 @@ use crate::{
     user::{self, ApprovalPage, FormAction, approval_page},
 };
 
-/// Most pages of the log that are read for the removal.
+/// Maximum number of log pages searched for the removal entry.
 const MAX_PAGES: usize = 3;
 
 #[derive(Template)]
@@ -24,12 +25,12 @@ struct DraftsRemovedPage<'a> {
     frame: Frame,
     kind: TextKind,
     last: &'a EarlierDraft,
-    /// Who has removed it, and when; `None` while the service does not know.
+    /// Who removed the draft, or `None` if the service does not know yet. `time` is when it was removed.
     by: Option<String>,
     time: Option<i64>,
     /// Author of the last version.
     author: Option<String>,
-    /// The text; `None` if it was sealed, and went with the draft.
+    /// The draft's text, or `None` if it was sealed and therefore deleted with the draft.
     text: Option<Safe<String>>,
     may_write: bool,
 }
@@ -44,15 +45,15 @@ impl ApprovalPage for DraftsRemovedPage<'_> {
     }
 }
 
-/// Returns the last version of a draft that is not there any more; `None` if there was none.
+/// Returns the last version of a removed draft, or `None` if the draft never existed.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(super) async fn last_version(kind: TextKind, id: &str, service: &Service) -> client::Result<Option<EarlierDraft>> {
     let draft = kind.draft(None, id);
     let versions = match service.draft_versions(draft) {
         Ok(versions) => versions.all().await,
-        // Nothing can have this name.
+        // The name is invalid, so no such draft can have existed.
         Err(_) => return Ok(None),
     };
     let last = match versions {
@@ -65,11 +66,10 @@ pub(super) async fn last_version(kind: TextKind, id: &str, service: &Service) ->
     service.draft_version(draft, version).await.map(Some)
 }
 
-/// Shows what became of a text that cannot be read. `why` is the answer of the service, which the reader gets about anything but a
-/// removed draft.
+/// Shows the removed-draft page for a contract or document that could not be read. `why` is the error from that read.
 ///
 /// # Errors
-/// `why`, and those of the service.
+/// Returns `why` unless the cause is a removed draft. Also fails if a request to the service fails.
 pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: ClientError) -> Result {
     if !matches!(why, ClientError::Refused { status: 404, .. }) {
         return Err(why.into());
@@ -104,7 +104,7 @@ pub(crate) async fn show(kind: TextKind, visit: &PageContext, id: &str, why: Cli
     ))
 }
 
-/// Returns the removal in the log.
+/// Finds the log entry that records a draft's removal.
 async fn removal(kind: TextKind, id: &str, service: &Service) -> client::Result<Option<LogEntry>> {
     let subject = (kind != TextKind::Contract).then_some(id);
     let is_removal = |entry: &LogEntry| {
@@ -112,7 +112,7 @@ async fn removal(kind: TextKind, id: &str, service: &Service) -> client::Result<
     };
     let filter = match kind {
         TextKind::Contract => LogFilter::of_contract(id),
-        // The log of its contract has no documents that are gone.
+        // A contract's log omits removed documents, so search the unfiltered log.
         _ => LogFilter::default(),
     };
     let mut pages = service.log(&filter)?;

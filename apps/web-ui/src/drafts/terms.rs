@@ -1,4 +1,4 @@
-//! The terms of a draft: their page, and the contract that they replace.
+//! The page for editing a draft's terms, and checks on the contract that the draft replaces.
 
 use askama::{Template, filters::Safe};
 use axum::{extract::Path, response::Response};
@@ -30,25 +30,25 @@ struct DraftsTermsPage<'a> {
     id: &'a str,
     fields: &'a TermFields,
     members: Voters<'a>,
-    /// Whether the draft has parties: one without them cannot gain them.
+    /// Whether the draft has parties. A draft without parties cannot add them later.
     has_parties: bool,
-    /// What others have changed since the page was loaded.
+    /// Changes that others have made to the terms since the page was loaded.
     theirs: Option<Safe<String>>,
     problem: Option<&'a str>,
 }
 
-/// Ids and names of the members who can be parties.
+/// The IDs and names of the members that can be parties.
 pub(super) type Voters<'a> = Vec<(&'a String, &'a str)>;
 
-/// Reads an accepted contract with the terms in force: its parties can have extended those of its text.
+/// Reads an accepted contract with the terms currently in force, which the parties may have extended since acceptance.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(super) async fn in_force(service: &Service, id: &str) -> client::Result<CurrentText> {
     let mut contract = TextKind::Contract.read(service, id).await?;
     let terms = match service.contract_terms(id).await {
         Ok(status) => status.terms,
-        // A draft, or a service that knows no extensions.
+        // The contract is a draft, or the service does not support extensions.
         Err(ClientError::Refused { status: 404 | 405, .. }) => None,
         Err(other) => return Err(other),
     };
@@ -58,10 +58,10 @@ pub(super) async fn in_force(service: &Service, id: &str) -> client::Result<Curr
     Ok(contract)
 }
 
-/// Returns the reason why the service would not accept terms, which only it can know.
+/// Returns the reason, if any, why the service would reject these terms, for checks that depend on service state.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(super) async fn obstacle(terms: Option<&Value>, id: &str, service: &Service) -> client::Result<Option<String>> {
     let Some(replaced) = terms.and_then(|terms| terms.text(key::REPLACES)) else {
         return Ok(None);
@@ -154,13 +154,13 @@ pub(super) async fn save(
     }
 }
 
-/// Returns the terms with marks where others have changed them since a version; `None` if they are the same.
+/// Renders the terms, highlighting changes made since `version`. Returns `None` if they are unchanged.
 async fn changed_since(version: &str, now: &CurrentText, visit: &PageContext) -> Result<Option<Safe<String>>> {
     if now.version == version {
         return Ok(None);
     }
     let earlier = match now.earlier(visit.service(), version).await {
-        // Nobody knows what the page has shown, so all terms count as new.
+        // The version that the page showed is unavailable, so treat all terms as new.
         Err(ClientError::Refused { .. } | ClientError::Malformed { .. }) => None,
         earlier => earlier?.terms,
     };
@@ -178,7 +178,7 @@ fn has_parties(now: &CurrentText) -> bool {
         .is_some_and(|terms| terms.get(key::PARTIES).is_some())
 }
 
-/// Returns the members who can be parties.
+/// Returns the members that can be parties.
 pub(super) fn voters(visit: &PageContext) -> Voters<'_> {
     let is_listed = |member: &&Member| member.decides();
     visit

@@ -1,4 +1,4 @@
-//! News in the inbox: what the member may want to know, until the reader has seen it. They await no signature.
+//! News items in the inbox. They are informational, need no signature, and disappear once the viewer has seen them.
 
 use askama::{Template, filters::Safe};
 use client::{DraftId, Names, News, NewsKind, Service, TxId};
@@ -11,28 +11,28 @@ use crate::{
     text::{escape, last_day_in_words, name, phrase},
 };
 
-/// Most news in the list.
+/// Maximum number of news items shown.
 const MAX_ROWS: usize = 10;
 
-/// Seconds for which a decision is news.
+/// How long a decision remains in the news list.
 const DECISION_SECONDS: i64 = 7 * 24 * 3600;
 
 #[derive(Template)]
 #[template(path = "news.html")]
 struct Section {
     rows: Vec<NewsRow>,
-    /// Number of news that are not in the list.
+    /// Number of news items omitted from the list.
     more: usize,
 }
 
-/// News with their page.
+/// A news item with a link to its page.
 struct NewsRow {
     address: String,
     text: Safe<String>,
     time: Option<i64>,
 }
 
-/// Renders the list; empty without news.
+/// Renders the news list, or an empty string if there is no news.
 pub(super) async fn section(site: &Site, service: &Service, names: &Names) -> Safe<String> {
     let mut news = site.agent().news().await;
     news.retain(|one| !is_read(site, service, one));
@@ -43,11 +43,12 @@ pub(super) async fn section(site: &Site, service: &Service, names: &Names) -> Sa
         rows: join_all(rows.collect::<Vec<_>>()).await,
         more,
     };
-    // The template has no part that can fail.
+    // Rendering this template cannot fail.
     Safe(section.render().unwrap_or_default())
 }
 
-/// Returns whether the reader has seen the page with the news. The end of a contract stays news until then.
+/// Returns whether the viewer has seen the page that a news item is about. A contract's upcoming expiry remains news
+/// until the contract expires.
 fn is_read(site: &Site, service: &Service, news: &News) -> bool {
     let contract = news.contract.as_deref().unwrap_or_default();
     let has_shown = |draft: DraftId<'_>| site.readings().of(draft, service).has_shown(&news.event);
@@ -92,7 +93,7 @@ async fn row(news: &News, service: &Service, names: &Names) -> NewsRow {
     }
 }
 
-/// Describes the decision on a proposal of the member.
+/// Describes the outcome of one of the member's proposals.
 async fn decision(news: &News, service: &Service, names: &Names) -> String {
     let state = escape(news.state.as_deref().unwrap_or("Decided"));
     let actions = match &news.proposal {

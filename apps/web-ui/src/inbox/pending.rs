@@ -1,4 +1,5 @@
-//! All that awaits the member, to search by party and text, and in the order in which answers are due or contracts end.
+//! The full list of items awaiting the member, searchable by party and text, and sortable by response deadline or
+//! contract expiry.
 
 use askama::Template;
 use axum::extract::Query;
@@ -18,31 +19,31 @@ use crate::{
     text::phrase,
 };
 
-/// Items on a page.
+/// Number of items per page.
 const PER_PAGE: usize = 100;
 
-/// The order of the list.
+/// The query parameter that selects the list's sort order.
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Order {
-    /// `end` for those first whose contract ends first, `answer` for those whose answer is due first; otherwise the latest request
-    /// comes first.
+    /// `end` sorts by earliest contract expiry, and `answer` by earliest response deadline. Any other value puts the
+    /// newest request first.
     #[serde(default)]
     by: String,
 }
 
-/// Orders to choose from, with their words.
+/// The sort options, as `(value, label)`.
 const ORDERS: [(&str, &str); 3] = [
     ("", "newest request"),
     ("answer", "earliest response deadline"),
     ("end", "earliest contract end date"),
 ];
 
-/// An item with what it is found by.
+/// An inbox row with the data used to search and sort it.
 struct Item {
     row: super::InboxRow,
-    /// Last moment of the contract that it is about.
+    /// When the contract that the item concerns expires.
     ends: Option<i64>,
-    /// Its words.
+    /// The text against which searches are matched.
     words: String,
 }
 

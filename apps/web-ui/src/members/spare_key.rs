@@ -1,4 +1,5 @@
-//! The spare key of the reader: made here, saved elsewhere, and only then named to the service.
+//! Creates the viewer's spare key. The key is generated locally and downloaded for safe storage, and only then
+//! registered with the service.
 
 use axum::response::IntoResponse;
 use client::{ClientError, Member, SpareKey};
@@ -15,8 +16,8 @@ use crate::{
     text::file_name,
 };
 
-/// Returns whether the reader has a spare key. `None` on the page of another member, and at a service of a version without
-/// spare keys.
+/// Returns whether the viewer has registered a spare key. Returns `None` on another member's page, or if the service
+/// version does not support spare keys.
 pub(super) async fn is_named(visit: &PageContext, member: &Member) -> client::Result<Option<bool>> {
     if visit.session.member_id() != Some(&member.id) || !member.is_active() {
         return Ok(None);
@@ -26,14 +27,15 @@ pub(super) async fn is_named(visit: &PageContext, member: &Member) -> client::Re
     Ok(keys.map(|keys| keys.iter().any(is_mine)))
 }
 
-/// Fields of the form that makes the key.
+/// The form that generates a spare key.
 #[derive(Deserialize)]
 pub(super) struct Passphrase {
     passphrase: String,
     again: String,
 }
 
-/// Makes a key, and returns its file. Nothing has changed until the reader says that the file is safe.
+/// Generates a spare key and serves it as a file. The key is not registered until the user confirms that the file is
+/// stored safely.
 pub(super) async fn make(visit: PageContext, Form(form): Form<Passphrase>) -> Result {
     let Passphrase { passphrase, again } = form;
     if passphrase != again {
@@ -43,7 +45,7 @@ pub(super) async fn make(visit: PageContext, Form(form): Form<Passphrase>) -> Re
     let key = SigningKey::generate(Curve::P384).map_err(ClientError::from)?;
     let pem = key.to_pem().map_err(ClientError::from)?;
     let key = SpareKey::new(key);
-    // A second file, also after a second press, has the same key: each of them is the right one.
+    // Reuse any key that is not yet registered, so that repeated downloads all contain the same key.
     let kept = visit.site.spare_key_or(UnnamedKey { key, pem });
     let file = if passphrase.is_empty() {
         kept.pem.clone()
@@ -62,7 +64,7 @@ pub(super) async fn make(visit: PageContext, Form(form): Form<Passphrase>) -> Re
     Ok((headers, file.as_str().to_owned()).into_response())
 }
 
-/// Names the key that was made last to the service.
+/// Registers the most recently generated spare key with the service.
 pub(super) async fn name(visit: PageContext, Form(Nothing {}): Form<Nothing>) -> Result {
     let (Some(me), Some(spare)) = (visit.session.member_id(), visit.site.spare_key()) else {
         return Err(Refusal::changed(

@@ -1,4 +1,4 @@
-//! Users, who work with contracts and have no vote, and their invitations.
+//! Lists users, who work with contracts but have no vote, and their invitations.
 
 use client::{Change, ChangeKind, ClientError, Service, User, UserIdentity, UserInvitation};
 use crypto::Certificate;
@@ -8,60 +8,58 @@ use serde_json::Value;
 use super::times;
 use crate::text::segment;
 
-/// Most users on a page.
+/// Number of users per page.
 const PAGE: usize = 50;
 
-/// Query of the list.
+/// Query parameters for the user list.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Search {
-    /// Part of a name or id.
+    /// A substring of a user's name or ID.
     find: String,
-    /// Number of users before those on the page.
+    /// Number of users to skip.
     after: usize,
 }
 
-/// A part of the users, and the open invitations.
+/// One page of users, and the open invitations.
 #[derive(Debug)]
 pub(super) struct Users {
     pub(super) find: String,
-    /// Number of all users.
+    /// Total number of users.
     pub(super) all: usize,
     /// Number of users that match the search.
     pub(super) found: usize,
     pub(super) shown: Vec<Person>,
-    /// Query for the next page.
+    /// Query string for the next page.
     pub(super) next: Option<String>,
     pub(super) invitations: Vec<Invited>,
-    /// Number of further invitations.
+    /// Number of invitations omitted from the list.
     pub(super) more_invitations: usize,
 }
 
-/// A user.
 #[derive(Debug)]
 pub(super) struct Person {
     pub(super) id: String,
     pub(super) name: String,
     /// How the user signs in.
     pub(super) sign_in: String,
-    /// Time of the last change.
+    /// When the user's record last changed.
     pub(super) changed: Option<i64>,
-    /// Name of the proposal that removes the user.
+    /// Name of the proposal form that removes the user.
     pub(super) removal: &'static str,
 }
 
-/// An invitation.
 #[derive(Debug)]
 pub(super) struct Invited {
     pub(super) id: String,
-    /// What the token of the invited user must say.
+    /// The claims that the invited user's token must contain.
     pub(super) claims: String,
-    /// Whether a user has accepted it, whom the members can admit now.
+    /// Whether a user has accepted the invitation and can now be admitted by the members.
     pub(super) is_accepted: bool,
 }
 
 impl Users {
-    /// Requests users and invitations. Callers who may not see them get none.
+    /// Fetches users and invitations. The lists are empty if the caller is not allowed to see them.
     pub(super) async fn of(service: &Service, search: Search) -> client::Result<Self> {
         let (users, identities, invitations, user_changes, identity_changes) = tokio::join!(
             service.users(),
@@ -109,7 +107,7 @@ impl Users {
     }
 }
 
-/// Returns users with the times at which they have changed last.
+/// Converts users to rows, adding the time of each user's last change.
 fn dated<T: Into<Person>>(users: Vec<T>, changes: client::Result<Vec<Change>>) -> client::Result<Vec<Person>> {
     let times = times(changes)?;
     let mut people: Vec<Person> = users.into_iter().map(Into::into).collect();
@@ -119,7 +117,7 @@ fn dated<T: Into<Person>>(users: Vec<T>, changes: client::Result<Vec<Change>>) -
     Ok(people)
 }
 
-/// Returns a list, or none if the caller may not see it, or the service is not open yet.
+/// Returns the list, or an empty list if the caller is not allowed to see it or the service is not open yet.
 pub(super) fn visible<T>(list: client::Result<Vec<T>>) -> client::Result<Vec<T>> {
     match list {
         Err(ClientError::Refused { .. }) => Ok(Vec::new()),

@@ -18,16 +18,16 @@ const SIGNATURE: &str = include_str!("../../static/icon.svg");
 
 const KEPT: &str = "public, max-age=31536000, immutable";
 
-/// Address of the stylesheet.
+/// URL of the stylesheet.
 pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| address("/ui/static/style.css", CSS));
 
-/// Address of htmx.
+/// URL of the htmx script.
 pub(crate) static SCRIPT: LazyLock<String> = LazyLock::new(|| address("/ui/static/htmx.js", HTMX));
 
-/// Address of the script for files that are dropped on a page.
+/// URL of the script that handles drag-and-drop file uploads.
 pub(crate) static DROP_SCRIPT: LazyLock<String> = LazyLock::new(|| address("/ui/static/drop.js", DROP));
 
-/// Address of the icon.
+/// URL of the icon.
 pub(crate) static ICON: LazyLock<String> = LazyLock::new(|| address("/ui/static/icon.svg", SIGNATURE));
 
 pub(crate) fn routes() -> Routes {

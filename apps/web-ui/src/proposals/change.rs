@@ -1,4 +1,5 @@
-//! The change that a proposal makes, as parts of a page: texts, terms and policies in words, then the other records.
+//! Renders the change that a proposal makes as page sections: text, terms and policies in plain language, followed by
+//! any other changed records.
 
 mod policies;
 mod previous;
@@ -25,18 +26,18 @@ use crate::{
 pub(crate) use policies::{policy_part, proposed_policy_part};
 use text::Text;
 
-/// Most characters of a change that is answered in the inbox: as much as fits on a screen.
+/// Maximum length of a change that can be voted on directly in the inbox, which is about one screenful.
 const MAX_SHORT_CHARS: usize = 1200;
 
-/// A part of a page about a change.
+/// A page section that describes part of a change.
 pub(crate) struct Part {
     pub(crate) title: String,
-    /// Stands beside the title.
+    /// A short note shown next to the title.
     pub(crate) note: String,
     pub(crate) body: Safe<String>,
-    /// What stays the same, with its heading.
+    /// The unchanged content, as `(heading, HTML)`.
     pub(crate) rest: Option<(String, Safe<String>)>,
-    /// The clauses of a sealed text in this part.
+    /// The sealed clauses that this section shows.
     pub(crate) sealed: Option<SealedClauses>,
 }
 
@@ -52,7 +53,7 @@ impl Part {
     }
 }
 
-/// Returns the parts of the page about the change.
+/// Builds the page sections that describe a proposal's change.
 pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Result<Vec<Part>> {
     let service = visit.service();
     let names = &visit.names;
@@ -80,7 +81,7 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
     let renewed = renewed_budgets(details, service).await?;
     for text in &texts {
         parts.extend(text.mistake(details.proposal.is_open()));
-        // The terms come first: who, until when, and who gets results.
+        // Show the terms first: the parties, the expiry date and who receives results.
         let mut terms = text.terms(details, names)?;
         if let Some((first, brief)) = terms.first_mut().zip(text.brief(&risks)) {
             first.body.0 += &brief;
@@ -106,7 +107,7 @@ pub(crate) async fn parts(details: &ProposalDetails, visit: &PageContext) -> Res
     Ok(parts)
 }
 
-/// Returns the part with the findings for the actions of an open proposal, if there are any.
+/// Returns a section with warnings about an open proposal's actions, if there are any.
 async fn warnings(details: &ProposalDetails, service: &Service) -> Result<Option<Part>> {
     if !details.proposal.is_open() {
         return Ok(None);
@@ -117,7 +118,8 @@ async fn warnings(details: &ProposalDetails, service: &Service) -> Result<Option
     Ok((!body.is_empty()).then(|| Part::new("Before you sign", "", Safe(body))))
 }
 
-/// Returns a finding as a sentence. It is not capitalised, because it can begin with the name of a member, contract or claim.
+/// Formats a finding as a sentence. Its text is not capitalised, because it can begin with the name of a member,
+/// contract or claim.
 pub(crate) fn finding_sentence(finding: &Finding) -> String {
     let label = if finding.severity == Severity::Note {
         "Note"
@@ -127,7 +129,7 @@ pub(crate) fn finding_sentence(finding: &Finding) -> String {
     format!("{label}: {}.", finding.text)
 }
 
-/// Notes that a page shows the texts of a proposal as a whole, in these parts.
+/// Records that the viewer has been shown the proposal's full text in these sections.
 pub(crate) fn note_shown(details: &ProposalDetails, parts: &[Part], visit: &PageContext) {
     if !details.proposal.is_open() {
         return;
@@ -139,7 +141,7 @@ pub(crate) fn note_shown(details: &ProposalDetails, parts: &[Part], visit: &Page
     }
 }
 
-/// Says what ends with the members whom an open proposal removes, the contracts first.
+/// Describes the consequences of the member removals in an open proposal, starting with the affected contracts.
 async fn departures(details: &ProposalDetails, service: &Service, names: &Names) -> Result<Vec<Part>> {
     let is_about_members = |name: &str| ["remove_member", "set_member_data"].contains(&name);
     if !details.proposal.is_open() || !details.actions.iter().any(|action| is_about_members(&action.name)) {
@@ -174,7 +176,7 @@ async fn departures(details: &ProposalDetails, service: &Service, names: &Names)
     Ok(if items.is_empty() { Vec::new() } else { vec![part] })
 }
 
-/// Says for each budget of a contract that would replace another one whether it goes on or begins anew.
+/// For a contract that would replace another, describes whether each budget carries over or is reset.
 async fn renewed_budgets(details: &ProposalDetails, service: &Service) -> Result<Option<Part>> {
     if !details.proposal.is_open() {
         return Ok(None);
@@ -193,13 +195,13 @@ async fn renewed_budgets(details: &ProposalDetails, service: &Service) -> Result
     Ok(Some(part).filter(|_| !items.is_empty()))
 }
 
-/// Judges the deployments that an open proposal would make.
+/// Checks the deployments that an open proposal would create.
 async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec<Part>> {
     if !details.proposal.is_open() {
         return Ok(Vec::new());
     }
     let plans = match deployment::plans_of(service, &details.proposal.id, &details.actions).await {
-        // Of a contract that is not accepted yet.
+        // The service refuses the request if the contract is not accepted yet.
         Err(ClientError::Refused { .. }) => Vec::new(),
         plans => plans?,
     };
@@ -214,26 +216,27 @@ async fn deployments(details: &ProposalDetails, service: &Service) -> Result<Vec
     plans.into_iter().filter(|plan| !plan.is_empty()).map(part).collect()
 }
 
-/// Returns whether a change is short enough to be answered in the inbox.
+/// Returns whether a change is short enough to be voted on directly in the inbox.
 pub(crate) fn is_short(parts: &[Part]) -> bool {
     parts.iter().map(|part| visible_chars(&part.body.0)).sum::<usize>() <= MAX_SHORT_CHARS
 }
 
 impl Part {
-    /// Returns whether it has place beside others, such as the terms of a contract above a link to its text.
+    /// Returns whether this section is short enough to show alongside others, such as a contract's terms above a link
+    /// to its text.
     pub(crate) fn is_brief(&self) -> bool {
         visible_chars(&self.body.0) <= MAX_SHORT_CHARS
     }
 }
 
-/// Counts the characters outside tags.
+/// Counts the characters outside HTML tags.
 fn visible_chars(html: &str) -> usize {
     html.split('<')
         .map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text).chars().count())
         .sum()
 }
 
-/// Returns the address of a proposal.
+/// Returns the URL of a proposal's page.
 pub(crate) fn address(proposal: &str) -> String {
     format!("/ui/proposals/{}", segment(proposal))
 }
@@ -244,7 +247,7 @@ struct Terms {
     facts: Vec<Fact>,
 }
 
-/// Puts each new item beside the earlier one that is about the same, and then what is gone.
+/// Pairs each new item with the matching old item, then appends the old items that were removed.
 fn paired<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> Vec<(Option<T>, Option<T>)> {
     let mut pairs = Vec::new();
     for now in new {
@@ -255,14 +258,14 @@ fn paired<T>(mut old: Vec<T>, new: Vec<T>, is_same: impl Fn(&T, &T) -> bool) -> 
     pairs
 }
 
-/// Marks how a piece of HTML changes.
+/// Wraps the old HTML in `<del>` and the new HTML in `<ins>`.
 fn marked(before: Option<&str>, after: Option<&str>) -> String {
     let before = before.map(|before| format!("<del>{before}</del>"));
     let after = after.map(|after| format!("<ins>{after}</ins>"));
     before.into_iter().chain(after).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the part about terms; those that change are marked.
+/// Returns a section that shows a contract's terms with any changes highlighted.
 pub(crate) fn part(title: &str, before: Option<&Value>, after: Option<&Value>, names: &Names) -> Result<Part> {
     let old = before
         .map(|before| facts(Some(before), None, &[], names))
@@ -274,7 +277,7 @@ pub(crate) fn part(title: &str, before: Option<&Value>, after: Option<&Value>, n
         let text = |fact: &Option<Fact>| fact.as_ref().map(|fact| fact.text.0.clone());
         let was = text(&earlier);
         let is = text(&now);
-        // Without earlier terms, everything is new.
+        // Without previous terms, everything is new, so nothing is highlighted.
         let is_marked = before.is_some() && was != is;
         changes += usize::from(is_marked);
         shown.extend(now.or(earlier).map(|fact| Fact {
@@ -294,12 +297,12 @@ pub(crate) fn part(title: &str, before: Option<&Value>, after: Option<&Value>, n
     Ok(Part::new(title, note, Safe(Terms { facts: shown }.render()?)))
 }
 
-/// Returns the key of a record, if it is a text.
+/// Returns a written record's key if it is a string.
 fn key(write: &Write) -> Option<&str> {
     write.key.as_ref().and_then(Value::as_str)
 }
 
-/// Returns the parts about contracts whose terms are extended.
+/// Returns sections for the contracts whose terms the proposal extends.
 fn extensions(details: &ProposalDetails, texts: &[Text], names: &Names) -> Result<Vec<Part>> {
     let writes = details
         .writes()

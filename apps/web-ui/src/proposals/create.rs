@@ -1,7 +1,8 @@
-//! Proposals from pages: a page says in words what would be proposed, and the member signs that, or leaves.
+//! Creates proposals from the web UI. A confirmation page describes the proposal in plain language, and the member
+//! either signs it or leaves.
 //!
-//! `/ui/propose/{what}` takes the fields of a form, or a query, and shows the proposal that they make. Only `POST /ui/propose`
-//! signs, and only what was shown.
+//! `/ui/propose/{what}` takes form fields or query parameters and shows the resulting proposal. Only `POST /ui/propose`
+//! signs, and it signs only what was shown.
 
 mod deployments;
 mod description;
@@ -50,14 +51,14 @@ pub(crate) fn routes() -> Routes {
         .page("/ui/propose/kept/{digest}", kept)
 }
 
-/// Longest files of a form, in bytes.
+/// Maximum total size of a form's uploaded files.
 const MAX_FILES_BYTES: usize = 8 << 20;
 
-/// Why fields make no proposal.
+/// The reason why a form's fields could not be turned into a proposal.
 enum Problem {
-    /// The fields are wrong. The form is shown again with them.
+    /// The input is invalid. The form is shown again with the user's values.
     Input(String),
-    /// Anything else.
+    /// Any other failure.
     Refused(Refusal),
 }
 
@@ -91,7 +92,7 @@ async fn from_form(visit: PageContext, Path(what): Path<String>, fields: Fields)
     ask(&visit, &what, fields).await
 }
 
-/// Shows the proposal that fields make, or their form again.
+/// Shows the proposal built from the form's fields, or the form again if they are invalid.
 async fn ask(visit: &PageContext, what: &str, mut fields: Fields) -> Result {
     require_membership(visit)?;
     let actions = match members::actions(what, &mut fields, visit).await {
@@ -107,10 +108,10 @@ async fn ask(visit: &PageContext, what: &str, mut fields: Fields) -> Result {
     }
 }
 
-/// Refuses callers whose proposals the service does not accept.
+/// Rejects callers whose proposals the service would not accept.
 ///
 /// # Errors
-/// 403 for users, and for members who have not joined.
+/// Returns a 403 refusal for users, and for members that have not joined yet.
 pub(crate) fn require_membership(visit: &PageContext) -> Result<()> {
     let me = visit.my_record();
     let (headline, detail) = match me {
@@ -127,7 +128,7 @@ pub(crate) fn require_membership(visit: &PageContext) -> Result<()> {
     Err(Refusal::new(StatusCode::FORBIDDEN, headline, detail))
 }
 
-/// A form that is shown again with its problem.
+/// A proposal form shown again with a validation error.
 #[derive(Template)]
 #[template(path = "propose/again.html")]
 struct Again<'a> {
@@ -135,11 +136,11 @@ struct Again<'a> {
     what: &'a str,
     fields: Fields,
     problem: String,
-    /// Trusted issuers of tokens.
+    /// The trusted token issuers.
     issuers: Vec<String>,
 }
 
-/// Forms that can be shown again.
+/// The proposal forms that can be shown again after a validation error.
 const FORMS: [&str; 7] = [
     "member",
     "member-data",
@@ -185,31 +186,31 @@ fn section(what: &str) -> Section {
     }
 }
 
-/// A proposal that is not signed yet.
+/// The confirmation page for a proposal that has not been signed yet.
 #[derive(Template)]
 #[template(path = "propose/ask.html")]
 struct Ask<'a> {
     frame: Frame,
     request: Phrase,
     words: &'a Words,
-    /// The actions, as the form sends them back, or the digest of long ones.
+    /// The actions as the form submits them back, or their digest if they are long.
     actions: String,
-    /// The actions word for word, if they are short.
+    /// The actions verbatim, if they are short.
     document: Option<serde_json::Value>,
-    /// Whether a deployment fits its contract.
+    /// The findings on whether a proposed deployment matches its contract.
     judged: Option<Safe<String>>,
     seen: String,
     reason: &'a str,
     problem: Option<String>,
-    /// Open proposals that ask for the same.
+    /// Open proposals that request the same thing.
     similar: Vec<Similar>,
-    /// Whether names stay out of the ledger.
+    /// Whether the proposal has personal values, such as names, that are kept out of the ledger.
     has_private_values: bool,
-    /// Whether the member's vote counts.
+    /// Whether the viewer is a voting member.
     decides: bool,
-    /// Says whose signatures it takes besides this one, as HTML.
+    /// HTML that explains which other members must sign.
     others: Safe<String>,
-    /// Number of the form, which makes one proposal if it is sent twice.
+    /// A unique form ID, which ensures that submitting the form twice creates only one proposal.
     form: String,
     limit: TimeLimit,
 }
@@ -260,7 +261,7 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
         StatusCode::OK
     };
     let document = json!(actions);
-    // Hidden characters would be replaced in the page.
+    // Escape invisible characters here, because the page would otherwise replace them.
     let text = text_diff::visible_in_json(&document.to_string()).into_owned();
     let is_long = text.len() > MAX_ACTIONS_BYTES;
     let ask = Ask {
@@ -283,7 +284,7 @@ async fn show(visit: &PageContext, actions: &[Action], reason: &str, problem: Op
     Ok(approval_page(status, &ask))
 }
 
-/// Says whose signatures a proposal takes besides that of the reader, in HTML.
+/// Returns HTML that explains which members other than the viewer must sign a proposal.
 async fn others(visit: &PageContext, actions: &[Action]) -> client::Result<Safe<String>> {
     let at_once = || Safe("This takes effect immediately, because no other votes are needed.".to_owned());
     if !visit.has_shipped_rules {
@@ -303,7 +304,7 @@ async fn others(visit: &PageContext, actions: &[Action]) -> client::Result<Safe<
     let mut names: Vec<String> = others.iter().map(|id| visit.names.of(id).to_owned()).collect();
     names.sort_unstable();
     let names = first_names(&names, "/ui/members").0;
-    // Operators can do some of it without a vote.
+    // Operators can perform some actions without a vote.
     let is_operator = visit
         .members
         .iter()
@@ -318,12 +319,12 @@ async fn others(visit: &PageContext, actions: &[Action]) -> client::Result<Safe<
     )))
 }
 
-/// Returns whether the reader's party decides alone on a proposal. Such actions stop something.
+/// Returns whether a single party can pass these actions alone, as is the case for actions that stop processing.
 pub(crate) fn needs_one_party(actions: &[Action]) -> bool {
     !actions.is_empty() && actions.iter().all(workflows::needs_one_party)
 }
 
-/// Returns the actions without those that only prepare or restrict another one, for the headline.
+/// Returns the actions to mention in the headline, omitting those that only prepare or restrict another action.
 fn principal(actions: &[Action]) -> Vec<Action> {
     let issuer: Vec<Action> = actions
         .iter()
@@ -333,10 +334,11 @@ fn principal(actions: &[Action]) -> Vec<Action> {
     if issuer.is_empty() { actions.to_vec() } else { issuer }
 }
 
-/// Longest actions that a form sends back, in bytes. Longer ones stay in the agent, and the form has their digest.
+/// Maximum size of the actions that a form submits back. Larger actions stay in the member agent, and the form carries
+/// their digest.
 const MAX_ACTIONS_BYTES: usize = 20_000;
 
-/// Shows long actions word for word.
+/// Serves a long proposal's actions verbatim, looked up by digest.
 async fn kept(State(site): State<Site>, Path(digest): Path<String>) -> Result {
     let text = site.kept_actions(&digest).ok_or_else(forgotten)?;
     Ok(proposals::word_for_word(
@@ -356,12 +358,12 @@ struct ProposalForm {
     seen: String,
     #[serde(default)]
     reason: String,
-    /// Number of the form.
+    /// The unique form ID, used to detect double submission.
     #[serde(default)]
     form: String,
 }
 
-/// Returns the actions in the field of a form, which can have their digest.
+/// Parses a form's `actions` field, which contains either the actions as JSON or their digest.
 pub(crate) fn actions_in(field: &str, site: &Site) -> Result<Vec<Action>> {
     let broken = |why: serde_json::Error| Refusal::invalid("Not sent.", format!("The form is incomplete: {why}."));
     if crypto::is_sha256(field) {
@@ -371,13 +373,13 @@ pub(crate) fn actions_in(field: &str, site: &Site) -> Result<Vec<Action>> {
     serde_json::from_str(field).map_err(broken)
 }
 
-/// Shows a proposal again as it was, for a colleague who confirms it.
+/// Shows a proposal's confirmation page again, for the second approver in a dual approval.
 async fn shown(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     let actions = actions_in(&form.actions, &visit.site)?;
     show(&visit, &actions, &form.reason, None).await
 }
 
-/// Signs a proposal that was shown, and the member's vote for it.
+/// Signs the proposal that was shown, and the member's vote for it.
 async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     require_membership(&visit)?;
     let actions = actions_in(&form.actions, &visit.site)?;
@@ -386,7 +388,7 @@ async fn sign(visit: PageContext, Form(form): Form<ProposalForm>) -> Result {
     if error.is_some() {
         return show(&visit, &actions, &form.reason, error).await;
     }
-    // A reason is one line.
+    // Collapse whitespace, because a reason must be a single line.
     let reason = form.reason.split_whitespace().collect::<Vec<_>>().join(" ");
     let length = reason.chars().count();
     if length > MAX_REASON_CHARS {
@@ -423,7 +425,7 @@ async fn submit(visit: &PageContext, actions: &[Action], reason: &str) -> Result
             .session
             .signed(|service| async move { proposals::vote(&service, &id, &Ballot::Accept, &reason).await });
         if let Err(why) = vote.await {
-            // The proposal exists, and its page asks for the vote.
+            // The proposal exists even though the vote failed. Its page will prompt for the vote.
             tracing::warn!(
                 proposal = made.id,
                 why = why.message(),
@@ -434,21 +436,21 @@ async fn submit(visit: &PageContext, actions: &[Action], reason: &str) -> Result
     Ok(made.id)
 }
 
-// Open proposals that ask for the same. If two of them are accepted, the later one replaces the earlier one.
+// Detection of open proposals that request the same thing. If two are accepted, the later replaces the earlier.
 
-/// Most open proposals that are compared.
+/// Maximum number of open proposals to compare.
 const MAX_COMPARED: usize = 50;
 
-/// An open proposal about the same subject.
+/// An open proposal on the same subject.
 #[derive(Debug)]
 struct Similar {
     id: String,
-    /// Name of the proposer; `None` for the caller.
+    /// The proposer's name, or `None` if the caller proposed it.
     by: Option<String>,
 }
 
 impl Similar {
-    /// Requests the open proposals whose request reads like this one.
+    /// Finds the open proposals whose description matches `request`.
     async fn to(request: &Phrase, visit: &PageContext) -> client::Result<Vec<Self>> {
         let service = visit.service();
         let open: Vec<Proposal> = service

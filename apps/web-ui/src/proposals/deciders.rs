@@ -1,4 +1,5 @@
-//! Who must agree to the proposals of a page. The rule is that of [`protocol::Matter`]; here each contract's terms are read once.
+//! Determines which members must approve the proposals on a page. The rule itself is in [`protocol::Matter`]; this
+//! module ensures that each contract's terms are fetched only once.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -10,7 +11,8 @@ use protocol::{Matter, Parties};
 use supervisor::Mutex;
 use tokio::sync::OnceCell;
 
-/// The members and the parties of contracts, for all proposals of a page. Parties are requested once, when a proposal needs them.
+/// The members and contract parties for all proposals on a page. Each contract's parties are fetched once, on first
+/// use.
 pub(crate) struct Electorate<'a> {
     service: &'a Service,
     members: &'a [Member],
@@ -26,15 +28,14 @@ impl<'a> Electorate<'a> {
         }
     }
 
-    /// Returns the service that has them.
     pub(crate) fn service(&self) -> &'a Service {
         self.service
     }
 
-    /// Returns the parties of an accepted contract, as extended; `None` if all members decide.
+    /// Returns an accepted contract's parties, including any extensions, or `None` if all members decide.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if the request to the service fails.
     pub(crate) async fn parties_of(&self, contract: &str) -> client::Result<Parties> {
         let read = || self.service.parties_in_force(contract);
         self.entry(contract).get_or_try_init(read).await.cloned()
@@ -46,10 +47,10 @@ impl<'a> Electorate<'a> {
     }
 }
 
-/// Returns the ids of the members who must agree to actions, in their order.
+/// Returns the sorted IDs of the members that must approve `actions`.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn of(actions: &[Action], electorate: &Electorate<'_>) -> client::Result<Vec<String>> {
     let proposal = Matter::new(actions);
     let mut in_force = BTreeMap::new();

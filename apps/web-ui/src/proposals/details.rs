@@ -1,4 +1,4 @@
-//! A proposal with all that its pages show: actions, votes, effect and personal values.
+//! Loads everything that pages show about a proposal: its actions, votes, effect and personal data.
 
 use client::{Action, ClientError, Effect, LogEntry, Member, PersonalValue, PersonalValueState, Proposal, Write};
 
@@ -10,17 +10,17 @@ use crate::state::Site;
 pub(crate) struct ProposalDetails {
     pub(crate) proposal: Proposal,
     pub(crate) actions: Vec<Action>,
-    /// The effect of accepting it now, or the reason why it is unknown; `None` for a decided proposal.
+    /// The effect of accepting the proposal now, or the reason why it is unknown. `None` for a decided proposal.
     pub(crate) effect: Option<Result<Effect, String>>,
-    /// Ids of the members who must agree to an open proposal; `None` if other rules than the shipped ones decide that.
+    /// IDs of the members that must approve an open proposal, or `None` if a custom constitution decides that.
     deciders: Option<Vec<String>>,
-    /// The signed requests and the decision, newest first.
+    /// The proposal's log of signed requests and its decision, newest first.
     log: Vec<LogEntry>,
-    /// The values that the actions have digests of.
+    /// The personal data that the actions refer to by digest.
     pub(crate) personal: Vec<PersonalValue>,
 }
 
-/// What is requested beside a proposal and its effect.
+/// The data fetched in addition to a proposal and its effect.
 struct Rest {
     actions: Vec<Action>,
     log: Vec<LogEntry>,
@@ -28,20 +28,20 @@ struct Rest {
     deciders: Option<Vec<String>>,
 }
 
-/// The vote of a member, or its missing vote.
+/// A member's vote on a proposal, whether cast or still missing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Voter {
     pub(crate) id: String,
-    /// `None` if the vote is missing.
+    /// `None` if the member has not voted.
     pub(crate) vote: Option<bool>,
     pub(crate) time: Option<i64>,
     pub(crate) reason: Option<String>,
-    /// Whether the proposal needs its agreement.
+    /// Whether the proposal needs this member's approval.
     pub(crate) is_needed: bool,
 }
 
 impl ProposalDetails {
-    /// Reads a proposal.
+    /// Fetches a proposal and its details by ID.
     pub(crate) async fn load(site: &Site, electorate: &Electorate<'_>, id: &str) -> client::Result<Self> {
         let service = electorate.service();
         let (proposal, effect, rest) = tokio::join!(
@@ -52,7 +52,8 @@ impl ProposalDetails {
         Self::new(proposal?, Some(effect), rest?)
     }
 
-    /// Reads the rest of a proposal in the list of the service. It takes fewer requests than [`Self::load`].
+    /// Fetches the details of a proposal that the service has already listed, which takes fewer requests than
+    /// [`Self::load`].
     pub(crate) async fn of(site: &Site, electorate: &Electorate<'_>, proposal: Proposal) -> client::Result<Self> {
         let (effect, rest) = tokio::join!(
             async {
@@ -81,7 +82,7 @@ impl ProposalDetails {
             }
             deciders::of(&actions, electorate).await.map(Some)
         };
-        // Without digests in the actions, the second one is no request.
+        // `personal_data` makes no request if the actions contain no digests.
         let (deciders, personal) = tokio::join!(deciders, service.personal_data(id, &actions));
         let personal = match personal {
             Err(ClientError::Refused { status: 401 | 403, .. }) => Vec::new(),
@@ -121,7 +122,7 @@ impl ProposalDetails {
         })
     }
 
-    /// Returns the effect, if the service has computed it.
+    /// Returns the proposal's effect, if the service could compute it.
     pub(crate) fn known_effect(&self) -> Option<&Effect> {
         self.effect.as_ref()?.as_ref().ok()
     }
@@ -131,12 +132,12 @@ impl ProposalDetails {
         self.known_effect().map_or(&[], |effect| &effect.writes)
     }
 
-    /// Returns the time of the proposal.
+    /// Returns when the proposal was submitted.
     pub(crate) fn created(&self) -> Option<i64> {
         self.log.iter().find(|entry| entry.kind == "proposal")?.time
     }
 
-    /// Returns the time of the decision or withdrawal.
+    /// Returns when the proposal was decided or withdrawn.
     pub(crate) fn decided(&self) -> Option<i64> {
         self.log
             .iter()
@@ -144,12 +145,12 @@ impl ProposalDetails {
             .time
     }
 
-    /// Returns the reason that the proposer has given.
+    /// Returns the reason that the proposer gave with its vote.
     pub(crate) fn reason(&self) -> Option<&str> {
         self.ballot(&self.proposal.proposer_id)?.reason.as_deref()
     }
 
-    /// Returns the members whose votes count or are missing: first those who have voted, in this order.
+    /// Returns the members that have voted, in voting order, followed by those whose votes are missing.
     pub(crate) fn voters(&self) -> Vec<Voter> {
         let counted = self
             .known_effect()
@@ -196,7 +197,7 @@ impl ProposalDetails {
         voters
     }
 
-    /// Returns the members whose signatures an open proposal needs and does not have; `None` if the rules do not say.
+    /// Returns the members whose votes an open proposal still needs, or `None` if the constitution does not say.
     pub(crate) fn missing(&self) -> Option<Vec<String>> {
         let Some(deciders) = &self.deciders else {
             return self.known_effect()?.waiting_for.clone();
@@ -205,40 +206,40 @@ impl ProposalDetails {
         Some(missing.cloned().collect())
     }
 
-    /// Returns whether the rules say whose signatures an open proposal needs.
+    /// Returns whether it is known whose votes an open proposal needs.
     pub(crate) fn has_known_deciders(&self) -> bool {
         self.missing().is_some()
     }
 
-    /// Returns whether a member can still vote, and its vote can matter.
+    /// Returns whether a member can still vote and its vote could affect the outcome.
     pub(crate) fn awaits(&self, member: &Member) -> bool {
         let decides = self.missing().is_none_or(|missing| missing.contains(&member.id));
         self.proposal.is_open() && member.is_active() && self.ballot(&member.id).is_none() && decides
     }
 
-    /// Returns the vote of a member, if it has voted.
+    /// Returns a member's vote, if it has voted.
     pub(crate) fn vote_of(&self, member: &str) -> Option<bool> {
         let logged = self
             .ballot(member)
             .map(|ballot| ballot.text.as_deref() != Some("reject"));
-        // The log can be behind.
+        // The log can lag behind, so fall back to the proposal's final votes.
         logged.or_else(|| self.proposal.final_votes.as_ref()?.get(member).copied())
     }
 
-    /// Returns the first ballot of a member. Repeated ones do not count.
+    /// Returns a member's first ballot. Later ballots do not count.
     fn ballot(&self, member: &str) -> Option<&LogEntry> {
         self.log
             .iter()
             .rfind(|entry| entry.kind == "ballot" && entry.by.as_deref() == Some(member))
     }
 
-    /// Returns what a ballot is about, for [`crate::form::seen`].
+    /// Returns the content that a ballot covers, for hashing with [`crate::form::seen`].
     pub(crate) fn signed(&self) -> impl serde::Serialize {
         (&self.proposal.id, &self.actions, &self.personal)
     }
 
-    /// Returns the present state that the effect was computed for. The records after the proposal are no part of it: some have
-    /// the time, or the last signature of the ledger.
+    /// Returns the current state against which the effect was computed. The records' new values are excluded, because
+    /// some contain the time or the ledger's latest signature.
     pub(crate) fn basis(&self) -> impl serde::Serialize {
         let effect = self.known_effect();
         let records = effect.into_iter().flat_map(|effect| &effect.writes);
@@ -249,7 +250,7 @@ impl ProposalDetails {
         )
     }
 
-    /// Returns an error text unless the service shows every value that the proposer has signed.
+    /// Returns an error message unless the service returned every personal value that the proposer signed.
     pub(crate) fn unknown_person(&self) -> Option<String> {
         let unknown = self
             .personal
@@ -271,8 +272,8 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// Creates an open proposal of the member `a`. `effect` has members of the preview; `ballots` are member, vote and reason,
-    /// oldest first.
+    /// Creates an open proposal by member `a`. `effect` overrides fields of the effect preview, and `ballots` lists
+    /// `(member, vote, reason)`, oldest first.
     pub(crate) fn details(actions: &Value, effect: &Value, ballots: &[(&str, &str, Option<&str>)]) -> ProposalDetails {
         let mut whole = json!({"proposalId": "p", "wouldBe": "Accepted", "waitingFor": []});
         whole
@@ -344,9 +345,10 @@ pub(crate) mod tests {
             ["a", "b", "c"].map(|id| waits.awaits(&member(id))),
             [false, true, false]
         );
-        // Other rules than the shipped ones do not say who is missing.
+        // A custom constitution does not report whose votes are missing.
         assert!(of(json!({"waitingFor": null})).awaits(&member("c")));
-        // The service does not say it either, if many votes are missing. The shipped rules do.
+        // The service also omits the list if many votes are missing, but it can be derived for the default
+        // constitution.
         let mut between_two = of(json!({"waitingFor": null}));
         between_two.deciders = Some(vec!["a".into(), "b".into()]);
         assert_eq!(

@@ -1,4 +1,4 @@
-//! What happens with a proposal as the votes stand, or how it ended.
+//! Explains what will happen to a proposal given the current votes, or how it ended.
 
 use client::{Action, Effect, Member, Names};
 use serde_json::Value;
@@ -10,16 +10,17 @@ use crate::{
     text::{escape, list},
 };
 
-/// Days for which the decision of all others on a removal waits, under the shipped rules (`constitution/removals.js`).
+/// The waiting period before a member is removed by the vote of all the others, under the default constitution
+/// (`constitution/removals.js`).
 const REMOVAL_DAYS: u8 = 30;
 
-/// Days for which a contract of everybody waits for invited members (`constitution/resolve.js`).
+/// How long the vote on a contract without listed parties stays open for invited members (`constitution/resolve.js`).
 const INVITED_DAYS: u8 = 7;
 
-/// Who reads about a proposal, and what is known of the members.
+/// The viewer of a proposal, and the member details needed to describe it.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
-    /// Id of the member; `None` for a user.
+    /// The viewer's member ID, or `None` for a user.
     pub(crate) me: Option<&'a str>,
     pub(crate) names: &'a Names,
     pub(crate) members: &'a [Member],
@@ -43,7 +44,7 @@ impl<'a> From<&'a PageContext> for Reader<'a> {
     }
 }
 
-/// Says what it takes, or how it ended, in HTML.
+/// Returns HTML that explains what a proposal still needs, or how it ended.
 pub(crate) fn lead(details: &ProposalDetails, reader: Reader<'_>) -> String {
     if let Some(failure) = &details.proposal.failure {
         return format!(
@@ -71,7 +72,7 @@ pub(crate) fn lead(details: &ProposalDetails, reader: Reader<'_>) -> String {
     signed.to_owned() + &outlook(effect, details, reader)
 }
 
-/// Says what happens as the votes stand, in HTML.
+/// Returns HTML that explains what will happen given the current votes.
 fn outlook(effect: &Effect, details: &ProposalDetails, reader: Reader<'_>) -> String {
     let me = reader.me;
     let missing = details.missing();
@@ -94,7 +95,7 @@ fn outlook(effect: &Effect, details: &ProposalDetails, reader: Reader<'_>) -> St
     }
 }
 
-/// Names members, with the verb of what they have done.
+/// Lists members' names followed by "has" or "have".
 fn have(ids: &[String], reader: Reader<'_>) -> String {
     let names = list(&proposals::people(ids, reader.names, reader.me));
     match ids {
@@ -103,7 +104,7 @@ fn have(ids: &[String], reader: Reader<'_>) -> String {
     }
 }
 
-/// Returns whether a proposal removes a member, and waits for it.
+/// Returns whether a proposal removes one of the members whose votes are missing.
 fn removes_one(details: &ProposalDetails, missing: &[String]) -> bool {
     missing.iter().any(|id| is_removed(details, id))
 }
@@ -116,7 +117,8 @@ fn is_removed(details: &ProposalDetails, id: &str) -> bool {
     details.actions.iter().any(is_removal)
 }
 
-/// Says what the removal of members waits for, who may have lost their keys.
+/// Explains what a removal is waiting for. The removed members' own votes are not required, since they may have lost
+/// their keys.
 fn removal(details: &ProposalDetails, missing: &[String], reader: Reader<'_>) -> String {
     let (removed, others): (Vec<String>, Vec<String>) = missing.iter().cloned().partition(|id| is_removed(details, id));
     let own = match removed.as_slice() {
@@ -136,7 +138,7 @@ fn removal(details: &ProposalDetails, missing: &[String], reader: Reader<'_>) ->
     )
 }
 
-/// Says why a proposal is not accepted even if all others approve.
+/// Explains why a proposal would not be accepted even if all remaining members approved.
 fn obstacle(details: &ProposalDetails, reader: Reader<'_>) -> String {
     let me = reader.me;
     let against = details.voters().into_iter();

@@ -1,4 +1,4 @@
-//! The page of one proposal, with what its forms sign: votes and withdrawals.
+//! The page for a single proposal, and the handlers for voting and withdrawing.
 
 use askama::{Template, filters::Safe};
 use axum::{extract::Path, response::Response};
@@ -23,7 +23,7 @@ use crate::{
     user::{ApprovalPage, FormAction, approval_page},
 };
 
-/// Most bytes of the signed request that its page shows; longer ones are a page of their own.
+/// Maximum size of a signed request shown inline. Larger requests get a separate page.
 const MAX_SIGNED_BYTES: usize = 12_000;
 
 const WITHDRAWAL_CONSEQUENCE: &str = "This ends the vote for everyone.";
@@ -39,11 +39,11 @@ struct ProposalsShowPage<'a> {
     lead: Safe<String>,
     parts: Vec<Part>,
     votes: Safe<String>,
-    /// The signed actions, word for word, if they are short.
+    /// The signed actions verbatim, if they are short enough to show inline.
     signed: Option<Safe<String>>,
     answer: Option<AnswerForm>,
     can_withdraw: bool,
-    /// The contract that it is about, once there is nothing left to sign here.
+    /// The contract that the proposal concerns, linked once the viewer has nothing left to sign.
     contract: Option<&'a str>,
     error: Option<&'a str>,
 }
@@ -80,13 +80,13 @@ pub(super) async fn page(visit: PageContext, Path(id): Path<String>) -> Result {
     render(&visit, &details, &Draft::default()).await
 }
 
-/// Shows all that the proposer has signed, as text.
+/// Serves the proposal's signed actions as plain text.
 pub(super) async fn signed(visit: PageContext, Path(id): Path<String>) -> Result {
     let actions = visit.service().proposal_actions(&id).await?;
     Ok(proposals::word_for_word(&actions))
 }
 
-/// Renders the page of a proposal, with an answer that was not accepted.
+/// Renders a proposal's page. `draft` refills the voting form after a failed submission.
 async fn render(visit: &PageContext, details: &ProposalDetails, draft: &Draft) -> Result {
     let names = &visit.names;
     let me = visit.session.member_id();
@@ -120,14 +120,14 @@ async fn render(visit: &PageContext, details: &ProposalDetails, draft: &Draft) -
     Ok(approval_page(status, &page))
 }
 
-/// Signs the answer of the reader.
+/// Signs and submits the viewer's vote.
 pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given): Form<GivenAnswer>) -> Result {
     let is_yes = given.vote == Vote::Yes;
     let details = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await?;
     let has_signed =
         |details: &ProposalDetails| visit.session.member_id().and_then(|me| details.vote_of(me)) == Some(is_yes);
     if has_signed(&details) {
-        // The form was sent twice.
+        // The vote is already recorded, so the form was submitted twice.
         return Ok(lead_to(&address(&id)));
     }
     if !details.proposal.is_open() {
@@ -149,7 +149,7 @@ pub(super) async fn vote(Path(id): Path<String>, visit: PageContext, Form(given)
         .session
         .signed(|service| async move { proposals::vote(&service, &proposal, &ballot, &reason).await });
     if let Err(why) = sent.await {
-        // Of two forms at the same time, only one is counted.
+        // If the form was submitted twice concurrently, one submission fails although the vote was recorded.
         let now = ProposalDetails::load(&visit.site, &visit.electorate(), &id).await;
         if now.is_ok_and(|now| has_signed(&now)) {
             return Ok(lead_to(&address(&id)));
@@ -177,7 +177,7 @@ pub(super) async fn withdraw(Path(id): Path<String>, visit: PageContext, Form(No
     Ok(lead_to(&address(&id)))
 }
 
-/// Answers a reader who asks again for the page after an error.
+/// Redirects to the proposal's page when the user reloads a form's URL after an error.
 pub(super) async fn back(Path(id): Path<String>) -> Response {
     lead_to(&address(&id))
 }
@@ -189,7 +189,7 @@ fn decided_meanwhile(details: &ProposalDetails) -> Refusal {
     ))
 }
 
-/// Returns the contract that a proposal is about, which has a page.
+/// Returns the contract that a proposal concerns, for linking to its page.
 fn contract_of(details: &ProposalDetails) -> Option<&str> {
     details.actions.iter().find_map(|action| {
         let args = action.args.as_ref()?;
@@ -197,7 +197,7 @@ fn contract_of(details: &ProposalDetails) -> Option<&str> {
     })
 }
 
-/// Says who asks for what.
+/// Returns a headline that says who proposes what.
 pub(crate) fn headline(details: &ProposalDetails, visit: &PageContext) -> RichText {
     let is_mine = visit.session.member_id() == Some(details.proposal.proposer_id.as_str());
     let who = if is_mine {
@@ -214,7 +214,7 @@ pub(crate) fn headline(details: &ProposalDetails, visit: &PageContext) -> RichTe
     who.add_text(verb).add_phrase(&request).add_text(".")
 }
 
-/// Names the field of a personal value.
+/// Returns the display label for a personal data field.
 fn field(name: &str) -> &str {
     match name {
         "preferred_username" | "upn" => "Username",
@@ -226,7 +226,7 @@ fn field(name: &str) -> &str {
     }
 }
 
-/// Describes the value of a digest.
+/// Returns the personal value behind a digest, or explains why it is unknown.
 fn personal(value: &PersonalValue) -> String {
     match (value.state, &value.value) {
         (PersonalValueState::Verified, Some(value)) => value.clone(),

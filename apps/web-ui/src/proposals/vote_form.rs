@@ -1,4 +1,4 @@
-//! The reader's answer to a proposal: the form below it, and what can be signed.
+//! The form for voting on a proposal, and the checks made before a vote is signed.
 
 use client::{MAX_REASON_CHARS, Member, sealed_commitment};
 use serde::Deserialize;
@@ -7,30 +7,30 @@ use serde_json::Value;
 use super::details::ProposalDetails;
 use crate::{context::PageContext, form};
 
-/// The form below a proposal.
+/// The voting form shown below a proposal.
 #[derive(Debug)]
 pub(crate) struct AnswerForm {
-    /// Digest of the signed actions.
+    /// Digest of the proposal's signed actions.
     pub(crate) seen: String,
-    /// Digest of the state that the effect was computed for.
+    /// Digest of the state against which the proposal's effect was computed.
     pub(crate) basis: String,
-    /// The subject in the text of the buttons.
+    /// The name of the proposal's subject, used in the button labels.
     pub(crate) subject: String,
-    /// Consequence of a yes vote.
+    /// The consequence of approving, or the reason why approval is not possible.
     pub(crate) approve: Result<String, String>,
-    /// Consequence of a no vote.
+    /// The consequence of rejecting.
     pub(crate) reject: &'static str,
     pub(crate) reason: Option<String>,
 }
 
-/// An answer that was not accepted, for the next try.
+/// The input and error from a failed vote submission, used to refill the form.
 #[derive(Debug, Default)]
 pub(crate) struct Draft {
     pub(crate) reason: String,
     pub(crate) error: Option<String>,
 }
 
-/// The form as the reader has sent it.
+/// A submitted voting form.
 #[derive(Debug, Deserialize)]
 pub(super) struct GivenAnswer {
     pub(super) vote: Vote,
@@ -49,7 +49,7 @@ pub(super) enum Vote {
 }
 
 impl AnswerForm {
-    /// Creates the form; `None` if the member has voted, or its vote does not matter.
+    /// Creates the voting form. Returns `None` if the member has already voted or its vote is not needed.
     pub(crate) fn new(details: &ProposalDetails, visit: &PageContext, member: &Member, draft: &Draft) -> Option<Self> {
         if !details.awaits(member) {
             return None;
@@ -82,7 +82,7 @@ impl AnswerForm {
     }
 }
 
-/// Returns the name of the text that a proposal is about, or `this proposal`.
+/// Returns the name of the single contract or document that a proposal concerns, or `this proposal`.
 fn subject(details: &ProposalDetails) -> String {
     let mut texts = details.actions.iter().filter_map(|action| {
         let name = match action.name.as_str() {
@@ -96,7 +96,7 @@ fn subject(details: &ProposalDetails) -> String {
     first.unwrap_or("this proposal").to_owned()
 }
 
-/// Returns whether a proposal has a text that only the parties read. Everybody can read the reason of a vote.
+/// Returns whether a proposal contains sealed text. If so, votes must not give a reason, because reasons are public.
 fn has_sealed_text(details: &ProposalDetails) -> bool {
     let data = |action: &client::Action| action.args.as_ref()?.get("contract")?.get("data").cloned();
     details
@@ -106,7 +106,7 @@ fn has_sealed_text(details: &ProposalDetails) -> bool {
         .any(|data: Value| sealed_commitment(&data).is_some())
 }
 
-/// Returns the reason why an answer cannot be signed.
+/// Returns the reason, if any, why a submitted vote cannot be signed.
 pub(super) fn problem(details: &ProposalDetails, given: &GivenAnswer, reason: &str) -> Option<String> {
     let length = reason.chars().count();
     if length > MAX_REASON_CHARS {
@@ -156,7 +156,7 @@ mod tests {
                 .unwrap()
                 .contains("Review it again")
         );
-        // A rejection is possible whatever the effect is.
+        // A rejection is allowed even if the effect has changed.
         assert_eq!(problem(&details, &given(Vote::No, "other"), ""), None);
         let long = "ü".repeat(MAX_REASON_CHARS + 1);
         assert!(

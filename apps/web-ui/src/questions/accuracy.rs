@@ -1,4 +1,5 @@
-//! The margins of error that approvers are shown. Only the program of the clean room computes them, so they equal those of the answers.
+//! The margins of error shown to approvers. They are computed only by the clean room's own workload, so they match the
+//! margins in the answers.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use workflows::answers::{SumBounds, clamping_warning, margin_of_error};
 use super::{analysis::Analysis, catalog::Described, dry_run};
 use crate::{TrialError, error_page::Result, page::render, state::Site};
 
-/// The figures that all answers to an analysis share. A figure that depends on the asker's values is `None`.
+/// The accuracy figures shared by all answers to an analysis. A figure is `None` if it depends on the question's
+/// parameter values.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Figures {
@@ -24,17 +26,17 @@ struct Figures {
 #[derive(Template)]
 #[template(path = "questions/accuracy.html")]
 struct AccuracyFacts {
-    /// The margin of error, or why it is not shown.
+    /// The margin of error, or the reason why it cannot be shown.
     margin: String,
-    /// The warning about the bounds of a sum; `None` without a sum.
+    /// A warning that summed values are clamped, or `None` if there is no sum.
     clamping: Option<String>,
-    /// The warning about clamped columns and row limits; `None` if none can change an answer.
+    /// A warning about clamped columns and row limits, or `None` if they cannot affect an answer.
     row_cuts: Option<String>,
     smallest_group: Option<u64>,
     smallest_shown: Option<u64>,
 }
 
-/// Renders the accuracy of an analysis as entries of a description list.
+/// Renders an analysis's accuracy as entries in an HTML description list.
 pub(super) async fn html(site: &Site, tables: &[Described], analysis: &Analysis) -> Result<Safe<String>> {
     let response = dry_run::accuracy(site, tables, analysis).await;
     Ok(Safe(render(&AccuracyFacts::new(tables, analysis, response.as_ref()))?))

@@ -1,4 +1,4 @@
-//! How far the agreement on an analysis is: who has not decided yet, and then the way to ask it.
+//! Shows an analysis's approval status: who has yet to vote and, once it is accepted, a link to run it.
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
@@ -18,11 +18,11 @@ use crate::{
 #[template(path = "questions/agreement.html")]
 struct Agreement {
     state: ContractState,
-    /// Names of the others who have not decided, as HTML.
+    /// Names of the other approvers that have not voted, as HTML.
     undecided: Safe<String>,
-    /// Address of the document.
+    /// URL of the analysis document.
     document: String,
-    /// Address at which it can be asked, once it is accepted.
+    /// URL of the page for running the analysis once it is accepted.
     ask: String,
 }
 
@@ -42,7 +42,7 @@ impl Agreement {
     }
 }
 
-/// Returns the approvers who have not decided on a proposed document.
+/// Returns the approvers that have not yet voted on a proposed document.
 async fn undecided(service: &Service, document: &UserDocument) -> client::Result<Vec<Approver>> {
     if document.state != ContractState::Proposed {
         return Ok(Vec::new());
@@ -58,10 +58,10 @@ fn live_address(contract: &str, document: &str) -> String {
     format!("{}/agreement", ask_address(contract, document))
 }
 
-/// Renders the agreement as a part that follows the service.
+/// Renders an analysis's approval status as a live fragment.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(super) async fn html(context: &PartContext, contract: &str, document: &str) -> Result<Safe<String>> {
     polling::part(
         &live_address(contract, document),
@@ -69,7 +69,7 @@ pub(super) async fn html(context: &PartContext, contract: &str, document: &str) 
     )
 }
 
-/// Answers with the agreement if it has changed.
+/// Responds to a poll with the approval status if it has changed.
 pub(super) async fn follow(
     context: PartContext,
     Path((contract, document)): Path<(String, String)>,

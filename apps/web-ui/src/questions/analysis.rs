@@ -1,7 +1,7 @@
-//! Analyses in words, as their documents have them, and the sentence that a page makes of one.
+//! Parses plain-language analyses from their documents and renders each as a sentence.
 //!
-//! Only the program in the clean room understands the text. A page joins its lines, and puts values or fields into its open places:
-//! what it shows is what was signed.
+//! Only the workload in the clean room interprets the text. The web UI just joins the lines and substitutes values or
+//! form fields for the parameters, so that what it shows is what was signed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,65 +14,64 @@ use workflows::answers::AnalysisText;
 use crate::rich_text::RichText;
 use crate::text::{count, escape, value};
 
-/// The language of analyses in words.
+/// The identifier of the plain-language analysis format.
 pub(super) const LANGUAGE: &str = "people_1";
 
-/// Longest choices that stand in a sentence, in characters.
+/// Maximum length of a parameter's list of choices for it to be spelled out in a sentence.
 const MAX_SHOWN_CHARS: usize = 60;
 
-/// Bytes of a text that a list shows. A list can have thousands of rows about the same analysis.
+/// Maximum amount of analysis text shown in a list row. A list can contain thousands of rows for the same analysis.
 const MAX_SUMMARY_BYTES: usize = 1000;
 
-/// An analysis in words.
+/// A plain-language analysis.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Analysis {
     pub(super) language: String,
-    /// One statement a line.
+    /// The analysis text, with one statement per line.
     pub(super) text: String,
-    /// What an asker chooses, in the order of the document.
+    /// The parameters that a question fills in, in document order.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub(super) parameters: Map<String, Value>,
-    /// Smallest group that is shown.
+    /// The minimum size of a group that is shown in an answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) smallest_group: Option<u64>,
-    /// What an answer charges, by budget.
+    /// The amount that each answer charges to each budget.
     #[serde(default)]
     pub(super) amounts: BTreeMap<String, Amount>,
-    /// Ids of the members who may ask; `None` for all who decide on the contract.
+    /// IDs of the members that may ask questions, or `None` for all members that vote on the contract.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) askers: Option<Vec<String>>,
-    /// Time until which it can be asked.
+    /// When the analysis expires and can no longer be run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) until: Option<String>,
 }
 
-/// The values that a column has, or that an asker can choose.
+/// The allowed values of a column or parameter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "lowercase")]
 pub(super) enum ValueRange {
-    /// Days such as `2025-01-31`.
+    /// A range of dates such as `2025-01-31`.
     Date { least: String, most: String },
-    /// Whole numbers.
     Integer { least: i64, most: i64 },
-    /// One of some texts.
+    /// One of a fixed set of strings.
     Text { choices: Vec<String> },
 }
 
 impl Analysis {
-    /// Parses the data of a document; `None` if it is no analysis in words, or exceeds the size limits.
+    /// Parses a document's data. Returns `None` if it is not a plain-language analysis or exceeds the size limits.
     pub(super) fn of(data: &Value) -> Option<Self> {
         let members = data.as_object().filter(|members| members.len() == 1)?;
         let analysis = Self::deserialize(members.get("analysis")?).ok()?;
         (analysis.language == LANGUAGE && analysis.source().check_size().is_ok()).then_some(analysis)
     }
 
-    /// Returns the text with its parameters.
+    /// Returns the analysis text together with its parameters.
     pub(super) fn source(&self) -> AnalysisText<'_> {
         AnalysisText::new(&self.text, &self.parameters)
     }
 
-    /// Returns what an asker chooses, with the allowed values.
+    /// Returns each parameter's name and allowed values.
     pub(super) fn choices(&self) -> Vec<(&str, ValueRange)> {
         let choices = self.parameters.iter();
         choices
@@ -80,8 +79,8 @@ impl Analysis {
             .collect()
     }
 
-    /// Returns the value that stands in each open place as long as nobody has chosen: all that is allowed of a range, and the first
-    /// one of some texts.
+    /// Returns a default value for each parameter: the bounds that give the widest allowed range, or the first choice
+    /// for a string.
     pub(super) fn usual_values(&self) -> Map<String, Value> {
         let words = self.text.split_whitespace();
         let pairs = words.clone().zip(words.skip(1)).filter(|(before, _)| *before == "to");
@@ -90,7 +89,8 @@ impl Analysis {
         self.choices().into_iter().map(usual).collect()
     }
 
-    /// Returns the analysis as one sentence, with values in its open places. Places without a value have short choices, or their name.
+    /// Renders the analysis as one sentence with the parameter values filled in. A parameter without a value is shown
+    /// as its choices, if they are short, or as its name.
     pub(super) fn sentence(&self, values: &Map<String, Value>) -> Safe<String> {
         self.rich_sentence(values).html()
     }
@@ -100,7 +100,7 @@ impl Analysis {
         self.render(&self.text, |name| self.place(name, values))
     }
 
-    /// Returns the sentence for a row of a list: only its beginning if it is long.
+    /// Renders the sentence for a list row, truncating it if it is long.
     pub(super) fn summary(&self, values: &Map<String, Value>) -> Safe<String> {
         self.rich_summary(values).html()
     }
@@ -110,7 +110,7 @@ impl Analysis {
         let mut shown = self.text.as_str();
         let is_cut = shown.len() > MAX_SUMMARY_BYTES;
         if is_cut {
-            // A part of a name or number would have another meaning.
+            // Cut at whitespace, because a truncated name or number would mean something else.
             let start = shown
                 .get(..shown.floor_char_boundary(MAX_SUMMARY_BYTES))
                 .unwrap_or_default();
@@ -128,8 +128,8 @@ impl Analysis {
         if is_cut { summary.add_text(" …") } else { summary }
     }
 
-    /// Returns the sentence with a form field for each parameter, at its first occurrence. `field` renders one from the name and the
-    /// allowed values.
+    /// Renders the sentence with a form field at each parameter's first occurrence. `field` renders a field from the
+    /// parameter's name and allowed values.
     pub(super) fn sentence_with_fields(&self, field: impl Fn(&str, &ValueRange) -> String) -> Safe<String> {
         let mut without_field: BTreeMap<&str, ValueRange> = self.choices().into_iter().collect();
         let sentence = self.render(&self.text, |name| match without_field.remove(name) {
@@ -139,7 +139,7 @@ impl Analysis {
         sentence.html()
     }
 
-    /// Returns the sentence without markup, for a title.
+    /// Returns the sentence as plain text, for use in a title.
     pub(super) fn words(&self, values: &Map<String, Value>) -> String {
         let lines: Vec<&str> = self.source().lines().collect();
         let text = lines.join(", ");
@@ -151,7 +151,7 @@ impl Analysis {
             })
     }
 
-    /// Renders the value of a parameter; without a value, its choices if they are short, or else its name.
+    /// Renders a parameter's value. Without a value, renders its choices if they are short, or else its name.
     fn place(&self, name: &str, values: &Map<String, Value>) -> RichText {
         if let Some(value) = values.get(name) {
             return RichText::from_text(&plain(value)).enclose("<b>", "</b>");
@@ -172,7 +172,7 @@ impl Analysis {
         })
     }
 
-    /// Renders the text, or its beginning, as one sentence. `place` renders a parameter from its name.
+    /// Renders `text`, which may be truncated, as one sentence. `place` renders a parameter given its name.
     fn render(&self, text: &str, mut place: impl FnMut(&str) -> RichText) -> RichText {
         let mut lines = AnalysisText::new(text, &self.parameters).lines().peekable();
         let mut sentence = RichText::from_text("Count ");
@@ -188,7 +188,7 @@ impl Analysis {
         sentence
     }
 
-    /// Divides a line at its open places. A `$` without the name of a parameter is text.
+    /// Splits a line into literal text and parameters. A `$` that is not followed by a parameter name is literal text.
     fn pieces<'a>(&self, line: &'a str) -> Vec<Piece<'a>> {
         let mut pieces = Vec::new();
         let mut start = 0;
@@ -209,10 +209,10 @@ impl Analysis {
     }
 }
 
-/// A part of a line.
+/// A segment of an analysis line: literal text or a parameter.
 enum Piece<'a> {
     Text(&'a str),
-    /// The name of an open place, without its `$`.
+    /// A parameter's name, without the `$`.
     Place(&'a str),
 }
 
@@ -220,7 +220,7 @@ fn gap(words: &str) -> RichText {
     RichText::from_text(words).enclose(r#"<span class="gap">"#, "</span>")
 }
 
-/// Returns a line as HTML, with `end` after it: on the same line of the page as the field before it.
+/// Renders a line as HTML followed by the punctuation `end`, which is kept from wrapping away from a preceding field.
 fn with_places(pieces: Vec<Piece<'_>>, end: &str, place: &mut impl FnMut(&str) -> RichText) -> RichText {
     let mut line = RichText::default();
     let mut pieces = pieces.into_iter().peekable();
@@ -235,13 +235,13 @@ fn with_places(pieces: Vec<Piece<'_>>, end: &str, place: &mut impl FnMut(&str) -
     line
 }
 
-/// Returns a value as a text has it.
+/// Formats a JSON value as plain text, without quotes around strings.
 pub(super) fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 impl ValueRange {
-    /// Returns the first allowed value, or the last one for the end of a range.
+    /// Returns the first allowed value, or the last if the parameter is the upper bound of a range.
     fn usual(&self, is_end: bool) -> Value {
         match self {
             Self::Date { least, most } => if is_end { most } else { least }.as_str().into(),
@@ -250,7 +250,7 @@ impl ValueRange {
         }
     }
 
-    /// Returns the first and the last value of a range of days or numbers; empty texts for other values.
+    /// Returns the bounds of a date or integer range, or empty strings for a set of choices.
     pub(super) fn ends(&self) -> (String, String) {
         match self {
             Self::Date { least, most } => (least.clone(), most.clone()),
@@ -259,7 +259,7 @@ impl ValueRange {
         }
     }
 
-    /// Returns a part of a range of days or numbers; `None` if it ends before it begins.
+    /// Returns the date or integer sub-range from `from` to `to`, or `None` if it would be empty.
     pub(super) fn between(&self, from: &Value, to: &Value) -> Option<Self> {
         match self {
             Self::Date { .. } => {
@@ -285,10 +285,10 @@ impl ValueRange {
         }
     }
 
-    /// Parses the value of a field.
+    /// Parses a form field's value and checks that it is in range.
     ///
     /// # Errors
-    /// A sentence that names the range.
+    /// Returns a user-facing message that states the allowed range.
     pub(super) fn parse(&self, typed: &str) -> Result<Value, String> {
         let typed = typed.trim();
         let value: Option<Value> = match self {
@@ -320,7 +320,8 @@ impl ValueRange {
         })
     }
 
-    /// Returns a field for a value of the range, as HTML. `label` is for those who do not see its place in the sentence.
+    /// Renders an HTML input for a value in this range. `label` is for screen reader users, who cannot see the field's
+    /// position in the sentence.
     pub(super) fn field(&self, name: &str, label: &str, chosen: &str) -> String {
         let name = value(name).0;
         let label = escape(label);
@@ -349,7 +350,7 @@ impl ValueRange {
     }
 }
 
-/// Formats a whole number with its sign and commas.
+/// Formats an integer with a typographic minus sign and thousands separators.
 pub(super) fn number(number: i64) -> String {
     let digits = count(usize::try_from(number.unsigned_abs()).unwrap_or(usize::MAX));
     if number < 0 { format!("−{digits}") } else { digits }

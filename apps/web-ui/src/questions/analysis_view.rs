@@ -1,4 +1,5 @@
-//! What an analysis says and allows, for those who sign it: its text, how exact answers are, what they charge, and one from made-up rows.
+//! Shows approvers what an analysis says and allows: its text, its margins of error, its budget charge and a sample
+//! answer from synthetic data.
 
 use askama::{Template, filters::Safe};
 use axum::extract::Path;
@@ -26,30 +27,30 @@ use crate::{
     text::{first_names, list},
 };
 
-/// An analysis with what follows from it.
+/// An analysis and its implications, as shown to approvers.
 #[derive(Template)]
 #[template(path = "questions/shown.html")]
 struct ShownAnalysis<'a> {
     analysis: &'a Analysis,
-    /// What an asker chooses, with the allowed values.
+    /// Each parameter's name and allowed values.
     places: Vec<(&'a str, String)>,
-    /// Margins of error, the clamping of a sum, and the threshold for small groups.
+    /// The margins of error, any clamping of a sum, and the threshold for small groups.
     accuracy: Safe<String>,
-    /// What an answer charges, in words.
+    /// A description of what each answer charges.
     charge: String,
     answers_left: Option<u64>,
-    /// Names of those who may ask; `None` for all who decide on the contract.
+    /// Names of the members that may ask, or `None` for all members that vote on the contract.
     askers: Option<Safe<String>>,
-    /// Names of those who review each answer.
+    /// Names of the members that review each answer.
     reviewers: Safe<String>,
-    /// The document, as it is signed.
+    /// The analysis document exactly as it is signed.
     json: String,
-    /// Address at which it is tried.
+    /// URL for running the analysis on synthetic data.
     trial: String,
     form_token: &'a str,
 }
 
-/// Renders an analysis for its signers.
+/// Renders an analysis for its approvers.
 pub(super) async fn html(visit: &PageContext, contract: &str, analysis: &Analysis) -> Result<Safe<String>> {
     let budgets = budgets(visit, contract).await?;
     let tables = catalog::all_tables(visit.service(), contract).await?;
@@ -76,7 +77,7 @@ pub(super) async fn html(visit: &PageContext, contract: &str, analysis: &Analysi
     Ok(Safe(render(&shown)?))
 }
 
-/// Returns the members who review answers.
+/// Returns the members that review a contract's answers.
 pub(super) async fn reviewers(visit: &PageContext, contract: &str) -> Result<Vec<String>> {
     let status = match visit.service().contract_terms(contract).await {
         Err(ClientError::Refused { status: 404 | 405, .. }) => return Ok(Vec::new()),
@@ -86,7 +87,7 @@ pub(super) async fn reviewers(visit: &PageContext, contract: &str) -> Result<Vec
     Ok(results.map(|results| results.reviewers).unwrap_or_default())
 }
 
-/// Sums up the budgets of a contract.
+/// Loads a contract's budgets and their usage.
 pub(super) async fn budgets(visit: &PageContext, contract: &str) -> Result<Budgets> {
     let service = visit.service();
     let (budgets, questions, approved, tables) = tokio::join!(
@@ -106,21 +107,22 @@ pub(super) async fn budgets(visit: &PageContext, contract: &str) -> Result<Budge
     ))
 }
 
-/// What the page of a document says about an analysis in words.
+/// The sections that a document's page shows for a plain-language analysis.
 pub(crate) struct DocumentPart {
     pub(crate) sentence: RichText,
-    /// What follows from it.
+    /// The analysis's implications, such as its accuracy and budget charge.
     pub(crate) shown: Safe<String>,
-    /// How far the agreement is, and the way to ask it.
+    /// The approval status, with a link to run the analysis once it is accepted.
     pub(crate) agreement: Safe<String>,
 }
 
-/// Returns what the page of a document says about an analysis; `None` for one that is no analysis in words.
+/// Renders the analysis sections for a document's page. Returns `None` if the document is not a plain-language
+/// analysis.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<Option<DocumentPart>> {
-    // Only a user document can be asked, and the service checks the parameters of no other kind.
+    // Only user documents can be run as analyses, and the service checks parameters for no other kind.
     let analysis = Analysis::of(&now.data).filter(|_| now.kind == TextKind::UserDocument);
     let Some((analysis, contract)) = analysis.zip(now.contract.as_deref()) else {
         return Ok(None);
@@ -132,17 +134,17 @@ pub(crate) async fn document(visit: &PageContext, now: &CurrentText) -> Result<O
     }))
 }
 
-/// Returns why an analysis is too large to be shown as one; `None` for all other documents.
+/// Returns the reason why an analysis is too large to be shown as one, or `None` for any other document.
 pub(crate) fn size_problem(now: &CurrentText) -> Option<String> {
     AnalysisText::from_document(&now.data)?.check_size().err()
 }
 
-// Trials.
+// Dry runs on synthetic data.
 
-/// A request to try an analysis.
+/// The form that requests a dry run of an analysis.
 #[derive(Debug, Deserialize)]
 pub(super) struct TrialFields {
-    /// The data of its document.
+    /// The analysis document's data, as JSON.
     analysis: String,
 }
 
@@ -151,16 +153,16 @@ pub(super) struct TrialFields {
 struct TriedPage<'a> {
     frame: Frame,
     contract: &'a str,
-    /// Address of the contract.
+    /// URL of the contract page.
     back: String,
     sentence: Safe<String>,
     tried: Tried,
-    /// The parameter values of the trial, such as `width = 0`; empty without parameters.
+    /// The parameter values used for the dry run, such as `width = 0`. Empty if there are no parameters.
     values: String,
     answer: Option<Safe<String>>,
 }
 
-/// Shows the answer from made-up rows.
+/// Runs an analysis on synthetic data and shows the answer.
 pub(super) async fn try_analysis(
     visit: PageContext,
     Path(contract): Path<String>,
@@ -186,7 +188,7 @@ pub(super) async fn try_analysis(
     }))
 }
 
-/// Parses the analysis in a hidden field.
+/// Parses an analysis from a hidden form field.
 pub(super) fn parse(field: &str) -> Result<Analysis> {
     let data = serde_json::from_str::<Value>(field).ok();
     let analysis = data.as_ref().and_then(Analysis::of);
@@ -198,10 +200,10 @@ pub(super) fn parse(field: &str) -> Result<Analysis> {
     })
 }
 
-/// Returns an accepted analysis of a contract.
+/// Looks up one of a contract's approved analyses.
 ///
 /// # Errors
-/// 404 for another document.
+/// Returns a 404 refusal if the document is not an approved analysis of this contract.
 pub(super) async fn approved(visit: &PageContext, contract: &str, document: &str) -> Result<Approved> {
     let all = catalog::analyses(visit.service(), contract).await?;
     all.into_iter().find(|one| one.document == document).ok_or_else(|| {

@@ -1,4 +1,4 @@
-//! Answers of clean rooms on a page: a table whose rows are the chart, and the same for spreadsheets.
+//! Renders a clean room's answer as a table with an inline bar chart, or as CSV.
 
 use askama::{Template, filters::Safe};
 use workflows::answers::{Answer, Counts};
@@ -6,25 +6,25 @@ use workflows::answers::{Answer, Counts};
 use super::analysis::number;
 use crate::{error_page::Result, page::render, text::csv_field};
 
-/// Width of the chart in its own units.
+/// Width of the bar chart in its own coordinate units.
 const WIDTH: i64 = 1000;
 
 #[derive(Template)]
 #[template(path = "questions/answer.html")]
 struct AnswerTable<'a> {
-    /// Names of the groupings, as HTML.
+    /// Names of the grouping columns, as HTML.
     by: Vec<Safe<String>>,
     rows: Vec<AnswerRow<'a>>,
-    /// How far counts are off at most.
+    /// The margin of error for counts.
     people_within: String,
-    /// How far sums are off at most; `None` for an answer without sums.
+    /// The margin of error for sums, or `None` if the answer has no sums.
     sum_within: Option<String>,
-    /// Whether groups are too small to show, and whether all are.
+    /// Whether some groups are too small to show. `hides_all` is set if every group is.
     hides: bool,
     hides_all: bool,
-    /// Number of people from which on a group is shown.
+    /// The minimum number of people for a group to be shown.
     smallest_shown: Option<u64>,
-    /// What the margins of error cover, and what the numbers leave out.
+    /// Notes on what the margins of error cover and what the figures omit.
     notes: Vec<String>,
 }
 
@@ -35,17 +35,17 @@ struct AnswerRow<'a> {
 
 struct ShownRow {
     people: String,
-    /// Where the bar becomes pale, and where it ends.
+    /// The position at which the bar turns pale to show uncertainty. The bar stops at `end`.
     sure: i64,
     end: i64,
     sum: Option<String>,
     mean: Option<String>,
 }
 
-/// Renders an answer.
+/// Renders an answer as HTML.
 ///
 /// # Errors
-/// 500 for a template that fails.
+/// Returns a 500 refusal if the template fails to render.
 pub(crate) fn html(answer: &Answer) -> Result<Safe<String>> {
     match answer {
         Answer::Failure { failure } => {
@@ -58,14 +58,14 @@ pub(crate) fn html(answer: &Answer) -> Result<Safe<String>> {
     }
 }
 
-/// Begins a file that Excel reads as UTF-8, and not in the encoding of its country.
+/// Makes Excel read a CSV file as UTF-8 instead of the locale's encoding.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
 
-/// Most bytes that the repetitions of the question and the notes add to a file.
+/// Maximum size that repeating the question and notes on every row may add to a CSV file.
 const MAX_REPEATED_BYTES: usize = 4 << 20;
 
-/// Returns an answer for spreadsheets (RFC 4180). Each row repeats the question and the notes, so that they survive sorting and copying.
-/// A very long question is in the first row only.
+/// Formats an answer as CSV (RFC 4180). Each row repeats the question and notes so that they survive sorting and
+/// copying. A very long question appears only in the first row.
 pub(crate) fn csv(answer: &Answer, question: &str) -> String {
     let counts = match answer {
         Answer::Failure { failure } => {
@@ -145,12 +145,12 @@ impl<'a> AnswerTable<'a> {
     }
 }
 
-/// Returns the name of a column as HTML that can be broken between its words, such as `patients.admitted_on`.
+/// Renders a column name such as `patients.admitted_on` as HTML with line break opportunities between its words.
 fn breaking(name: &str) -> Safe<String> {
     Safe(crate::text::escape(name).replace('.', ".<wbr>").replace('_', "_<wbr>"))
 }
 
-/// Formats a mean with one decimal place.
+/// Formats a mean, given in tenths, with one decimal place.
 fn mean(tenths: i64) -> String {
     let sign = if tenths < 0 { "−" } else { "" };
     format!("{sign}{}.{}", number((tenths / 10).abs()), (tenths % 10).abs())

@@ -1,4 +1,4 @@
-//! Asks an accepted analysis: its sentence, with a field in each open place.
+//! The page for running an approved analysis, which shows its sentence with a form field for each parameter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,10 +32,10 @@ use crate::{
     user::{ApprovalPage, FormAction, approval_page},
 };
 
-/// Most characters that the id of a question takes from the name of its analysis.
+/// Maximum number of characters of the analysis name used in a question's ID.
 const MAX_NAME: usize = 40;
 
-/// Begins the name of a field for a place, so that none is called as another field of the form.
+/// Prefix for parameter field names, which prevents collisions with the form's other fields.
 const PLACE: &str = "place.";
 
 #[derive(Template)]
@@ -43,46 +43,48 @@ const PLACE: &str = "place.";
 struct AskPage<'a> {
     frame: Frame,
     contract: &'a str,
-    /// Address of the contract.
+    /// URL of the contract page.
     back: String,
-    /// Address of the document with the analysis.
+    /// URL of the analysis document.
     document: String,
     address: String,
-    /// The analysis with its fields.
+    /// The analysis sentence with its form fields.
     sentence: Safe<String>,
-    /// The same without fields, for those who cannot ask it.
+    /// The analysis sentence without form fields, for viewers who cannot run it.
     words: RichText,
-    /// Digest of the analysis on the page.
+    /// Digest of the analysis as the page shows it.
     seen: String,
-    /// Id of the question, which is asked once however often the form is sent.
+    /// A pre-generated question ID, so that resubmitting the form asks the question only once.
     id: String,
     has_places: bool,
-    /// Names of the reviewers, as HTML.
+    /// The reviewers' names, as HTML.
     reviewers: Safe<String>,
-    /// What the answer takes of the budgets, in words.
+    /// A description of what the answer charges to the budgets.
     charge: String,
-    /// How many such answers are left after this one; `None` if it takes nothing.
+    /// How many more answers the budgets allow after this one, or `None` if the analysis charges nothing.
     left_after: Option<u64>,
-    /// Names of those who may ask, as HTML, if the reader is none of them.
+    /// Names of the members that may ask, as HTML. Set only if the viewer is not among them.
     askers: Option<Safe<String>>,
-    /// Whether the budget has room for the answer.
+    /// Whether enough budget remains for the answer.
     fits: bool,
-    /// An earlier question with the same values: its address, and whose it was.
+    /// The URL and asker of a previous question with the same parameter values.
     before: Option<(String, String)>,
-    /// Its id. The same is asked again only after the earlier one was shown.
+    /// ID of the previous identical question. A question is repeated only after the user has been shown that previous
+    /// question.
     again: String,
     problem: Option<String>,
-    /// Why nobody can ask it now, as HTML.
+    /// Why the analysis currently cannot be run, as HTML.
     stopped: Option<Safe<String>>,
-    /// Tables that it counts and that their owners have taken back, as HTML; empty if there are none.
+    /// The tables used by the analysis whose owners have withdrawn consent, as HTML. Empty if there are none.
     taken_back: Safe<String>,
-    /// Whether the reader consents; `None` if it was not asked to.
+    /// Whether the viewer currently consents to the analysis, or `None` if the viewer's consent is not needed.
     mine: Option<bool>,
-    /// When the page was read. A later withdrawal invalidates the form that gives consent (D56).
+    /// When the page was loaded. A later withdrawal of consent invalidates the form that grants it (D56).
     read_at: client::Precondition,
 }
 
-/// Shows the sentence. The query can have values for its places, as links to an earlier question do.
+/// Shows the form for running an analysis. The query string can prefill parameter values, as links from a previous
+/// question do.
 pub(super) async fn show(
     visit: PageContext,
     Path((contract, document)): Path<(String, String)>,
@@ -114,7 +116,7 @@ impl ApprovalPage for AskPage<'_> {
     }
 }
 
-/// Returns the address of the page with a form for a question, and the values that were chosen in it.
+/// Returns the URL of a question form's page, with the submitted parameter values in its query string.
 #[must_use]
 pub fn ask_page(form: &str, fields: &[(String, String)]) -> String {
     let page = form.strip_suffix("/ask").unwrap_or(form);
@@ -196,7 +198,7 @@ impl<'a> AskPage<'a> {
     }
 }
 
-/// Says who has stopped all clean rooms of a contract, or else the analysis, as HTML.
+/// Explains, as HTML, who has withdrawn consent to the whole contract or else paused the analysis.
 fn stopped(visit: &PageContext, contract: &Consent, analysis: &Consent) -> Option<Safe<String>> {
     let stoppers = |consent: &Consent| {
         let people = people(&consent.disabled_by, &visit.names, visit.session.member_id());
@@ -215,7 +217,7 @@ fn stopped(visit: &PageContext, contract: &Consent, analysis: &Consent) -> Optio
     Some(Safe(words))
 }
 
-/// Names the tables of an analysis that clean rooms may not use now, as HTML.
+/// Lists, as HTML, the analysis's tables that clean rooms are currently not allowed to use.
 fn taken_back(analysis: &Analysis, tables: &[Described]) -> Safe<String> {
     let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let words: BTreeSet<&str> = analysis.text.split(|c: char| !is_in_name(c)).collect();
@@ -226,7 +228,7 @@ fn taken_back(analysis: &Analysis, tables: &[Described]) -> Safe<String> {
     Safe(list(&names))
 }
 
-/// Returns the id of a new question: the name of its analysis, and some random digits.
+/// Generates a question ID from the analysis name and a random suffix.
 fn new_id(document: &str) -> client::Result<String> {
     let is_known = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     let name = document.chars().map(|c| if is_known(c) { c } else { '-' });
@@ -235,7 +237,7 @@ fn new_id(document: &str) -> client::Result<String> {
     Ok(format!("{name}-{}", hex::encode(digits)))
 }
 
-/// Signs a question.
+/// Signs and submits a question.
 pub(super) async fn ask(
     visit: PageContext,
     Path((contract, document)): Path<(String, String)>,
@@ -268,7 +270,8 @@ pub(super) async fn ask(
                 };
                 return Ok(page(&asked));
             }
-            // The service refuses an id that another asker, analysis or values have taken, so the id leads to this question.
+            // The service rejects an ID already used with a different asker, analysis or values, so on success the ID
+            // refers to this question.
             let of = contract.clone();
             let asked = id.clone();
             let named = document.clone();
@@ -277,7 +280,7 @@ pub(super) async fn ask(
                 .signed(|service| async move { service.ask(&of, &asked, &named, &parameters).await });
             match asking.await {
                 Ok(_) => return Ok(lead_to(&question_address(&contract, &id))),
-                // Whether it has taken effect is not known, or somebody has to do something first.
+                // Show an error page if the outcome is unknown, or if some other action is needed first.
                 Err(why) if why.status() >= 500 || why.code().is_none() => return Err(why.into()),
                 Err(why) => crate::error_page::words(&why),
             }
@@ -291,7 +294,7 @@ pub(super) async fn ask(
     Ok(page_with(StatusCode::CONFLICT, &refused))
 }
 
-/// The consent of the reader to an analysis.
+/// The form that sets the viewer's consent to an analysis.
 #[derive(Debug, Deserialize)]
 pub(super) struct ConsentFields {
     /// `on` or `off`.
@@ -299,7 +302,7 @@ pub(super) struct ConsentFields {
     read_at: Option<client::Precondition>,
 }
 
-/// Stops an analysis, or allows it again.
+/// Pauses or re-enables an analysis.
 pub(super) async fn consent(
     State(site): State<Site>,
     Path((contract, document)): Path<(String, String)>,
@@ -322,7 +325,7 @@ pub(super) async fn consent(
     Ok(lead_to(&address))
 }
 
-/// Returns the latest question with the same values that has an answer, or will have one.
+/// Returns the most recent question with the same analysis and values that is answered or still pending.
 fn latest_same(mut questions: Vec<Question>, document: &str, parameters: &Map<String, Value>) -> Option<Question> {
     latest_first(&mut questions);
     let is_same = |question: &Question| question.analysis == document && question.parameters == *parameters;
@@ -332,10 +335,10 @@ fn latest_same(mut questions: Vec<Question>, document: &str, parameters: &Map<St
         .find(|question| is_same(question) && has_answer(question))
 }
 
-/// Returns the chosen values.
+/// Parses and validates the submitted parameter values.
 ///
 /// # Errors
-/// A sentence that names the place and its range.
+/// Returns a user-facing message with the parameter's name and allowed range.
 fn values(analysis: &Analysis, fields: &Choices) -> Result<Map<String, Value>, String> {
     let choices = analysis.choices().into_iter().map(|(name, range)| {
         let typed = fields.one(&format!("{PLACE}{name}"));

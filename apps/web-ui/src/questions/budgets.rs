@@ -1,4 +1,5 @@
-//! Budgets of a contract: who has spent how much, what open questions will take, and how many answers are left.
+//! A contract's budgets: how much each member has spent, how much pending questions reserve, and how many answers
+//! remain.
 
 use std::collections::BTreeMap;
 
@@ -9,23 +10,23 @@ use strict_input::amount::Amount;
 use super::{analysis::Analysis, catalog::Approved};
 use crate::{error_page::Result, page::render};
 
-/// Width of a ruler in its own units.
+/// Width of a budget bar in its own coordinate units.
 const WIDTH: u64 = 1000;
 
-/// The budgets of a contract.
+/// A contract's budgets and their usage.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Budgets(Vec<Budget>);
 
 #[derive(Debug, Clone)]
 struct Budget {
     name: String,
-    /// Whether a table is protected by this budget, so that its amounts are epsilon.
+    /// Whether this budget protects a table, in which case its amounts are epsilon values.
     is_privacy: bool,
     most: Amount,
     left: Amount,
-    /// What open questions will take.
+    /// The amount that pending questions will charge.
     reserved: Amount,
-    /// Amounts that members have spent with questions, by name.
+    /// The amount that each member has spent on questions, by member name.
     spent: BTreeMap<String, Amount>,
 }
 
@@ -43,7 +44,7 @@ struct Ruler {
     cuts: Vec<Cut>,
 }
 
-/// A part of a ruler.
+/// A segment of a budget bar.
 struct Cut {
     words: String,
     amount: Amount,
@@ -52,7 +53,7 @@ struct Cut {
 }
 
 impl Budgets {
-    /// Sums up what the questions of a contract have charged.
+    /// Totals what a contract's questions have charged to each budget.
     pub(super) fn new(
         budgets: Vec<BudgetStatus>,
         privacy_budgets: &[&str],
@@ -80,7 +81,7 @@ impl Budgets {
         Self(all)
     }
 
-    /// Returns how many further answers of an analysis fit; `None` for one that charges nothing.
+    /// Returns how many more answers to `analysis` the budgets allow, or `None` if it charges nothing.
     pub(super) fn answers_left(&self, analysis: &Analysis) -> Option<u64> {
         let fitting = analysis.amounts.iter().map(|(name, amount)| {
             let budget = self.0.iter().find(|budget| budget.name == *name);
@@ -90,7 +91,7 @@ impl Budgets {
         fitting.min()
     }
 
-    /// Says what an answer charges, such as `ε = 0.5 of the privacy budget of 8 (“people”)`.
+    /// Describes what one answer charges, such as `ε = 0.5 of the privacy budget of 8 (“people”)`.
     pub(super) fn charge(&self, analysis: &Analysis) -> String {
         let amounts = analysis.amounts.iter().map(|(name, amount)| {
             let amount = decimal(*amount);
@@ -108,7 +109,7 @@ impl Budgets {
         crate::text::list(&amounts.collect::<Vec<_>>())
     }
 
-    /// Renders a ruler for each budget, cut by who has spent it.
+    /// Renders a bar for each budget, segmented by which member spent it.
     pub(super) fn html(&self) -> Result<Safe<String>> {
         let budgets = self.0.iter().map(Budget::ruler).collect();
         Ok(Safe(render(&Rulers { budgets })?))

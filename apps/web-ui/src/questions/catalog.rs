@@ -1,5 +1,5 @@
-//! What the parties of a contract have agreed on for questions: descriptions of tables, and analyses. Both are documents whose
-//! approvers have accepted them, so each is read once.
+//! Loads the table descriptions and analyses that a contract's parties have approved. Both are accepted documents,
+//! which never change, so each is fetched only once.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -16,66 +16,65 @@ use tabular::{Table, is_name};
 use super::analysis::Analysis;
 use crate::context::AT_ONCE;
 
-/// Most drafts and proposals that are looked through for analyses.
+/// Maximum number of draft and proposed documents searched for analyses.
 const MAX_OPEN: usize = 20;
 
-/// A table that an owner of data has described.
+/// A table whose description its data owner has accepted.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Described {
-    /// Its name in analyses.
+    /// The table's name, as used in analyses.
     pub(crate) name: String,
-    /// Id of the document with the description.
+    /// ID of the table description document.
     pub(crate) document: String,
-    /// Member id of the owner, who has accepted it.
+    /// Member ID of the data owner that accepted the description.
     pub(crate) owner: String,
-    /// Time since which it is agreed, in seconds since 1970; `None` while the service does not know it.
+    /// When the description was accepted, in Unix seconds, or `None` if the service does not know yet.
     pub(crate) time: Option<i64>,
-    /// Whether clean rooms may use it now.
+    /// Whether clean rooms are currently allowed to use the table.
     pub(crate) is_allowed: bool,
-    /// The description.
     pub(crate) table: Table,
 }
 
 /// An analysis that its approvers have accepted.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Approved {
-    /// Id of its document.
+    /// ID of the analysis document.
     pub(super) document: String,
-    /// Ids of those who have accepted it. Each can stop it.
+    /// IDs of the approvers that accepted the analysis. Any of them can pause it.
     pub(super) approvers: Vec<String>,
     pub(super) analysis: Analysis,
 }
 
-/// An accepted document, with the time of its acceptance.
+/// An accepted document and its acceptance time.
 #[derive(Debug)]
 struct Agreed {
     document: Arc<UserDocument>,
     time: Option<i64>,
 }
 
-/// Accepted documents of a service, whose text never changes again.
+/// A cache of a service's accepted documents, which never change.
 #[derive(Debug, Default)]
 struct KnownDocuments {
-    /// Address of the service.
+    /// URL of the service from which the documents were fetched.
     url: String,
     documents: HashMap<String, Arc<UserDocument>>,
 }
 
-/// The pages of one process speak to one service at a time.
+/// A single global cache is enough, because a process's web UI talks to only one service at a time.
 static KNOWN: LazyLock<Mutex<KnownDocuments>> = LazyLock::new(Mutex::default);
 
-/// Returns whether a contract has tables.
+/// Returns whether a contract has any tables.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn has_tables(service: &Service, contract: &str) -> client::Result<bool> {
     Ok(!all_tables(service, contract).await?.is_empty())
 }
 
-/// Returns the tables of a contract, by name.
+/// Returns a contract's tables, sorted by name.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<Vec<Described>> {
     let mut found = all_tables(service, contract).await?;
     let allowed = found
@@ -88,7 +87,7 @@ pub(crate) async fn tables(service: &Service, contract: &str) -> client::Result<
     Ok(found)
 }
 
-/// Returns the tables of a contract, by name, as if the use of all was allowed.
+/// Returns a contract's tables, sorted by name, without checking consent. `is_allowed` is always true.
 pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Result<Vec<Described>> {
     let prefix = format!("{contract}.");
     let mut found = Vec::new();
@@ -111,7 +110,7 @@ pub(super) async fn all_tables(service: &Service, contract: &str) -> client::Res
     Ok(found)
 }
 
-/// Returns the analyses in words of a contract, the latest first.
+/// Returns a contract's approved plain-language analyses, newest first.
 pub(super) async fn analyses(service: &Service, contract: &str) -> client::Result<Vec<Approved>> {
     let mut found = Vec::new();
     let mut all = agreed(service, contract).await?;
@@ -128,17 +127,17 @@ pub(super) async fn analyses(service: &Service, contract: &str) -> client::Resul
     Ok(found)
 }
 
-/// An analysis that is not accepted yet.
+/// An analysis that has not been accepted yet.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Open {
-    /// Id of its document.
+    /// ID of the analysis document.
     pub(super) document: String,
     pub(super) analysis: Analysis,
-    /// Whether its approvers decide on it. Else it is a draft.
+    /// Whether the analysis has been proposed to its approvers, rather than being a draft.
     pub(super) is_proposed: bool,
 }
 
-/// Returns the latest analyses in words that are not accepted yet.
+/// Returns the most recent plain-language analyses that have not been accepted yet.
 pub(super) async fn open_analyses(service: &Service, contract: &str) -> client::Result<Vec<Open>> {
     let (written, accepted) = tokio::join!(
         service.changes(ChangeKind::UserDocuments),
@@ -155,7 +154,7 @@ pub(super) async fn open_analyses(service: &Service, contract: &str) -> client::
     let mut found = Vec::new();
     for document in join_all(read.collect::<Vec<_>>()).await {
         let document = match document {
-            // It was removed in the meantime.
+            // The document was removed after being listed.
             Err(ClientError::Refused { status: 404, .. }) => continue,
             document => document?,
         };
@@ -169,12 +168,13 @@ pub(super) async fn open_analyses(service: &Service, contract: &str) -> client::
     Ok(found)
 }
 
-/// Returns whether a document is shown as a table or an analysis of its contract, and so not among its annexes.
+/// Returns whether a document is a table description or an analysis, which are shown separately from the contract's
+/// annexes.
 pub(crate) fn is_for_questions(data: &Value) -> bool {
     only_member(data, "table").is_some() || Analysis::of(data).is_some()
 }
 
-/// Returns the accepted documents of a contract.
+/// Returns a contract's accepted user documents.
 async fn agreed(service: &Service, contract: &str) -> client::Result<Vec<Agreed>> {
     let accepted = service.changes(ChangeKind::AcceptedUserDocuments).await?;
     let times: BTreeMap<String, Option<i64>> = accepted.into_iter().map(|change| (change.id, change.time)).collect();
@@ -214,13 +214,13 @@ async fn agreed(service: &Service, contract: &str) -> client::Result<Vec<Agreed>
     Ok(found.filter(|agreed| agreed.document.contract_id == contract).collect())
 }
 
-/// Returns the member of an object that has no other one.
+/// Returns the field `name` if it is the JSON object's only field.
 fn only_member<'a>(data: &'a Value, name: &str) -> Option<&'a Value> {
     let members = data.as_object().filter(|members| members.len() == 1)?;
     members.get(name)
 }
 
-/// Returns the member who has accepted the description alone; empty if there were several.
+/// Returns the table's owner, the only member that accepted its description. Returns an empty string if several did.
 fn owner(document: &UserDocument) -> String {
     let mut accepted = approvers(document);
     match (accepted.next(), accepted.next()) {
@@ -229,7 +229,7 @@ fn owner(document: &UserDocument) -> String {
     }
 }
 
-/// Returns the ids of those who have accepted a document.
+/// Returns the IDs of the approvers that accepted a document.
 fn approvers(document: &UserDocument) -> impl Iterator<Item = &String> {
     let votes = document.final_votes.as_deref().unwrap_or_default();
     let accepted = votes.iter().filter(|vote| vote.ballot == UserBallot::Accepted);

@@ -1,4 +1,4 @@
-//! Makes the text of an analysis from the gaps of a sentence.
+//! Composes an analysis's text from the fields of the sentence builder.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ use super::{
     parameters::{ASKER, Choices, MAX_CONDITIONS, MAX_GROUPINGS, MAX_STEPS, Source},
 };
 
-/// Charged amount (epsilon) as long as nobody has chosen.
+/// The default epsilon charged per answer.
 pub(super) const USUAL_AMOUNT: &str = "0.500";
 
-/// Smallest group as long as nobody has chosen.
+/// The default minimum group size.
 pub(super) const USUAL_SMALLEST: u64 = 10;
 
-/// A text in the making.
+/// An analysis text under construction, with its parameters.
 #[derive(Default)]
 struct Draft {
     text: String,
@@ -33,7 +33,7 @@ impl Draft {
         self.text += line;
     }
 
-    /// Leaves a place open, and returns it as the text names it.
+    /// Adds a parameter with a unique name based on `wanted`, and returns its `$name` reference.
     fn open(&mut self, wanted: &str, range: &ValueRange) -> String {
         let mut name = wanted.to_owned();
         let mut number = 2;
@@ -46,10 +46,10 @@ impl Draft {
     }
 }
 
-/// Makes an analysis from the choices of a reader.
+/// Builds an analysis from the user's choices in the form.
 ///
 /// # Errors
-/// A sentence that says what is missing.
+/// Returns a user-facing message about what is missing or invalid.
 pub(super) fn compose(choices: &Choices, tables: &[Described]) -> Result<Analysis, String> {
     let chosen = chosen_tables(choices, tables);
     let typed = choices.one("text");
@@ -80,18 +80,18 @@ pub(super) fn compose(choices: &Choices, tables: &[Described]) -> Result<Analysi
     })
 }
 
-/// Returns the tables that are ticked. The first one is, as long as nobody has chosen.
+/// Returns the selected tables. All tables are selected until the user has made any choice.
 pub(super) fn chosen_tables<'a>(choices: &Choices, tables: &'a [Described]) -> Vec<&'a Described> {
     let is_chosen = |table: &&Described| choices.has("table", &table.name);
     let chosen: Vec<&Described> = tables.iter().filter(is_chosen).collect();
     if chosen.is_empty() && choices.0.is_empty() {
-        // Most questions are about people whom several parties know.
+        // Default to all tables, because questions are usually about people who appear in several parties' data.
         return tables.iter().collect();
     }
     chosen
 }
 
-/// Parses the places of a text that the reader writes.
+/// Parses the JSON parameter definitions for a hand-written analysis.
 fn parameters(typed: &str) -> Result<Map<String, Value>, String> {
     if typed.is_empty() {
         return Ok(Map::new());
@@ -103,7 +103,7 @@ fn parameters(typed: &str) -> Result<Map<String, Value>, String> {
     }
 }
 
-/// Returns whether a text or one of its open places names a table.
+/// Returns whether the analysis text or any parameter's choices mention `table`.
 fn names(draft: &Draft, table: &str) -> bool {
     let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let has = |text: &str| text.split(|c: char| !is_part(c)).any(|word| word == table);
@@ -166,7 +166,7 @@ fn write_sentence(draft: &mut Draft, choices: &Choices, chosen: &[&Described]) -
     Ok(())
 }
 
-/// Returns the further steps that were chosen, with their days.
+/// Returns the selected follow-up steps as `(table, days)` pairs.
 fn steps(choices: &Choices) -> Vec<(&str, String)> {
     let step = |number: usize| {
         let table = choices.one(&format!("then{number}"));
@@ -175,7 +175,8 @@ fn steps(choices: &Choices) -> Vec<(&str, String)> {
     (1..=MAX_STEPS).filter_map(step).collect()
 }
 
-/// Returns the values of a condition. Within them, an asker can choose.
+/// Returns the value part of a condition line. If the condition is left open, the values become a parameter for the
+/// asker to choose within.
 fn condition(draft: &mut Draft, choices: &Choices, number: usize, source: Source<'_>) -> Result<String, String> {
     let is_open = !choices.one(&format!("open{number}")).is_empty();
     let name = source.name;
@@ -214,7 +215,7 @@ fn problem(source: Source<'_>, why: &str) -> String {
     format!("{}: {why}.", source.full_name())
 }
 
-/// Returns what stands after `by`; `None` for a gap without a choice.
+/// Returns the text that follows `by` in a grouping line, or `None` if no grouping is selected.
 fn grouping(
     draft: &mut Draft,
     choices: &Choices,
@@ -228,7 +229,7 @@ fn grouping(
         let source = sources.iter().copied().find(|source| source.full_name() == name);
         match source {
             Some(source) => source.grouping(width),
-            // Whether somebody is in a table.
+            // A table name groups people by whether they appear in that table.
             None => name.to_owned(),
         }
     };
@@ -247,7 +248,7 @@ fn grouping(
     }
 }
 
-/// Writes a text of a column as lines have it. Quotation marks keep apart what could be words of the language.
+/// Formats a column value for use in an analysis line, quoting it if it could be mistaken for syntax.
 fn quoted(text: &str) -> String {
     let is_word = |word: &str| !word.is_empty() && word != "or" && !word.starts_with(['$', '"']);
     if text.split(' ').all(is_word) {

@@ -1,4 +1,4 @@
-//! Trials of analyses on made-up rows, and their margins of error, so that parties see both before they agree.
+//! Runs analyses on synthetic data and computes their margins of error, so that parties can see both before approving.
 
 use std::{
     collections::VecDeque,
@@ -15,23 +15,24 @@ use workflows::answers::Answer;
 use super::{analysis::Analysis, catalog::Described};
 use crate::{TrialError, state::Site};
 
-/// Trials at the same time. Each takes a processor for about a second.
+/// Limits concurrent dry runs. Each uses one CPU for about a second.
 static TRYING: Semaphore = Semaphore::const_new(2);
 
-/// Computations of margins at the same time. They are quick, and a page waits for them, so they do not queue behind trials.
+/// Limits concurrent margin of error computations. They are quick and block a page load, so they do not queue behind
+/// dry runs.
 static MEASURING: Semaphore = Semaphore::const_new(2);
 
-/// Responses that are remembered: the same request has the same response.
+/// Maximum number of cached outcomes. Identical requests always produce the same response.
 const MAX_KNOWN: usize = 64;
 
-/// Time for which a failure is remembered. A busy machine can cause one, so the request is repeated afterwards.
+/// How long a failure is cached. A busy machine can cause a failure, so the request is retried after this time.
 const FAILURE_LIFETIME: Duration = Duration::from_secs(600);
 
 static KNOWN: LazyLock<Mutex<KnownOutcomes>> = LazyLock::new(Mutex::default);
 
 type Outcome = Result<Value, TrialError>;
 
-/// The latest outcomes, each with the digest of its request and its time.
+/// Recent outcomes, each with its request's digest and the time it was cached.
 #[derive(Debug, Default)]
 struct KnownOutcomes(VecDeque<(String, Instant, Outcome)>);
 
@@ -42,7 +43,7 @@ impl KnownOutcomes {
     }
 
     fn insert(&mut self, digest: String, now: Instant, outcome: &Outcome) {
-        // The user can install what is missing at any time.
+        // Do not cache a missing dependency, because the user can install it at any time.
         if matches!(outcome, Err(TrialError::Unavailable(_))) {
             return;
         }
@@ -53,29 +54,29 @@ impl KnownOutcomes {
     }
 }
 
-/// A command of the clean room's program.
+/// A command supported by the query engine.
 #[derive(Debug, Clone, Copy)]
 enum Command {
     Try,
     Accuracy,
 }
 
-/// What became of a trial.
+/// The outcome of running an analysis on synthetic data.
 #[derive(Debug, Clone)]
 pub(super) enum Tried {
-    /// The answer from made-up rows.
+    /// The answer computed from synthetic data.
     Answer(Arc<Answer>),
-    /// The text has a mistake.
+    /// The analysis text contains an error.
     Refused(Mistake),
-    /// The program is missing, or has failed. The reason says what to do.
+    /// The query engine is missing or failed. The message says what to do.
     Missing(String),
 }
 
-/// A mistake in a text.
+/// An error in an analysis's text.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Mistake {
-    /// Number of the line, from 1.
+    /// One-based line number.
     pub(super) line: u64,
     pub(super) text: String,
     pub(super) way_out: String,
@@ -88,7 +89,7 @@ struct Request<'a> {
     parameters: &'a Map<String, Value>,
 }
 
-/// Answers an analysis from made-up rows.
+/// Runs an analysis on synthetic data.
 pub(super) async fn try_out(
     site: &Site,
     tables: &[Described],
@@ -98,10 +99,10 @@ pub(super) async fn try_out(
     parse_trial(run(site, Command::Try, tables, analysis, parameters).await)
 }
 
-/// Returns the response of [`crate::AnalysisTrial::accuracy`].
+/// Returns the response from [`crate::AnalysisTrial::accuracy`].
 ///
 /// # Errors
-/// The reason why the program has not answered.
+/// Fails if the query engine could not be run or did not respond.
 pub(super) async fn accuracy(site: &Site, tables: &[Described], analysis: &Analysis) -> Outcome {
     run(site, Command::Accuracy, tables, analysis, &analysis.usual_values()).await
 }
@@ -130,12 +131,12 @@ async fn run(
         Command::Try => &TRYING,
         Command::Accuracy => &MEASURING,
     };
-    // Nobody closes them.
+    // The semaphores are never closed, so acquiring a permit cannot fail.
     let slot = slots.acquire().await;
     if let Some(outcome) = known(&digest) {
         return outcome;
     }
-    // The program keeps its slot, and its outcome is remembered, even if the browser stops waiting.
+    // The task keeps its permit and caches its outcome even if the browser stops waiting.
     let running = tokio::task::spawn_blocking(move || {
         let outcome = match command {
             Command::Try => trial.answer(&request),

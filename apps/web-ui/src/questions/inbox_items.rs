@@ -1,4 +1,4 @@
-//! Analyses and answers that await a reader: what an inbox says about them, in place of their ids.
+//! Describes the analyses and answers in a user's inbox with readable sentences instead of their IDs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,14 +12,15 @@ use super::{
 };
 use crate::rich_text::RichText;
 
-/// Documents that are read at the same time. Other members choose how many await the reader, and how large they are.
+/// Maximum number of documents fetched concurrently. Other members control how many documents are pending and how large
+/// they are.
 const DOCUMENTS_AT_ONCE: usize = 8;
 
-/// Questions of a contract, and what they ask.
+/// A contract's questions and its approved analyses.
 type Asked = (Vec<Question>, Vec<Approved>);
 
-/// Returns the sentence of each item that is about an analysis or an answer, as HTML. Others have none, and so do all that the service does
-/// not tell: an inbox is shown without them.
+/// Returns an HTML sentence for each inbox item about an analysis or answer. Other items, and items that fail to load,
+/// get `None` so that the inbox still renders.
 pub(crate) async fn sentences(service: &Service, items: &[&InboxItem]) -> Vec<Option<RichText>> {
     let results = items.iter().filter(|item| is_result(item));
     let contracts: BTreeSet<&str> = results.filter_map(|item| item.contract.as_deref()).collect();

@@ -1,4 +1,4 @@
-//! The page on which parties agree on an analysis: one sentence with gaps.
+//! The page on which a party drafts an analysis by filling in the fields of a sentence.
 
 use askama::{Template, filters::Safe};
 use axum::extract::{Path, Query};
@@ -30,10 +30,10 @@ use crate::{
     text::first_names,
 };
 
-/// Charged amounts to choose from, in thousandths.
+/// The epsilon values offered as the charge per answer, in thousandths.
 const AMOUNTS: [u64; 5] = [100, 250, 500, 1000, 2000];
 
-/// Most texts of a column that are ticked one by one.
+/// Maximum number of a column's values that are shown as individual checkboxes.
 const MAX_BOXES: usize = 12;
 
 #[derive(Template)]
@@ -41,61 +41,60 @@ const MAX_BOXES: usize = 12;
 struct NewAnalysisPage<'a> {
     frame: Frame,
     contract: &'a str,
-    /// Address of the contract.
+    /// URL of the contract page.
     back: String,
-    /// Address of this page.
+    /// URL of this page.
     address: String,
-    /// The gaps; `None` for a text that the reader writes.
+    /// The sentence builder's fields, or `None` if the user is writing the analysis by hand.
     gaps: Option<Gaps>,
     typed: &'a str,
     typed_parameters: &'a str,
-    /// Why there is no text yet.
+    /// Why the current choices do not form an analysis yet.
     problem: Option<String>,
     made: Option<Made>,
 }
 
-/// An analysis that can be signed.
+/// A complete analysis that is ready to be signed.
 struct Made {
     sentence: Safe<String>,
     shown: Safe<String>,
-    /// Its document as JSON.
+    /// The analysis document as JSON.
     json: String,
     name: String,
-    /// The others who decide on it, as HTML; empty if the reader decides alone.
+    /// The other approvers, as HTML. Empty if the viewer is the only approver.
     others: Safe<String>,
-    /// Whether the reader is one of those who decide.
+    /// Whether the viewer is one of the approvers.
     decides: bool,
-    /// Whether several people use the page, of whom a second one may have to read it.
+    /// Whether the page is served by a team portal, where a second approver may need to review the analysis.
     is_for_several: bool,
 }
 
-/// The gaps of the sentence. Fields are HTML.
+/// The sentence builder's fields, rendered as HTML.
 struct Gaps {
     tables: Vec<Tick>,
-    /// Whether people in all tables count, or in one of them.
+    /// The selector for whether to count people who are in all the tables or in any of them.
     link: Option<Safe<String>>,
     conditions: Vec<Condition>,
     steps: Vec<Step>,
     groupings: Vec<Grouping>,
     sum: Option<Safe<String>>,
-    /// Bounds of a person in the sum.
+    /// The bounds on each person's contribution to the sum.
     bounds: Option<BoundFields>,
     epsilon: Safe<String>,
     smallest: Safe<String>,
 }
 
-/// The fields for the bounds of a sum.
+/// The form fields for the bounds of a sum.
 struct BoundFields {
-    /// The column that the bounds are for.
+    /// The column to which the bounds apply.
     column: String,
     is_total: bool,
-    /// The warning about the limits on the rows of that column.
+    /// A warning about the per-row limits on the summed column.
     row_cuts: Option<String>,
     from: Safe<String>,
     to: Safe<String>,
 }
 
-/// A box to tick.
 struct Tick {
     value: String,
     is_on: bool,
@@ -104,11 +103,11 @@ struct Tick {
 struct Condition {
     number: usize,
     column: Safe<String>,
-    /// Ends of a range.
+    /// The inputs for a range's lower and upper bounds.
     range: Option<(Safe<String>, Safe<String>)>,
-    /// Texts to choose from.
+    /// The string values to choose from.
     texts: Vec<Tick>,
-    /// Whether there are too many texts for boxes.
+    /// Whether there are too many values for checkboxes, so a list is shown instead.
     has_list: bool,
     is_open: bool,
 }
@@ -121,13 +120,13 @@ struct Step {
 struct Grouping {
     number: usize,
     column: Safe<String>,
-    /// Width of the bands of numbers.
+    /// The input for the width of numeric bands.
     width: Option<Safe<String>>,
-    /// What the asker can choose.
+    /// The groupings from which the asker can choose.
     among: Vec<Tick>,
 }
 
-/// Shows the sentence with what was chosen until now.
+/// Shows the sentence builder with the choices made so far.
 pub(super) async fn show(
     visit: PageContext,
     Path(contract): Path<String>,
@@ -201,7 +200,7 @@ impl Made {
     }
 }
 
-/// Returns words for the name of an analysis: its tables and groups.
+/// Derives a title from an analysis's tables and groupings, for use in its suggested name.
 fn title(analysis: &Analysis) -> String {
     let lines = analysis.text.lines().filter_map(|line| {
         let (first, rest) = line.split_once(' ')?;
@@ -261,20 +260,20 @@ impl Gaps {
     }
 }
 
-/// Returns the amounts that an answer can charge.
+/// Returns the options for the epsilon charged per answer.
 fn epsilons() -> [Choice; AMOUNTS.len()] {
     let amounts = AMOUNTS.map(strict_input::amount::Amount::of_thousandths);
     amounts.map(|amount| Choice::new(amount.to_string(), format!("ε = {}", decimal(amount))))
 }
 
-/// Returns the columns to choose from, after words for none.
+/// Returns the column options, preceded by an empty option labelled `none`.
 fn columns(sources: &[Source<'_>], none: &str, is_wanted: impl Fn(&Source<'_>) -> bool) -> Vec<Choice> {
     let wanted = sources.iter().filter(|source| is_wanted(source));
     let names = wanted.map(|source| Choice::new(source.full_name(), source.full_name()));
     std::iter::once(Choice::new("", none)).chain(names).collect()
 }
 
-/// Returns how many gaps of a kind to show: those with a choice, and one more.
+/// Returns how many fields of a kind to show: all that are filled in, plus one empty field.
 fn shown_gaps(choices: &Choices, name: &str, most: usize) -> usize {
     let is_chosen = |number: &usize| !choices.one(&format!("{name}{number}")).is_empty();
     let last = (1..=most).rev().find(is_chosen).unwrap_or_default();
@@ -327,7 +326,7 @@ fn conditions(choices: &Choices, sources: &[Source<'_>]) -> Vec<Condition> {
         .collect()
 }
 
-/// Returns the steps after the first one. Only tables whose rows have an order can be steps.
+/// Returns the fields for steps after the first. Only tables with ordered rows can be steps.
 fn steps(choices: &Choices, chosen: &[&Described], tables: &[Described]) -> Vec<Step> {
     let has_order = |table: &Described| matches!(table.table.rows, Rows::Several(Some(_)));
     let [first] = chosen else {
@@ -365,7 +364,7 @@ fn steps(choices: &Choices, chosen: &[&Described], tables: &[Described]) -> Vec<
 fn groupings(choices: &Choices, sources: &[Source<'_>], chosen: &[&Described], tables: &[Described]) -> Vec<Grouping> {
     let mut names = columns(sources, "no grouping", |_| true);
     let has_all = choices.one("join") != "or" || chosen.len() < 2;
-    // Whether somebody is in a table tells nothing about people who all are.
+    // Grouping by presence in a table is pointless if every counted person must be in that table.
     let is_open = |table: &&Described| !has_all || chosen.iter().all(|one| one.name != table.name);
     let others = tables.iter().filter(is_open);
     names.extend(others.map(|table| Choice::new(&table.name, format!("in {} or not", table.name))));
@@ -404,18 +403,18 @@ fn groupings(choices: &Choices, sources: &[Source<'_>], chosen: &[&Described], t
     (1..=shown_gaps(choices, "by", MAX_GROUPINGS)).map(grouping).collect()
 }
 
-// Signed analyses.
+// Saving and proposing analyses.
 
-/// An analysis to propose.
+/// The form that saves or proposes an analysis.
 #[derive(Debug, Deserialize)]
 pub(super) struct NewAnalysis {
-    /// Name of its document.
+    /// The name for the analysis document.
     name: String,
-    /// The document, as the page has shown it.
+    /// The analysis document as the page showed it.
     analysis: String,
 }
 
-/// Proposes an analysis to its approvers, and accepts it for the member if that is one of them.
+/// Proposes an analysis to its approvers, and approves it on the member's behalf if the member is one of them.
 pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Form(new): Form<NewAnalysis>) -> Result {
     if crate::user::present().is_some() {
         let why = "Save the analysis as a draft first, so that a colleague can review it before it is signed.";
@@ -438,7 +437,7 @@ pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Fo
                 .any(|one| one.kind == ApproverKind::Member && one.id == *id)
         };
         if me.as_ref().is_some_and(decides) {
-            // The proposal stands without it too, and its page then asks for it.
+            // The proposal exists even if this approval fails. Its page then prompts for the approval.
             let decided = service.decide_user_proposal(&proposal, UserBallot::Accepted).await;
             decided.map_or_else(
                 |why| tracing::warn!(%why, "failed to record the proposer's approval"),
@@ -451,7 +450,7 @@ pub(super) async fn propose(visit: PageContext, Path(contract): Path<String>, Fo
     Ok(lead_to(&TextKind::UserDocument.address(&name)))
 }
 
-/// Saves an analysis as a draft, which is proposed on its own page.
+/// Saves an analysis as a draft, which can then be proposed from its own page.
 pub(super) async fn save(visit: PageContext, Path(contract): Path<String>, Form(new): Form<NewAnalysis>) -> Result {
     if let Some(data) = checked(&visit, &contract, &new).await? {
         let name = new.name.trim().to_owned();
@@ -463,7 +462,7 @@ pub(super) async fn save(visit: PageContext, Path(contract): Path<String>, Form(
     Ok(lead_to(&TextKind::UserDocument.address(new.name.trim())))
 }
 
-/// Writes the draft, unless an earlier attempt has.
+/// Writes the draft, unless a previous attempt already did.
 async fn write(service: &client::Service, contract: &str, name: &str, data: &Value) -> client::Result<()> {
     let is_written = match service.user_document(name).await {
         Ok(document) => document.data == *data && document.state == ContractState::Draft,
@@ -481,7 +480,8 @@ async fn write(service: &client::Service, contract: &str, name: &str, data: &Val
     service.put_user_document(name, &draft).await.map(drop)
 }
 
-/// Returns the data of a new document; `None` if it was proposed already, by a form that was sent twice.
+/// Validates a new analysis and returns its document data. Returns `None` if a duplicate submission has already
+/// proposed it.
 async fn checked(visit: &PageContext, contract: &str, new: &NewAnalysis) -> Result<Option<Value>> {
     let service = visit.service();
     let analysis = analysis_view::parse(&new.analysis)?;
@@ -499,7 +499,7 @@ async fn checked(visit: &PageContext, contract: &str, new: &NewAnalysis) -> Resu
         Err(why) => return Err(why.into()),
     }
     let tables = catalog::tables(service, contract).await?;
-    // Once it is accepted, its text never changes.
+    // Try the analysis on synthetic data now, because its text cannot be changed once it is accepted.
     match try_out(&visit.site, &tables, &analysis, &analysis.usual_values()).await {
         Tried::Refused(mistake) => {
             let why = format!("Line {}: {} {}", mistake.line, mistake.text, mistake.way_out);

@@ -1,6 +1,6 @@
-//! The gaps of the sentence that parties agree on: what stands in each, and what can be chosen for it.
+//! The fields of the sentence builder with which parties draft an analysis: their current values and available options.
 //!
-//! A query has the choices, so a page can be loaded again, and works without scripts.
+//! The choices are held in the query string, so the page can be reloaded and works without JavaScript.
 
 use askama::filters::Safe;
 use tabular::{Column, Rows};
@@ -9,20 +9,21 @@ use workflows::answers::RowCuts;
 use super::{analysis::ValueRange, catalog::Described};
 use crate::text::{escape, value};
 
-/// Most lines of a kind that the sentence has. The text itself can have more.
+/// Maximum number of conditions in the sentence builder, which also limits groupings and steps. Hand-written analyses
+/// can have more.
 pub(super) const MAX_CONDITIONS: usize = 4;
 pub(super) const MAX_GROUPINGS: usize = 2;
 pub(super) const MAX_STEPS: usize = 4;
 
-/// Stands for what an asker chooses.
+/// The option value that leaves a choice to the asker.
 pub(super) const ASKER: &str = "?";
 
-/// The choices in a query or form.
+/// The field values from a query string or form.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Choices(pub(super) Vec<(String, String)>);
 
 impl Choices {
-    /// Takes the choices of a query. Browsers send the lines of a text with CR and LF.
+    /// Reads the choices from a query string, normalising the CRLF line breaks that browsers send.
     pub(super) fn of_query(query: Vec<(String, String)>) -> Self {
         let choices = query.into_iter();
         Self(
@@ -32,13 +33,13 @@ impl Choices {
         )
     }
 
-    /// Returns a choice; an empty text if there is none.
+    /// Returns a field's trimmed value, or an empty string if it is missing.
     pub(super) fn one(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(one, _)| one == name);
         found.map_or("", |(_, value)| value.trim())
     }
 
-    /// Returns the choices of a gap that takes several.
+    /// Returns all values of a multi-select field.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let found = self.0.iter().filter(move |(one, _)| one == name);
         found.map(|(_, value)| value.as_str())
@@ -48,7 +49,7 @@ impl Choices {
         self.all(name).any(|one| one == value)
     }
 
-    /// Returns a choice, or what stands there as long as nobody has chosen.
+    /// Returns a field's value, or the default `usual` if it is empty.
     pub(super) fn or(&self, name: &str, usual: impl ToString) -> String {
         match self.one(name) {
             "" => usual.to_string(),
@@ -57,7 +58,7 @@ impl Choices {
     }
 }
 
-/// A column that a line can name.
+/// A table column that an analysis line can refer to.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Source<'a> {
     pub(super) table: &'a Described,
@@ -66,7 +67,7 @@ pub(super) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Returns all columns of some tables, in their order.
+    /// Returns all columns of the given tables, in order.
     pub(super) fn all(tables: &[&'a Described]) -> Vec<Self> {
         let columns = tables.iter().flat_map(|&table| {
             let columns = table.table.columns.iter();
@@ -75,12 +76,12 @@ impl<'a> Source<'a> {
         columns.collect()
     }
 
-    /// Returns its name in lines.
+    /// Returns the column's qualified name, `table.column`.
     pub(super) fn full_name(self) -> String {
         format!("{}.{}", self.table.name, self.name)
     }
 
-    /// Returns its values.
+    /// Returns the column's allowed values.
     pub(super) fn range(self) -> ValueRange {
         match self.column {
             Column::Date { least, most, .. } => ValueRange::Date {
@@ -97,7 +98,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Returns its name with the word that says which value of a person counts.
+    /// Returns the qualified name, prefixed with the aggregate that selects one value per person (`total`, `first` or
+    /// `least`).
     fn of_person(self) -> String {
         let word = match (&self.table.table.rows, self.column) {
             (Rows::One, _) => "",
@@ -108,7 +110,8 @@ impl<'a> Source<'a> {
         format!("{word}{}", self.full_name())
     }
 
-    /// Returns what stands after `by`. Numbers are in bands, by default about ten.
+    /// Returns the text that follows `by` when grouping by this column. Numbers are grouped into bands, about ten by
+    /// default.
     pub(super) fn grouping(self, width: Option<i64>) -> String {
         let name = self.of_person();
         let Column::Integer { least, most, .. } = self.column else {
@@ -117,12 +120,12 @@ impl<'a> Source<'a> {
         let width = width.unwrap_or_else(|| round_width(*least, *most));
         match self.table.table.rows {
             Rows::One => format!("{name} each {width}"),
-            // A total can be above the largest single value.
+            // A person's total can exceed the column's largest single value.
             Rows::Several(_) => format!("{name} each {width} to {most}"),
         }
     }
 
-    /// Returns the line with a sum; `None` for a column without numbers.
+    /// Returns the `sum` line for this column, or `None` if the column is not numeric.
     pub(super) fn sum(self, bounds: (&str, &str)) -> Option<String> {
         let (from, to) = bounds;
         matches!(self.column, Column::Integer { .. }).then(|| format!("sum {} {from} to {to}", self.of_person()))
@@ -136,7 +139,7 @@ impl<'a> Source<'a> {
         )
     }
 
-    /// Returns the limits on rows that bias a sum of this column.
+    /// Returns the per-row limits that can bias a sum of this column.
     pub(super) fn row_cuts(self) -> RowCuts {
         let mut cuts = RowCuts::default();
         cuts.add_bounds(&self.full_name(), self.column);
@@ -144,8 +147,8 @@ impl<'a> Source<'a> {
         cuts
     }
 
-    /// Returns the bounds of a sum as the author has entered them, or else those that cut nobody. A bound is empty if there is none:
-    /// the description of a column says nothing about the total of a person.
+    /// Returns the bounds for a sum as the author entered them, or else bounds that clamp no one. A bound is empty if
+    /// none is known, because a column's description says nothing about a person's total.
     pub(super) fn sum_bounds(self, choices: &Choices) -> (String, String) {
         let (least, most) = match self.bounds() {
             Some((least, most)) if !self.is_total() => (least.to_string(), most.to_string()),
@@ -160,18 +163,18 @@ impl<'a> Source<'a> {
         (choices.or("sum_from", least), choices.or("sum_to", most))
     }
 
-    /// Returns least and largest number; `None` for a column without numbers.
+    /// Returns the column's minimum and maximum, or `None` if it is not numeric.
     pub(super) fn bounds(self) -> Option<(i64, i64)> {
         match (self.column, &self.table.table.rows) {
             (Column::Integer { least, most, .. }, Rows::One) => Some((*least, *most)),
-            // Who has no row has the total 0.
+            // A person with no rows has a total of 0.
             (Column::Integer { least, most, .. }, Rows::Several(_)) => Some(((*least).min(0), *most)),
             _ => None,
         }
     }
 }
 
-/// Returns a round width for about ten bands.
+/// Returns a round band width that divides the range into about ten bands.
 pub(super) fn round_width(least: i64, most: i64) -> i64 {
     let range = most.saturating_sub(least);
     let mut width = 1_i64;
@@ -181,7 +184,7 @@ pub(super) fn round_width(least: i64, most: i64) -> i64 {
     width
 }
 
-/// An option of a list.
+/// An option in a drop-down list.
 #[derive(Debug, Clone)]
 pub(super) struct Choice {
     pub(super) value: String,
@@ -197,7 +200,7 @@ impl Choice {
     }
 }
 
-/// Returns a list to choose from, as HTML. `label` is for those who do not see its place in the sentence.
+/// Renders a drop-down list. `label` is for screen reader users, who cannot see the field's position in the sentence.
 pub(super) fn select(name: &str, label: &str, choices: &[Choice], chosen: &str) -> Safe<String> {
     let options = choices.iter().map(|choice| {
         let selected = if choice.value == chosen { " selected" } else { "" };
@@ -214,7 +217,7 @@ pub(super) fn select(name: &str, label: &str, choices: &[Choice], chosen: &str) 
     ))
 }
 
-/// Returns a field for a number, day or word, as HTML.
+/// Renders an input for a number, date or word.
 pub(super) fn input(name: &str, label: &str, kind: &str, typed: &str) -> Safe<String> {
     let label = escape(label);
     let typed = value(typed).0;

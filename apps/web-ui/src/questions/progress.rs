@@ -1,4 +1,4 @@
-//! What has become of a question: its page until there is an answer, and its line on the page of the contract.
+//! Shows a question's status, on its own page until it is answered and as a row on the contract page.
 
 use askama::{Template, filters::Safe};
 use axum::{
@@ -25,20 +25,20 @@ use crate::{
     text::{list, name, parse, segment},
 };
 
-/// Time after which a clean room that runs has taken a question, in seconds.
+/// Seconds within which a running clean room normally picks up a question.
 const USUAL_WAIT: i64 = 60;
 
-/// A question with its sentence.
+/// A question as shown in a list, with its sentence and status.
 pub(super) struct ShownQuestion {
     pub(super) sentence: Safe<String>,
-    /// Address of its page, or that of its answer.
+    /// URL of the question's page, or of its answer if it has one.
     pub(super) address: String,
-    /// What has become of it, as HTML.
+    /// The question's status, as HTML.
     pub(super) state: Safe<String>,
     pub(super) time: Option<i64>,
 }
 
-/// Returns the analysis as a sentence with the values of a question.
+/// Renders the analysis as a sentence with the question's parameter values filled in.
 fn sentence(question: &Question, analysis: Option<&Analysis>) -> RichText {
     match analysis {
         Some(analysis) => analysis.rich_sentence(&question.parameters),
@@ -46,7 +46,7 @@ fn sentence(question: &Question, analysis: Option<&Analysis>) -> RichText {
     }
 }
 
-/// Returns the id of a question's analysis with all its parameter values, such as `wards with low = 60`.
+/// Returns a question's analysis ID with all its parameter values, such as `wards with low = 60`.
 fn analysis_with_values(question: &Question) -> String {
     let values = question.parameters.iter();
     let values: Vec<String> = values.map(|(name, value)| format!("{name} = {value}")).collect();
@@ -87,7 +87,7 @@ impl ShownQuestion {
     }
 }
 
-/// Says how far the review of an answer is, as HTML.
+/// Describes an answer's review status, as HTML.
 fn decided(view: ContractContext<'_>, result: &CleanRoomResult, terms: &ResultTerms) -> String {
     match result.state {
         ResultState::Approved => "Answered".into(),
@@ -110,7 +110,7 @@ fn decided(view: ContractContext<'_>, result: &CleanRoomResult, terms: &ResultTe
 struct QuestionPage<'a> {
     frame: Frame,
     contract: &'a str,
-    /// Address of the contract.
+    /// URL of the contract page.
     back: String,
     title: String,
     sentence: Safe<String>,
@@ -123,13 +123,13 @@ struct QuestionPage<'a> {
 #[template(path = "questions/progress.html")]
 struct Progress {
     state: QuestionState,
-    /// Whether a clean room that runs would have taken it.
+    /// Whether the question has waited longer than a running clean room would take to pick it up.
     is_late: bool,
-    /// Whether a withdrawn consent keeps the clean room from answering.
+    /// Whether withdrawn consent prevents the clean room from answering.
     is_blocked: bool,
     begun: Option<i64>,
     failure: Option<String>,
-    /// Address at which the same is asked again.
+    /// URL for asking the same question again.
     again: String,
 }
 
@@ -147,7 +147,7 @@ impl Progress {
     }
 }
 
-/// Returns the address at which the same question is asked again.
+/// Returns the URL for asking the same question again.
 fn again_address(contract: &str, question: &Question) -> String {
     let values = question.parameters.iter();
     let values: Vec<String> = values
@@ -156,7 +156,7 @@ fn again_address(contract: &str, question: &Question) -> String {
     format!("{}?{}", ask_address(contract, &question.analysis), values.join("&"))
 }
 
-/// Returns whether consent to the contract, the analysis or a table of a question is withdrawn.
+/// Returns whether consent has been withdrawn for the question's contract, its analysis or any table that it uses.
 async fn is_consent_withdrawn(service: &Service, contract: &str, question: &Question) -> client::Result<bool> {
     let (to_contract, to_analysis, approved, tables) = tokio::try_join!(
         service.contract_consent(contract),
@@ -173,13 +173,13 @@ async fn is_consent_withdrawn(service: &Service, contract: &str, question: &Ques
     Ok(is_taken_back || !to_contract.disabled_by.is_empty() || !to_analysis.disabled_by.is_empty())
 }
 
-/// Returns whether a question waits for so long that no clean room can be running.
+/// Returns whether a question has waited so long that no clean room can be running.
 pub(super) fn is_late(question: &Question) -> bool {
     let since = parse(&question.time).unwrap_or_default();
     question.state == QuestionState::Asked && client::now().saturating_sub(since) > USUAL_WAIT
 }
 
-/// Shows a question. One that is answered has the page of its result.
+/// Shows a question's page, or redirects to its result if it has been answered.
 pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String, String)>) -> Result {
     let question = find(&visit, &contract, &id).await?;
     if question.state == QuestionState::Answered {
@@ -203,7 +203,8 @@ pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String,
     }))
 }
 
-/// Answers with the progress if there is some. The page of a question that is answered becomes that of its answer.
+/// Responds to a poll with the question's progress if it has changed. Once the question is answered, redirects the page
+/// to the answer.
 pub(super) async fn follow(
     context: PartContext,
     Path((contract, id)): Path<(String, String)>,
@@ -239,25 +240,24 @@ async fn find(context: &PartContext, contract: &str, id: &str) -> Result<Questio
     })
 }
 
-/// A question that a result answers, for the page of that.
+/// The question that a result answers, as shown on the result's page.
 pub(crate) struct Answered {
-    /// The analysis as a sentence, with the values of the question.
+    /// The analysis sentence with the question's parameter values filled in.
     pub(crate) sentence: RichText,
-    /// The same without markup.
+    /// The sentence as plain text.
     pub(crate) title: String,
-    /// The id of the analysis, with the parameter values.
+    /// The analysis ID with the parameter values.
     pub(crate) asked: String,
-    /// Name of the asker.
     pub(crate) asker: String,
     pub(crate) time: Option<i64>,
-    /// Address at which the same is asked again.
+    /// URL for asking the same question again.
     pub(crate) again: String,
 }
 
-/// Returns the question that a result answers; `None` for another result.
+/// Returns the question that a result answers, or `None` if the result is not an answer.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) -> Result<Option<Answered>> {
     let service = context.service();
     let (questions, approved) = tokio::join!(service.questions(contract), super::catalog::analyses(service, contract));
@@ -277,7 +277,7 @@ pub(crate) async fn answered(context: &PartContext, contract: &str, id: &str) ->
     }))
 }
 
-/// Orders questions: the latest first.
+/// Sorts questions newest first.
 pub(super) fn latest_first(questions: &mut [Question]) {
     questions.sort_by(|one, other| (&other.time, &one.id).cmp(&(&one.time, &other.id)));
 }

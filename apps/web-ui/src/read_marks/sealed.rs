@@ -1,5 +1,5 @@
-//! Marks in sealed texts. The service keeps only the latest version of one, so the agent notes digests of the clauses that a reader has
-//! seen. What is new since is marked, a clause as a whole.
+//! Highlights changes in sealed text. The service keeps only its latest version, so the member agent stores digests of
+//! the clauses that each viewer has seen. Any new or changed clause is highlighted in full.
 
 use std::collections::BTreeSet;
 
@@ -10,26 +10,26 @@ use serde_json::Value;
 use super::shown;
 use crate::document_view::{self, Marked};
 
-/// Bytes of a digest: enough to tell the clauses of a text apart.
+/// Length of a truncated clause digest, which is enough to distinguish the clauses of one contract.
 const DIGEST_BYTES: usize = 12;
 
-/// The clauses of a sealed text that a page shows.
+/// The clause digests of the sealed text that a page shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SealedClauses {
-    /// Name of the note.
+    /// The key under which the member agent stores the digests.
     thing: String,
     digests: Vec<String>,
 }
 
-/// What has changed in a sealed text since its reader has seen it.
+/// The changes in sealed text since the viewer last saw it.
 pub(crate) struct Unread {
-    /// The text, with its new clauses marked.
+    /// The rendered text, with new clauses highlighted.
     pub(crate) text: Marked,
-    /// Number of clauses that are gone.
+    /// Number of clauses that have been removed.
     pub(crate) removed: usize,
-    /// Digests of the clauses that the reader has seen.
+    /// Digests of the clauses that the viewer has already seen.
     known: BTreeSet<String>,
-    /// Whether it has clauses. Other documents have no marks.
+    /// Whether the content is plain text with clauses. Other formats cannot be highlighted.
     has_clauses: bool,
 }
 
@@ -39,7 +39,7 @@ fn digest(clause: &str) -> String {
 }
 
 impl SealedClauses {
-    /// Reads the clauses of a contract's text.
+    /// Computes the clause digests of a contract's text.
     pub(crate) fn new(contract: &str, text: &Value) -> Self {
         let clauses = document_view::identities(text);
         Self {
@@ -48,7 +48,7 @@ impl SealedClauses {
         }
     }
 
-    /// Compares the text with the one that the reader has seen before; `None` if there is none.
+    /// Compares the text with what the viewer saw previously. Returns `None` on the first viewing.
     pub(crate) fn unread(&self, agent: &Agent, service: &Service, text: &Value) -> Option<Unread> {
         let (known, _) = shown::before(agent, service, &self.thing, &self.digests)?;
         Some(self.compared(&known, text))
@@ -65,30 +65,29 @@ impl SealedClauses {
         }
     }
 
-    /// Notes that a page shows the text.
+    /// Records that the viewer has been shown this text.
     pub(crate) fn note(&self, agent: &Agent, service: &Service) {
         shown::note(agent, service, &self.thing, self.digests.clone());
     }
 }
 
 impl Unread {
-    /// Returns whether the reader has not seen a clause, which is named by its [identity](document_view::identities).
+    /// Returns whether a clause, given by its [identity](document_view::identities), is new to the viewer.
     pub(crate) fn is_new(&self, clause: &str) -> bool {
         !self.known.contains(&digest(clause))
     }
 
-    /// Returns whether something has changed.
     pub(crate) fn is_changed(&self) -> bool {
         self.text.changes + self.removed > 0
     }
 
-    /// Says what has changed.
+    /// Summarises the changes in a sentence.
     pub(crate) fn note(&self) -> String {
         if !self.has_clauses && self.is_changed() {
             return "The text has changed since you last read it. Previous versions of a sealed text are not kept"
                 .to_owned();
         }
-        // A changed clause is a new one in the place of another.
+        // A changed clause appears as one new clause and one removed clause.
         let changed = match (self.text.changes, self.removed) {
             (0, 0) => return "Unchanged since you last read it".to_owned(),
             (0, 1) => return "1 clause has been removed since you last read the text".to_owned(),

@@ -1,5 +1,5 @@
-//! What pages have shown of things whose earlier states the service does not keep: the clauses of sealed texts, and what is in force
-//! under a contract. The agent has a note for each.
+//! Remembers what each viewer was shown of state whose history the service does not keep, such as sealed clauses and
+//! the rules in force under a contract. The member agent stores one note per item.
 
 use agent::Agent;
 use client::Service;
@@ -7,25 +7,25 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::whose;
 
-/// Time for which changes of what is in force stay marked, in seconds since the reader has seen them first.
+/// How long changes stay highlighted after the viewer first sees them.
 const MARKED_SECONDS: i64 = 24 * 3600;
 
-/// A state that was shown, and the one before it. The changes stay marked when a page is loaded again.
+/// The last state shown and the state before it, so that changes stay highlighted when the page is reloaded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct ShownState<T> {
     last: T,
     before: Option<T>,
-    /// Time at which the last one was shown first, in seconds since 1970.
+    /// When `last` was first shown, in Unix seconds.
     at: i64,
 }
 
-/// Returns the name of the note about a thing, such as `sealed/trial`.
+/// Returns the name of the agent note for an item such as `sealed/trial`.
 fn name(service: &Service, thing: &str) -> String {
     let digest = hex::encode(crypto::sha256(format!("{}/{thing}", whose(service)).as_bytes()));
     format!("shown-{}", digest.get(..32).unwrap_or_default())
 }
 
-/// Returns the state that the reader has seen before the present one, and how many seconds ago this one was shown first.
+/// Returns the state that the viewer saw before `now`, and how many seconds ago `now` was first shown.
 pub(crate) fn before<T>(agent: &Agent, service: &Service, thing: &str, now: &T) -> Option<(T, i64)>
 where
     T: PartialEq + DeserializeOwned,
@@ -37,8 +37,8 @@ where
     Some((known.last, 0))
 }
 
-/// Returns the state that the reader has seen before the present one, for a day after the first look at this one, and notes that it is
-/// shown.
+/// Records `now` as shown and returns the state that the viewer saw before it. The previous state is returned for one
+/// day after `now` was first shown.
 pub(crate) fn lately<T>(agent: &Agent, service: &Service, thing: &str, now: &T) -> Option<T>
 where
     T: Clone + PartialEq + Serialize + DeserializeOwned,
@@ -50,7 +50,7 @@ where
         .map(|(before, _)| before)
 }
 
-/// Notes that a page shows the present state.
+/// Records that the viewer has been shown the state `now`.
 pub(crate) fn note<T>(agent: &Agent, service: &Service, thing: &str, now: T)
 where
     T: PartialEq + Serialize + DeserializeOwned,

@@ -1,4 +1,4 @@
-//! Answers to questions: results whose encrypted content the service keeps, so that readers need no file.
+//! Opens answers to questions. The service stores their encrypted content, so the user does not need to upload a file.
 
 use axum::extract::{Path, State};
 use crypto::streaming_aead;
@@ -18,7 +18,7 @@ use crate::{
     text::attachment,
 };
 
-/// Opens an answer, and shows it on its page.
+/// Decrypts an answer and shows it on the result's page.
 pub(super) async fn open(
     State(site): State<Site>,
     Path((contract, id)): Path<(String, String)>,
@@ -43,12 +43,13 @@ pub(super) async fn open(
     Ok(lead_to(&address(&contract, &id)))
 }
 
-/// Answers with an opened answer for spreadsheets.
+/// Serves an opened answer as a CSV download.
 pub(super) async fn csv(context: PartContext, Path((contract, id)): Path<(String, String)>) -> Result {
     let result = context.service().result(&contract, &id).await?;
     let question = questions::answered(&context, &contract, &id).await?;
     match context.site.opened_answers().get(&result).zip(question) {
-        // The asker chooses the id, so the name of the file says nothing about the question.
+        // The asker chooses the ID, so the file name is no evidence of what was asked. Put the question in the file
+        // itself.
         Some((answer, question)) => Ok(download(
             "text/csv; charset=utf-8",
             attachment(&format!("{id}.csv")),

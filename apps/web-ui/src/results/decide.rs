@@ -1,4 +1,4 @@
-//! The page of one result, and the reviewer's signed decision.
+//! The page for a single result, and the handlers for a reviewer's signed decision.
 
 use askama::{Template, filters::Safe};
 use axum::{
@@ -23,24 +23,24 @@ use crate::{
     user::{ApprovalPage, FormAction, FormSection, approval_page},
 };
 
-/// A decision that was not signed: the form is shown again with its text.
+/// A decision that could not be signed, used to refill the form.
 struct Attempt {
     decision: ResultVerdict,
     reason: String,
     why: String,
 }
 
-/// The description of a result, its file, and the answers.
+/// A result's description, the form for opening it, and the forms for approving or rejecting it.
 #[derive(Template)]
 #[template(path = "results/answers.html")]
 pub(super) struct Answers<'a> {
     shown: &'a ShownResult,
-    /// Address of the result.
+    /// URL of the result's page.
     address: String,
     form_token: &'a str,
-    /// What the other reviewers say; it follows the service.
+    /// The other reviewers' decisions, as a live fragment.
     decided: Safe<String>,
-    /// The answer to a question, if the reader has opened it.
+    /// The decrypted answer, if the result answers a question and the viewer has opened it.
     answer: Option<Safe<String>>,
     attempt: Option<Attempt>,
 }
@@ -49,7 +49,7 @@ pub(super) struct Answers<'a> {
 #[template(path = "results/decided.html")]
 struct DecidedResult<'a> {
     shown: &'a ShownResult,
-    /// Address of the result, if the member can do other things with it than the page says.
+    /// The result's URL for reloading, set if the member's available actions have changed since the page was rendered.
     changed: Option<String>,
 }
 
@@ -59,13 +59,13 @@ struct OneResultPage<'a> {
     frame: Frame,
     contract: &'a str,
     shown: &'a ShownResult,
-    /// The question that it answers.
+    /// The question that the result answers.
     question: Option<Answered>,
-    /// Address of the answer for spreadsheets, if the reader has opened it.
+    /// The CSV download URL, if the viewer has opened the answer.
     csv: Option<String>,
     answers: FormSection,
     open_form: Option<String>,
-    /// Whether a decision was not signed.
+    /// Whether the viewer's decision failed to be signed.
     is_refused: bool,
 }
 
@@ -150,7 +150,7 @@ impl<'a> Answers<'a> {
             .is_some_and(|attempt| (attempt.decision == ResultVerdict::Approve) == approve)
     }
 
-    /// Returns the reason that was written before the form was refused.
+    /// Returns the reason that the user entered in the failed submission.
     fn reason(&self, approve: bool) -> &str {
         self.attempt
             .as_ref()
@@ -167,7 +167,7 @@ fn live_address(address: &str, choices: &str) -> String {
     format!("{address}/live?choices={}", segment(choices))
 }
 
-/// Fetches a result with its description, if the member may read that.
+/// Fetches a result, including its description if the member is allowed to read it.
 pub(super) async fn one(view: ContractContext<'_>, id: &str) -> Result<ShownResult> {
     let service = view.service();
     let contract = view.contract;
@@ -185,7 +185,6 @@ pub(super) async fn one(view: ContractContext<'_>, id: &str) -> Result<ShownResu
     })
 }
 
-/// Shows a result.
 pub(super) async fn show(visit: PageContext, Path((contract, id)): Path<(String, String)>) -> Result {
     let view = ContractContext::new(&visit, &contract);
     let shown = one(view, &id).await?;
@@ -245,14 +244,14 @@ impl ApprovalPage for OneResultPage<'_> {
     }
 }
 
-/// What the page lets the member do.
+/// Query parameter with the actions that the polling page currently offers.
 #[derive(Debug, Deserialize)]
 pub(super) struct Choices {
     #[serde(default)]
     choices: String,
 }
 
-/// Answers with the decisions of the reviewers if there are new ones.
+/// Responds to a poll with the reviewers' decisions if they have changed.
 pub(super) async fn follow(
     context: PartContext,
     Path((contract, id)): Path<(String, String)>,
@@ -264,7 +263,7 @@ pub(super) async fn follow(
     let address = address(&contract, &id);
     let changed = (shown.choices() != choices).then(|| address.clone());
     if changed.is_some() && shown.result.has_content && !shown.may_reject {
-        // The reader has typed nothing that could be lost.
+        // Reload the whole page, which is safe because it has no form input to lose.
         return Ok((StatusCode::OK, [("hx-refresh", "true")]).into_response());
     }
     polling::answer(
@@ -276,18 +275,18 @@ pub(super) async fn follow(
 
 #[derive(Debug, Deserialize)]
 pub(super) struct DecisionFields {
-    /// Commitment of the announcement that the page showed.
+    /// The commitment to the result announcement that the page showed.
     seen: String,
     #[serde(default)]
     reason: String,
 }
 
-/// Signs an approval.
+/// Signs a reviewer's approval of a result.
 pub(super) async fn approve(visit: PageContext, path: Path<(String, String)>, form: Form<DecisionFields>) -> Result {
     decide(visit, path, form, ResultVerdict::Approve).await
 }
 
-/// Signs a rejection.
+/// Signs a reviewer's rejection of a result.
 pub(super) async fn reject(visit: PageContext, path: Path<(String, String)>, form: Form<DecisionFields>) -> Result {
     decide(visit, path, form, ResultVerdict::Reject).await
 }
@@ -301,7 +300,7 @@ async fn decide(
     let view = ContractContext::new(&visit, &contract);
     let shown = one(view, &id).await?;
     if decision.is_signed(&shown.result, view.session.member_id()) {
-        // The form was sent twice.
+        // The decision is already recorded, so the form was submitted twice.
         return Ok(lead_to(&address(&contract, &id)));
     }
     let reason = fields.reason.trim().to_owned();
@@ -325,7 +324,7 @@ async fn decide(
     Ok(page_with(StatusCode::CONFLICT, &refused))
 }
 
-/// Returns the reason why nothing can be signed: the result has changed, or was not reviewed.
+/// Returns the reason, if any, why a decision cannot be signed: the result has changed or has not been reviewed.
 fn obstacle(
     view: ContractContext<'_>,
     shown: &ShownResult,

@@ -1,4 +1,4 @@
-//! Decrypts the file of a result on this machine, and hands it to the browser only if it is the announced one.
+//! Decrypts a result file locally, and sends it to the browser only if it matches the clean room's announcement.
 
 use std::io::{self, Read};
 
@@ -25,16 +25,16 @@ use crate::{
     text::attachment,
 };
 
-/// Largest file that is opened in memory, in bytes.
+/// Maximum size of a file that is decrypted in memory.
 pub(super) const MAX_FILE_BYTES: u64 = 256 << 20;
-/// The encrypted file is longer by a tag for each segment, and the form by its other fields.
+/// Maximum upload size, which allows for an authentication tag per encrypted segment and for the form's other fields.
 pub(super) const MAX_UPLOAD_BYTES: usize = (257 << 20) + (64 << 10);
-/// Files that are opened at the same time.
+/// Limits the number of files decrypted concurrently.
 static OPENING: Semaphore = Semaphore::const_new(2);
-/// Parts of a file that wait for their decryption.
+/// Number of uploaded chunks buffered while waiting for decryption.
 const QUEUE: usize = 4;
 
-/// Answers with the decrypted file.
+/// Decrypts an uploaded result file and serves it as a download.
 pub(super) async fn open(
     State(site): State<Site>,
     Path((contract, id)): Path<(String, String)>,
@@ -70,7 +70,7 @@ pub(super) async fn open(
     Ok(download("application/octet-stream", attachment(name), content))
 }
 
-/// Fetches the key, and the description that the content must match.
+/// Fetches a result's key, and the description that the decrypted content must match.
 pub(super) async fn prepare(
     session: &Session,
     contract: &str,
@@ -89,7 +89,7 @@ pub(super) async fn prepare(
     let key = session
         .signed(|service| async move { service.result_key(&of, &opened).await })
         .await?;
-    // A reviewer who is also a recipient may read the description only now.
+    // A reviewer that is also a recipient can read the description only after fetching the key.
     let result = if result.description.is_some() {
         result
     } else {
@@ -115,7 +115,7 @@ pub(super) async fn prepare(
     Ok((result, key))
 }
 
-/// Decrypts the file while it arrives.
+/// Decrypts the file as it is uploaded.
 async fn decrypt(
     mut file: Field<'_>,
     key: Zeroizing<[u8; 32]>,
@@ -138,7 +138,8 @@ async fn decrypt(
         )?;
         Ok::<_, io::Error>((read, content.bytes))
     });
-    // All of the file is read, even if its beginning is wrong already: browsers show no answer before that.
+    // Read the whole upload even if decryption has already failed, because browsers show no response until the upload
+    // finishes.
     while let Some(part) = file.chunk().await.map_err(|why| broken(&why))? {
         let _ = sender.send(part).await;
     }
@@ -179,7 +180,7 @@ fn stopped(why: &tokio::task::JoinError) -> Refusal {
     )
 }
 
-/// The parts of the file, as a reader.
+/// Adapts the channel of uploaded chunks to a blocking reader.
 struct Incoming {
     receiver: mpsc::Receiver<Bytes>,
     part: Bytes,
@@ -202,7 +203,7 @@ impl Read for Incoming {
     }
 }
 
-/// Content of at most the announced length.
+/// A buffer that rejects content longer than the announced size.
 pub(super) struct Limited {
     pub(super) bytes: Vec<u8>,
     pub(super) most: u64,

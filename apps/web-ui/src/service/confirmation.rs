@@ -15,16 +15,16 @@ use crate::{
     page::lead_to,
 };
 
-/// What a page shows of it.
+/// Data for the acknowledgement section of the service page.
 #[derive(Debug)]
 pub(super) struct Confirmation {
-    /// Digest of the state on the page.
+    /// Digest of the service state shown on the page.
     pub(super) seen: String,
-    /// Time of the last signature, in seconds since 1970.
+    /// Time of the member's last acknowledgement, in seconds since the Unix epoch.
     pub(super) at: Option<i64>,
-    /// Whether the caller is a member, and the state is one to sign.
+    /// Whether the caller is a member and the assessed state is acceptable to sign.
     pub(super) is_possible: bool,
-    /// Whether the member joins with it.
+    /// Whether this is the member's first acknowledgement, which activates the member.
     pub(super) is_first: bool,
 }
 
@@ -40,7 +40,7 @@ impl Confirmation {
     }
 }
 
-/// Returns the assessed state without the transaction in which it was read.
+/// Returns the assessed state with its transaction ID cleared, so that states read at different times can be compared.
 fn state(judged: &Judged) -> Judged {
     Judged {
         transaction_id: String::new(),
@@ -53,7 +53,7 @@ pub(super) struct StateForm {
     pub(super) seen: String,
 }
 
-/// Signs the state that the page showed.
+/// Signs an acknowledgement of the service state that the page displayed.
 pub(super) async fn sign(visit: PageContext, Form(form): Form<StateForm>) -> Result {
     let assessment = present_state(visit.service()).await?;
     check_seen("The service", &form.seen, &state(&assessment.judged))?;
@@ -65,7 +65,7 @@ pub(super) async fn sign(visit: PageContext, Form(form): Form<StateForm>) -> Res
     let judged = assessment.judged;
     let signed = visit.session.signed(|service| async move {
         let signed = service.activate(&judged).await?;
-        // An error, so that nobody takes it for a signature.
+        // Report a changed state as an error, so that it cannot be mistaken for a successful acknowledgement.
         signed.map_err(|changes| ClientError::Refused {
             status: 409,
             code: "StateChanged".into(),

@@ -1,4 +1,4 @@
-//! The nodes of the service with their evidence, and the issuers of tokens.
+//! The service's nodes, their attestation evidence, and token issuers, as shown on the service page.
 
 use std::collections::BTreeMap;
 
@@ -10,36 +10,36 @@ use serde_json::Value;
 
 use super::if_allowed;
 
-/// A node.
+/// A node as shown on the service page.
 #[derive(Debug)]
 pub(super) struct Machine {
     pub(super) id: String,
-    /// Its address; the beginning of its id if it has none.
+    /// The node's address, or a prefix of its ID if it has no address.
     pub(super) name: String,
     pub(super) state: MachineState,
-    /// Whether the page has its answers from this node.
+    /// Whether the web UI is connected to this node.
     pub(super) is_here: bool,
-    /// Name of the processor that proves the program; `None` if nothing does.
+    /// Name of the CPU type that attests the node's software, or `None` if the node is not attested.
     pub(super) processor: Option<&'static str>,
-    /// Digest of the system that was started, hex.
+    /// Hex-encoded launch measurement.
     pub(super) measurement: Option<String>,
-    /// End of the certificate, in seconds since 1970.
+    /// Expiry time of the node certificate, in seconds since the Unix epoch.
     pub(super) ends: Option<i64>,
-    /// A warning if the certificate ends soon.
+    /// Warning text, set if the node certificate expires soon.
     pub(super) ending: Option<String>,
 }
 
-/// Programs with which further nodes may join: digests that the members have agreed on.
+/// The digests that the members have approved in the join policy. They determine which software a new node may run.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Admitted {
-    /// Digests of container policies, hex.
+    /// Hex-encoded digests of container policies.
     pub(super) host_data: BTreeMap<String, Value>,
-    /// Digests of systems, hex.
+    /// Hex-encoded launch measurements.
     pub(super) measurements: Vec<String>,
 }
 
-/// Answer of `GET /gov/service/join-policy`.
+/// Response body of `GET /gov/service/join-policy`.
 #[derive(Default, Deserialize)]
 struct JoinPolicy {
     #[serde(default)]
@@ -47,7 +47,7 @@ struct JoinPolicy {
 }
 
 impl Admitted {
-    /// Requests the programs.
+    /// Fetches the SEV-SNP part of the join policy.
     pub(super) async fn of(service: &Service) -> client::Result<Self> {
         let answer = service
             .connection()
@@ -57,24 +57,23 @@ impl Admitted {
         Ok(if_allowed(policy)?.unwrap_or_default().snp)
     }
 
-    /// Returns whether no proven program may join.
+    /// Returns `true` if the join policy admits no attested software.
     pub(super) fn is_empty(&self) -> bool {
         self.host_data.is_empty() && self.measurements.is_empty()
     }
 }
 
-/// State of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum MachineState {
-    /// Waits for the members' decision.
+    /// The node is waiting for the members to approve it.
     Pending,
-    /// Has the keys of the service.
+    /// The node has been admitted and holds the service keys.
     Trusted,
-    /// Was removed.
+    /// The node has been removed from the service.
     Retired,
 }
 
-/// Answer of `GET /node/quotes`.
+/// Response body of `GET /node/quotes`.
 #[derive(Default, Deserialize)]
 struct Quotes {
     #[serde(default)]
@@ -82,7 +81,7 @@ struct Quotes {
 }
 
 impl Machine {
-    /// Requests all nodes.
+    /// Fetches all nodes of the service.
     pub(super) async fn all(service: &Service) -> client::Result<Vec<Self>> {
         let (nodes, quotes) = tokio::join!(service.nodes(), quotes(service));
         let quotes = if_allowed(quotes)?.unwrap_or_default().quotes;
@@ -143,50 +142,49 @@ impl From<NodeRecord> for Machine {
     }
 }
 
-// Issuers whose tokens identify users, and the service as an issuer of tokens for clean rooms.
+// Token issuers: external issuers that identify users, and the service itself, which issues tokens to clean rooms.
 
-/// Both kinds of issuers.
+/// The trusted issuers of user tokens, and the service's own token issuer.
 #[derive(Debug)]
 pub(super) struct Issuers {
-    /// Issuers whose tokens users sign in with.
+    /// External issuers whose tokens users can sign in with.
     pub(super) trusted: Vec<Trusted>,
-    /// The service as an issuer; `None` if it issues no tokens.
+    /// The service's own token issuer, or `None` if the service issues no tokens.
     pub(super) own: Option<Own>,
 }
 
-/// An issuer of user tokens.
+/// An external issuer of user tokens.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Trusted {
     pub(super) name: String,
-    /// Ids of its keys.
+    /// IDs of the issuer's signing keys.
     pub(super) keys: Vec<String>,
-    /// Whether the service fetches its keys.
+    /// Whether the service fetches the issuer's keys automatically.
     pub(super) is_fetched: bool,
-    /// Accepted audiences; empty if all are.
+    /// Accepted audiences. An empty list accepts any audience.
     pub(super) audiences: Vec<String>,
 }
 
 impl Trusted {
-    /// Returns whether the service should have keys of the issuer, and has none.
+    /// Returns `true` if the service is configured to fetch the issuer's keys but has none.
     pub(super) fn is_silent(&self) -> bool {
         self.is_fetched && self.keys.is_empty()
     }
 }
 
-/// The service as an issuer of tokens for clean rooms.
+/// The service in its role as a token issuer for clean rooms.
 #[derive(Debug)]
 pub(super) struct Own {
-    /// Address where verifiers find the keys.
+    /// URL at which verifiers can find the issuer's public keys.
     pub(super) url: Option<String>,
     pub(super) algorithm: Option<String>,
-    /// Longest validity of a token.
+    /// Maximum token lifetime.
     pub(super) lifetime: Option<String>,
-    /// Time from which the next key signs.
+    /// Time at which the next signing key takes over.
     pub(super) next_key: Option<i64>,
 }
 
 impl Issuers {
-    /// Requests all issuers.
     pub(super) async fn of(service: &Service) -> client::Result<Self> {
         let (known, audiences, own, settings) = tokio::join!(
             service.token_issuers(),
@@ -233,7 +231,7 @@ impl Own {
     }
 }
 
-/// Formats a number of seconds in its largest whole unit.
+/// Formats a number of seconds using the largest unit that divides it exactly.
 fn duration(seconds: u64) -> String {
     const UNITS: [(u64, &str); 3] = [(86_400, "day"), (3600, "hour"), (60, "minute")];
     let unit = UNITS

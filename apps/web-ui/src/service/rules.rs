@@ -1,4 +1,4 @@
-//! The constitution, and how it differs from the shipped one.
+//! Compares the service's constitution with the default constitution that ships with cgs.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -7,32 +7,32 @@ use serde_json::Value;
 
 use crate::text::escape;
 
-/// Most lines of the difference on the page.
+/// Maximum number of diff lines shown on the page.
 const MAX_LINES: usize = 400;
-/// Lines beside a change that stay on the page.
+/// Number of unchanged context lines shown around a change.
 const NEIGHBOURS: usize = 3;
-/// Time for finding the shortest difference; after it, the difference is longer than necessary.
+/// Time limit for finding a minimal diff. Once it expires, the diff may be longer than necessary.
 const TIMEOUT: Duration = Duration::from_millis(40);
 
-/// The constitution in comparison.
+/// The service's constitution, compared with the default constitution.
 pub(super) struct Rules {
-    /// SHA-256, hex.
+    /// Hex-encoded SHA-256 digest of the constitution.
     pub(super) digest: String,
-    /// The difference; `None` for the shipped constitution.
+    /// Diff against the default constitution, or `None` if the two are identical.
     pub(super) difference: Option<Difference>,
 }
 
 /// Difference between two constitutions.
 pub(crate) struct Difference {
-    /// Actions that can only be proposed with the second one.
+    /// Actions that only the second (new) constitution defines.
     pub(crate) further: Vec<String>,
-    /// Actions that can only be proposed with the first one.
+    /// Actions that only the first (old) constitution defines.
     pub(crate) missing: Vec<String>,
     pub(crate) added_lines: usize,
     pub(crate) removed_lines: usize,
-    /// The changed lines with their neighbours.
+    /// The changed lines and their context, as HTML.
     pub(crate) lines: Safe<String>,
-    /// Number of lines that are left out.
+    /// Number of diff lines omitted from the page.
     pub(crate) more: usize,
 }
 
@@ -69,8 +69,8 @@ impl Difference {
     }
 }
 
-/// Removes the lines that two texts begin and end with, but for some neighbours of the change. A short change of a long text is
-/// then found at once, also by a machine that is busy.
+/// Strips the common leading and trailing lines of two documents, apart from a few context lines. This keeps it fast to
+/// diff a small change in a long document, even on a busy machine.
 fn changed_part<'a>(before: &'a str, after: &'a str) -> (String, String) {
     let before: Vec<&str> = before.lines().collect();
     let after: Vec<&str> = after.lines().collect();
@@ -90,20 +90,21 @@ fn changed_part<'a>(before: &'a str, after: &'a str) -> (String, String) {
     (part(&before), part(&after))
 }
 
-/// Renders a line of a unified difference.
+/// Renders one line of a unified diff as HTML.
 fn line(line: &str) -> String {
     let (mark, text) = line.split_at_checked(1).unwrap_or(("", line));
     match mark {
         "+" => format!("<ins>{}</ins>\n", escape(text)),
         "-" => format!("<del>{}</del>\n", escape(text)),
         "@" => "…\n".into(),
-        // The changed words of the long line above.
+        // A line that starts with a backslash only repeats the changed words of the preceding long line.
         "\\" => String::new(),
         _ => format!("{}\n", escape(text)),
     }
 }
 
-/// Returns the names of the actions in a constitution: the first elements of the pairs that its table of actions is made of.
+/// Extracts the action names from a constitution's source. The action table consists of pairs whose first element is
+/// the name.
 fn actions(constitution: &str) -> BTreeSet<&str> {
     let is_name = |name: &&str| {
         name.contains('_')

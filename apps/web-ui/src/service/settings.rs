@@ -6,24 +6,22 @@ use futures_util::future::join_all;
 use super::if_allowed;
 use crate::error_page::Result;
 
-/// Settings of the service.
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) info: ServiceInfo,
-    /// What operators may decide alone.
+    /// Enabled options that let an operator role act without a vote.
     pub(super) delegations: Vec<Delegation>,
 }
 
-/// An option that lets members with a role decide alone.
+/// A service option that lets members with a particular role act without a vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Delegation {
-    /// Name of the option.
     pub(crate) option: &'static str,
-    /// Role of the members, and what they may do.
+    /// Sentence for the UI that describes the role and what it is allowed to do.
     pub(crate) text: &'static str,
 }
 
-/// All options with an effect.
+/// All delegation options that have an effect.
 pub(crate) const DELEGATIONS: [Delegation; 4] = [
     Delegation {
         option: "autoapprove-constitution-proposal",
@@ -44,7 +42,6 @@ pub(crate) const DELEGATIONS: [Delegation; 4] = [
 ];
 
 impl Settings {
-    /// Requests the settings.
     pub(super) async fn of(service: &Service) -> client::Result<Self> {
         let delegations = join_all(DELEGATIONS.map(|one| if_enabled(service, one)));
         let (info, delegations) = tokio::join!(service.service_info(), delegations);

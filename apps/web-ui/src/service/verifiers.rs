@@ -1,5 +1,5 @@
-//! Verifiers that the members trust besides the makers of processors. Each policy of a contract can name some, so they are remembered
-//! between pages.
+//! Attestation verifiers that the members trust in addition to the CPU vendors. Any contract's attestation policy can
+//! list verifiers, so the result is cached between page loads.
 
 use std::sync::Arc;
 
@@ -11,25 +11,27 @@ use supervisor::Mutex;
 
 use crate::text;
 
-/// What was read last.
+/// Caches the most recent lookup of trusted verifiers.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Verifiers(Arc<Mutex<Option<Kept>>>);
 
 #[derive(Debug, Clone)]
 struct Kept {
     url: String,
-    /// Transaction of the latest decision of the members before the policies were read; `None` if it is unknown.
+    /// Transaction ID of the members' latest decision before the policies were read, or `None` if unknown.
     decision: Option<String>,
-    /// Time at which the first of the accepted policies begins, without a decision at that time, in seconds since 1970.
+    /// Earliest time at which an accepted policy takes effect without a further decision, in seconds since the Unix
+    /// epoch. The cache entry expires then.
     until: Option<i64>,
     finding: Option<Finding>,
 }
 
 impl Verifiers {
-    /// Names the verifiers. The policies are read again after each decision of the members, and when one begins.
+    /// Returns a finding that lists the trusted verifiers. The policies are fetched again after each decision by the
+    /// members, and whenever a scheduled policy takes effect.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if a request to the service fails.
     pub(super) async fn of(&self, service: &Service) -> client::Result<Option<Finding>> {
         let url = service.connection().url();
         let last = service.last_change(ChangeKind::Decisions).await;
@@ -50,7 +52,7 @@ impl Verifiers {
 }
 
 impl Kept {
-    /// Returns whether no policy can have changed since.
+    /// Returns `true` if no policy can have changed since this entry was cached.
     fn is_current(&self, decision: Option<&str>, now: i64) -> bool {
         let is_over = self.until.is_some_and(|until| until <= now);
         decision.is_some() && self.decision.as_deref() == decision && !is_over

@@ -1,4 +1,4 @@
-//! What needs a decision of somebody before it becomes a problem.
+//! Warnings about conditions that need a decision before they become problems.
 
 use askama::{Template, filters::Safe};
 use client::{
@@ -14,19 +14,19 @@ use super::{
 };
 use crate::context::PageContext;
 
-/// Matters that need a member, the most urgent first. Each says what follows if nobody cares, and leads to the page or part where it can
-/// be changed.
+/// Warnings that need a member's attention, most urgent first. Each warning explains the consequence of ignoring it,
+/// and links to the page or section where it can be fixed.
 #[derive(Template)]
 #[template(path = "service/warnings.html")]
 struct Warnings<'a> {
-    /// What the agent has found out about the service.
+    /// A problem with the service that the member agent has detected.
     problem: Option<String>,
     is_open: bool,
-    /// When the certificate of the service ends, if that is soon.
+    /// Description of when the service certificate expires, set only if it expires soon.
     ending: Option<String>,
     members: &'a [Member],
     names: &'a Names,
-    /// Number of recovery shares that are needed.
+    /// Recovery threshold: the number of shares needed for a recovery.
     needed: u64,
     machines: &'a [Machine],
     issuers: &'a Issuers,
@@ -34,7 +34,7 @@ struct Warnings<'a> {
     has_public_keys: bool,
 }
 
-/// Renders all matters as items of a list.
+/// Renders all warnings as HTML list items.
 pub(super) fn html(
     visit: &PageContext,
     assessment: &Assessment,
@@ -73,7 +73,7 @@ impl Warnings<'_> {
     }
 }
 
-/// Says when a certificate ends, if that is soon.
+/// Describes when the certificate expires, or returns `None` if it does not expire soon.
 fn ending(pem: &str) -> Option<String> {
     expiry(&Certificate::from_pem(pem).ok()?, client::now())
 }

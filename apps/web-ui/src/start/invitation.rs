@@ -1,4 +1,4 @@
-//! The invitation to a service: the judgement of the service, and the membership.
+//! Handles an invitation: assesses the service, then activates the membership.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::{
     state::Site,
 };
 
-/// The service, as it was judged.
+/// Page that shows the assessment of the service before the member joins.
 #[derive(Template)]
 #[template(path = "start/judged.html")]
 struct JudgedPage<'a> {
@@ -36,18 +36,18 @@ struct JudgedPage<'a> {
     judgement: Judgement,
     checks: Vec<Check>,
     alone: Vec<Alone>,
-    /// Number of members who decide together.
+    /// Number of voting members.
     deciders: usize,
-    /// Difference of the rules from the shipped ones.
+    /// Diff between the service's constitution and the default constitution.
     rules: Option<Safe<String>>,
-    /// What the member has to confirm; `None` if the service must not be joined.
+    /// Statement that the member must confirm in order to join, or `None` if the service must not be joined.
     condition: Option<&'static str>,
     is_member: bool,
     transaction: &'a str,
     seen: String,
 }
 
-/// An invitation that could not be judged.
+/// Page shown when an invitation could not be assessed.
 #[derive(Template)]
 #[template(path = "start/problem.html")]
 struct ProblemPage<'a> {
@@ -124,8 +124,8 @@ pub(super) async fn judged(State(site): State<Site>, Extension(cases): Extension
     }))
 }
 
-/// Returns what a member has to confirm before it joins; empty if everything is proven, `None` for a service that is not as
-/// promised.
+/// Returns the statement that a member must confirm before joining. The statement is empty if the service is fully
+/// verified. Returns `None` if the service does not match expectations.
 fn condition(assessment: &Assessment) -> Option<&'static str> {
     match assessment.verdict() {
         Verdict::Verified => Some(""),
@@ -151,7 +151,8 @@ pub(super) async fn accept(
     Extension(cases): Extension<Cases>,
     Form(answer): Form<JoiningForm>,
 ) -> Result {
-    // After the second press, or a restart: the page there shows whether the first one has counted.
+    // The form was submitted twice, or the web UI restarted. The home page shows whether the first submission
+    // succeeded.
     let Some(case) = cases.get() else {
         return Ok(lead_to("/ui"));
     };
@@ -186,7 +187,7 @@ pub(super) async fn accept(
     }
 }
 
-/// The service that was judged last, until the member answers.
+/// Holds the most recent assessment until the member responds to it.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Cases(Arc<Mutex<Option<Arc<Case>>>>);
 
@@ -204,13 +205,13 @@ impl Cases {
     }
 }
 
-/// An invitation with the judgement of its service.
+/// An invitation and the assessment of its service.
 #[derive(Debug)]
 struct Case {
-    /// Name of the file; empty without an invitation.
+    /// File name of the invitation. Empty if there is no invitation.
     file: String,
     invitation: Option<Invitation>,
-    /// Time of the judgement, in seconds since 1970.
+    /// Time of the assessment, in seconds since the Unix epoch.
     at: i64,
     outcome: Result<Assessment>,
 }
@@ -225,7 +226,7 @@ impl Case {
         }
     }
 
-    /// Judges the service of an invitation.
+    /// Parses an invitation file and assesses the service that it refers to.
     async fn of_invitation(agent: &Agent, file: &str, content: &[u8]) -> Self {
         let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
         let invitation: Invitation = match serde_json::from_slice(content) {
@@ -242,12 +243,12 @@ impl Case {
         Self::new(file, Some(invitation), outcome.map_err(|why| of_stranger(&why)))
     }
 
-    /// Judges the service of the agent.
+    /// Assesses the service that the member agent is already configured for.
     async fn of_service(service: &Service) -> Self {
         Self::new("", None, look(service, None).await.map_err(Refusal::from))
     }
 
-    /// Is the case of a form without a file.
+    /// Creates the error outcome for a form that was submitted without a file.
     fn without_file() -> Self {
         let detail = "Choose the invitation file that the founder of the service sent you.";
         Self::new("", None, Err(Refusal::invalid("No file was selected.", detail)))
@@ -276,7 +277,7 @@ async fn look(service: &Service, invitation: Option<&Invitation>) -> Result<Asse
     Ok(assess(service, expectations).await?)
 }
 
-/// Words an error for a service that the member has not joined.
+/// Builds the user-facing error for a failure involving a service that the member has not joined yet.
 fn of_stranger(why: &Failure) -> Refusal {
     if why.code().as_deref() == Some("ServiceNotProven") {
         let detail = "A different service is responding at this address, or someone is intercepting the connection. \

@@ -1,5 +1,5 @@
-//! Gives consent again to a table that was taken back. On a desk, this is separate from storing the table's key, because consent
-//! needs the role `sign` and can need two people.
+//! Restores consent for a withdrawn table. In the team portal, this is separate from storing the table's key, because
+//! consent requires the `sign` role and may require dual approval.
 
 use axum::extract::Path;
 use client::{Precondition, with_precondition};
@@ -10,7 +10,7 @@ use crate::{context::PageContext, error_page::Result, form::Form, page::lead_to}
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ConsentFields {
-    /// The state that the page showed. A later withdrawal invalidates the form.
+    /// The state at which the page was rendered. A later withdrawal of consent invalidates the form.
     read_at: Option<Precondition>,
 }
 

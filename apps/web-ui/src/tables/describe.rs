@@ -1,4 +1,5 @@
-//! The page on which an owner describes a table and signs that. A form signs what its sheet showed, or shows it again.
+//! The page on which an owner describes a table and signs the description. If the submitted description differs from
+//! the preview that was shown, the form is displayed again instead of being signed.
 
 use std::{io, sync::Arc};
 
@@ -35,21 +36,21 @@ use crate::{
     user::{ApprovalPage, FormAction, approval_page},
 };
 
-/// The form, with what it would sign.
+/// The table description form, with a preview of what would be signed.
 #[derive(Template)]
 #[template(path = "tables/describe.html")]
 struct DescribePage<'a> {
     frame: Frame,
     contract: &'a str,
-    /// Address of the contract.
+    /// URL of the contract page.
     address: String,
-    /// Address of this page.
+    /// URL of this page.
     here: String,
     file: &'a str,
     rows: String,
     fields: &'a TableFields,
     budgets: &'a [Budget],
-    /// What the fields say; else what is wrong with them.
+    /// Preview of the description that the fields specify, or a validation error.
     described: Result<Sheet, String>,
     problem: Option<Problem>,
 }
@@ -76,16 +77,16 @@ impl ApprovalPage for DescribePage<'_> {
     }
 }
 
-/// What is signed.
+/// Preview of the table description that will be signed.
 struct Sheet {
     people: String,
-    /// Names of the columns, with their values in words.
+    /// Each column's name and a description of its allowed values.
     columns: Vec<(String, Safe<String>)>,
     made_up: Vec<Vec<String>>,
     /// The document as it will be signed.
     document: String,
     seen: String,
-    /// What the owner should know before signing, in sentences.
+    /// Warnings for the owner to read before signing.
     doubts: Vec<String>,
 }
 
@@ -103,7 +104,7 @@ impl Sheet {
     }
 }
 
-/// Takes a file, and leads to the page that describes it.
+/// Accepts an uploaded file and redirects to the form for describing it.
 pub(super) async fn take(
     State(site): State<Site>,
     Extension(files): Extension<WaitingFiles>,
@@ -115,7 +116,7 @@ pub(super) async fn take(
         why.leading_to(tables, "Choose another file")
     };
     let file = files.take(&site, &contract, form).await.map_err(again)?;
-    // What is no table is refused here, and not on the next page.
+    // Reject a file that is not a table now, rather than on the next page.
     if let Err(why) = guessed(&file, None).await {
         files.remove(&file.id);
         return Err(again(why));
@@ -123,7 +124,8 @@ pub(super) async fn take(
     Ok(lead_to(&new_address(&contract, &file.id)))
 }
 
-/// Returns what a file seems to have. It is read again only if the owner has chosen another person column.
+/// Returns the inferred structure of a file. The result is cached, and the file is read again only if the owner has
+/// chosen a different person column.
 async fn guessed(file: &Arc<WaitingFile>, person: Option<usize>) -> Result<Arc<Guess>> {
     let known = file.guess.lock().clone();
     let column = known
@@ -161,7 +163,8 @@ async fn guessed(file: &Arc<WaitingFile>, person: Option<usize>) -> Result<Arc<G
     Ok(found)
 }
 
-/// Returns the warnings that encrypting a file with a description would produce, or why it would fail. The last result is kept.
+/// Does a dry run of converting the file with the given description, and returns the warnings or the reason for
+/// failure. The last result is cached.
 async fn trial_conversion(file: &Arc<WaitingFile>, table: &Table) -> Result<Result<Vec<Warning>, String>> {
     let key = (table.file_schema(), table.row_limit());
     let known = file.warnings.lock().clone();
@@ -180,7 +183,8 @@ async fn trial_conversion(file: &Arc<WaitingFile>, table: &Table) -> Result<Resu
     }
 }
 
-/// Answers the page of the contract with the files that the reader has not signed for: somebody may have closed their page.
+/// Serves an HTML fragment for the contract page that links to the user's unsigned uploads, in case the user closed the
+/// description form.
 pub(super) async fn begun(Extension(files): Extension<WaitingFiles>, Path(contract): Path<String>) -> Html<String> {
     let link = |file: &Arc<WaitingFile>| {
         let address = escape(&new_address(&contract, &file.id));
@@ -197,7 +201,7 @@ pub(super) async fn begun(Extension(files): Extension<WaitingFiles>, Path(contra
     })
 }
 
-/// What the form is about.
+/// The uploaded file, contract and field values that the description form operates on.
 struct Described<'a> {
     visit: &'a PageContext,
     contract: &'a str,
@@ -261,7 +265,8 @@ impl<'a> Described<'a> {
     }
 }
 
-/// Returns the name by which clean rooms find the reader's data: the one that others know, if nobody else has it.
+/// Returns the name under which clean rooms look up the current member's data: the member's name if it is unique and
+/// usable, and otherwise its ID.
 fn owner_name(visit: &PageContext) -> String {
     let id = visit.session.member_id().unwrap_or_default();
     let name = visit.my_record().and_then(client::Member::name).unwrap_or_default();
@@ -274,7 +279,7 @@ fn owner_name(visit: &PageContext) -> String {
     if is_clear { name.to_owned() } else { id.to_owned() }
 }
 
-/// Returns the budgets that protect the reader's data.
+/// Returns the budgets that protect the current member's data.
 async fn own_budgets(visit: &PageContext, contract: &str) -> Result<Vec<Budget>> {
     let terms = workflows::terms::in_force(&visit.service().contract_terms(contract).await?);
     let me = visit.session.member_id().unwrap_or_default();
@@ -295,7 +300,6 @@ async fn own_budgets(visit: &PageContext, contract: &str) -> Result<Vec<Budget>>
     Ok(budgets)
 }
 
-/// Shows the form.
 pub(super) async fn show(
     visit: PageContext,
     Extension(files): Extension<WaitingFiles>,
@@ -305,7 +309,7 @@ pub(super) async fn show(
     described.page(None).await
 }
 
-/// Shows the form again, with what its fields say now.
+/// Shows the form again, with a preview of the submitted field values.
 pub(super) async fn look(
     visit: PageContext,
     Extension(files): Extension<WaitingFiles>,
@@ -316,7 +320,7 @@ pub(super) async fn look(
     described.page(None).await
 }
 
-/// Checks the rows, encrypts them, and signs the description.
+/// Validates and encrypts the rows, then signs the table description.
 pub(super) async fn sign_for(
     visit: PageContext,
     Extension(files): Extension<WaitingFiles>,
@@ -378,10 +382,10 @@ pub(super) async fn sign_for(
     }))
 }
 
-/// Checks the rows of a file, and encrypts them, on a thread of its own.
+/// Validates and encrypts the rows of a file on a blocking thread.
 ///
 /// # Errors
-/// Those of the disk.
+/// Fails on disk I/O errors.
 pub(super) async fn encrypted(
     store: &Store,
     table: Table,

@@ -1,4 +1,5 @@
-//! The form that describes a table: filled from its file, changed by its reader, and read as a description.
+//! The table description form. Its fields are prefilled from the uploaded file, edited by the user, and parsed into a
+//! table description.
 
 use std::borrow::Borrow;
 
@@ -11,56 +12,57 @@ use tabular::{
 
 use crate::text::file_name;
 
-/// Longest proposed name of a table, in characters.
+/// Maximum length of a suggested table name, in characters.
 const MAX_NAME_CHARS: usize = 64;
 
-/// Forms of days and numbers, by example.
+/// Date and number formats, each identified by an example value.
 const DAY_FIRST: &str = "31/12/2025";
 const MONTH_FIRST: &str = "12/31/2025";
 const DECIMAL_COMMA: &str = "1.234,5";
 const DECIMAL_POINT: &str = "1,234.5";
 
-/// What the fields have.
+/// Field values of the table description form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct TableFields {
-    /// Name of the table in analyses.
+    /// Name by which analyses refer to the table.
     pub(super) name: String,
     pub(super) budget: String,
-    /// `one`, `several`, or the number of the column that orders the rows of a person.
+    /// Rows per person: `one`, `several`, or the index of the column by which a person's rows are ordered.
     pub(super) rows: String,
-    /// Most rows of one person that clean rooms use.
+    /// Maximum number of rows per person that clean rooms use.
     pub(super) most_rows: String,
-    /// Number of the column that tells people apart. The proposed values were counted by it.
+    /// Index of the column that identifies people. The suggested values were derived by counting people with this
+    /// column.
     pub(super) person: Option<usize>,
-    /// The warning that the person column is only a guess.
+    /// Warning that the person column was only guessed.
     pub(super) person_warning: Option<Warning>,
     pub(super) columns: Vec<ColumnFields>,
 }
 
-/// What the fields of a column have.
+/// Field values for one column in the table description form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ColumnFields {
-    /// Name in the file.
+    /// The column's header in the uploaded file.
     pub(super) header: String,
-    /// Name in analyses.
+    /// Name by which analyses refer to the column.
     pub(super) name: String,
     pub(super) kind: Kind,
-    /// First and last day.
+    /// Start of the allowed date range, which ends at `last`.
     pub(super) first: String,
     pub(super) last: String,
-    /// Range of numbers.
+    /// Minimum allowed number. `most` is the maximum.
     pub(super) least: String,
     pub(super) most: String,
-    /// A choice on each line.
+    /// Allowed values, one per line.
     pub(super) choices: String,
-    /// How values are written that can be read in two ways, by example; empty for the form that the file shows.
+    /// Format of ambiguous dates or numbers, given as an example value. Empty to use the format detected in the file.
     pub(super) written: String,
-    /// Whether that was in doubt, so that the form asks for it.
+    /// Whether the date or number format is ambiguous, so that the form must ask for it.
     pub(super) is_in_doubt: bool,
     found: FoundColumn,
 }
 
-/// Kind of the values of a column.
+/// Data type chosen for a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     LeftOut,
@@ -70,7 +72,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// All kinds, as a form names them, with their words.
+    /// Every column type, with its form value and its label.
     pub(super) const ALL: [(Self, &'static str, &'static str); 4] = [
         (Self::Text, "text", "one of these values"),
         (Self::Integer, "integer", "a number"),
@@ -80,7 +82,7 @@ impl Kind {
 }
 
 impl TableFields {
-    /// Fills the fields from a file.
+    /// Prefills the fields from the inferred structure of a file.
     pub(super) fn new(guess: &Guess, file: &str, budgets: &[Budget]) -> Self {
         let columns: Vec<ColumnFields> = guess.columns.iter().map(ColumnFields::new).collect();
         let person = guess.person.and_then(|number| guess.columns.get(number));
@@ -105,7 +107,7 @@ impl TableFields {
         }
     }
 
-    /// Returns the person column that a form has chosen. The file must be guessed with that column.
+    /// Returns the person column selected in a submitted form. The file's structure must be inferred using that column.
     pub(super) fn chosen_person(form: &[(String, String)]) -> Option<usize> {
         let (_, number) = form.iter().find(|(field, _)| field == "person")?;
         number.trim().parse().ok()
@@ -116,7 +118,7 @@ impl TableFields {
         self.person.map(|number| number.to_string()).unwrap_or_default()
     }
 
-    /// Takes what the reader has typed or chosen.
+    /// Applies the values that the user submitted.
     pub(super) fn fill(&mut self, form: &[(String, String)]) {
         let text = |name: &str| {
             let found = form.iter().find(|(field, _)| field == name);
@@ -130,7 +132,8 @@ impl TableFields {
         take(&mut self.name, "name");
         take(&mut self.budget, "budget");
         take(&mut self.most_rows, "most-rows");
-        // Words and ranges that were counted by another column, such as the id of a visit, could be those of one person.
+        // Discard values and ranges that were derived with a different person column, such as a visit ID, because they
+        // could describe a single person.
         if text("counted-by").is_some_and(|counted_by| counted_by != self.counted_by()) {
             return;
         }
@@ -155,7 +158,7 @@ impl TableFields {
         }
     }
 
-    /// Has the form ask how the values of columns are written that can be read in two ways.
+    /// Flags the columns whose dates or numbers are ambiguous, so that the form asks for their format.
     pub(super) fn doubt(&mut self, misfits: &[Misfit]) {
         for misfit in misfits {
             let is_in_doubt = matches!(
@@ -169,18 +172,19 @@ impl TableFields {
         }
     }
 
-    /// Returns the columns by which the rows of a person can be ordered, with their numbers.
+    /// Returns the date columns that can order a person's rows, with their indices.
     pub(super) fn days(&self) -> impl Iterator<Item = (usize, &ColumnFields)> {
         let columns = self.columns.iter().enumerate();
         columns.filter(|(number, column)| column.kind == Kind::Date && self.person != Some(*number))
     }
 
-    /// Returns whether a column tells people apart.
+    /// Returns `true` if the column with this index identifies people.
     pub(super) fn is_person(&self, number: impl Borrow<usize>) -> bool {
         self.person == Some(*number.borrow())
     }
 
-    /// Returns what the reader should think about before signing, in sentences. `converted` are the warnings of a trial conversion.
+    /// Returns the warnings that the user should read before signing. `converted` holds the warnings from a dry-run
+    /// conversion.
     pub(super) fn doubts(&self, converted: &[Warning]) -> Vec<String> {
         let mut doubts: Vec<String> = self.person_warning.iter().map(ToString::to_string).collect();
         let person = self.person.and_then(|number| self.columns.get(number));
@@ -205,10 +209,10 @@ impl TableFields {
         doubts
     }
 
-    /// Returns the description. `owner` is the name by which clean rooms find the data.
+    /// Builds the table description. `owner` is the name under which clean rooms look up the data.
     ///
     /// # Errors
-    /// A sentence about the first field that is wrong.
+    /// Returns a user-facing message about the first invalid field.
     pub(super) fn table(&self, owner: &str) -> Result<Table, String> {
         if !is_name(&self.name) {
             return Err(format!(
@@ -314,7 +318,7 @@ impl ColumnFields {
         fields
     }
 
-    /// Returns the forms in which the values can be written, if the form asks for one.
+    /// Returns the date or number formats that the user can choose from. Empty unless the column is ambiguous.
     pub(super) fn forms(&self) -> &'static [&'static str] {
         match self.kind {
             Kind::Date if self.is_in_doubt => &[DAY_FIRST, MONTH_FIRST],
@@ -323,7 +327,7 @@ impl ColumnFields {
         }
     }
 
-    /// Returns why the page proposes to leave the column out; empty if it does not.
+    /// Returns the reason for suggesting that the column be left out, or an empty string if there is none.
     pub(super) fn note(&self) -> String {
         self.found
             .values
@@ -333,22 +337,22 @@ impl ColumnFields {
             .unwrap_or_default()
     }
 
-    /// Returns whether the column is called otherwise in analyses, by more than its case.
+    /// Returns `true` if the column's name in analyses differs from its header by more than letter case.
     pub(super) fn is_renamed(&self) -> bool {
         !self.found.name.eq_ignore_ascii_case(&self.header)
     }
 
-    /// Returns whether it seems to have names of people, which are written in several ways.
+    /// Returns `true` if the column appears to contain personal names, whose spelling tends to vary.
     fn has_names(&self) -> bool {
         self.person() == PersonKind::Id && self.header.to_lowercase().contains("name")
     }
 
-    /// Returns how people are told apart by it.
+    /// Returns the kind of person identifier that this column contains.
     fn person(&self) -> PersonKind {
         self.found.person
     }
 
-    /// Returns the name in the file, if the column is called otherwise in analyses.
+    /// Returns the column's header in the file, if analyses use a different name for the column.
     fn from(&self) -> Option<String> {
         (self.header != self.name).then(|| self.header.clone())
     }
@@ -433,7 +437,7 @@ impl ColumnFields {
     }
 }
 
-/// Proposes the name of a table for that of its file.
+/// Suggests a table name based on a file name.
 fn table_name(file: &str) -> String {
     let stem = file.rsplit_once('.').map_or(file, |(stem, _)| stem);
     let mut name = file_name(stem).replace('-', "_");
@@ -450,7 +454,7 @@ mod tests {
 
     use super::*;
 
-    /// Sixty people, of whom one is in a rare ward.
+    /// Returns a CSV file of sixty people, one of whom is in a rare ward.
     fn file() -> String {
         let row = |number: usize| {
             let ward = if number == 7 {
@@ -610,7 +614,7 @@ mod tests {
     #[test]
     fn doubts_are_said_before_the_signature() {
         assert_eq!(fields().doubts(&[]), [""; 0]);
-        // Many people are in each ward.
+        // Using the ward as the person column gives many rows per "person".
         let mut fields = fields_by(Some("Station"));
         fields.fill(&form(&[("rows", "one")]));
         let doubts = fields.doubts(&[]);

@@ -1,4 +1,4 @@
-//! Why nothing was signed, in words for somebody who sees the form of a table and not its JSON.
+//! Explains why a table description was not signed, in terms of the form rather than the underlying JSON.
 
 use std::io;
 
@@ -10,17 +10,17 @@ use crate::{
     text::{count, list},
 };
 
-/// Why nothing was signed.
+/// The reason why a table description was not signed.
 #[derive(Debug)]
 pub(super) struct Problem {
     pub(super) text: String,
-    /// The first values that do not fit.
+    /// The first few values that do not match the description.
     pub(super) misfits: Vec<Misfit>,
-    /// The changes to columns in which too many values are outside the description.
+    /// Warnings for columns in which too many values fall outside the description and would be changed.
     pub(super) excessive: Vec<Warning>,
 }
 
-/// Values of a column that do not fit for the same reason.
+/// A group of values in one column that fail to match the description for the same reason.
 pub(super) struct OddValues<'a> {
     pub(super) column: &'a str,
     pub(super) lines: String,
@@ -53,7 +53,7 @@ impl Problem {
     /// Explains why a file was not encrypted.
     ///
     /// # Errors
-    /// Those of the disk, which the reader of the form cannot mend there.
+    /// Fails on disk I/O errors, which the user cannot fix in the form.
     pub(super) fn of_file(why: FileError, file: &str) -> Result<Self, Refusal> {
         match why {
             FileError::Misfits(Misfits {
@@ -88,7 +88,7 @@ impl Problem {
         }
     }
 
-    /// Returns the first values that do not fit, by column and reason.
+    /// Groups the first few mismatched values by column and reason.
     pub(super) fn odd_values(&self) -> Vec<OddValues<'_>> {
         let mut found: Vec<(&str, &Reason, Vec<String>)> = Vec::new();
         for Misfit {
@@ -112,7 +112,7 @@ impl Problem {
     }
 }
 
-/// Words a reason. Those that are left to the crate name no member of the JSON document.
+/// Describes a mismatch for the form. The remaining reasons use their `Display` text, which mentions no JSON fields.
 fn in_words(reason: &Reason) -> String {
     match reason {
         Reason::NoChoice => "not one of the allowed values".into(),

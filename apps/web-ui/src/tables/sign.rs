@@ -1,4 +1,4 @@
-//! What the owner of a table binds itself to: the signed description, and the key of the present version.
+//! Publishes a table owner's commitments: the signed description and the key for the current version of the data.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -6,7 +6,7 @@ use client::Service;
 use crypto::Zeroizing;
 use workflows::tables::{NewTable, Progress, allow};
 
-/// The key of a version, on its way to the service.
+/// The key for one version of a table, to be stored in the service.
 #[derive(Debug)]
 pub(super) struct VersionKey {
     grant: Zeroizing<String>,
@@ -21,12 +21,13 @@ impl VersionKey {
         }
     }
 
-    /// Returns whether clean rooms may get the key, so that its file has to stay.
+    /// Returns `true` if the service may have stored the key. Clean rooms could then receive it, so the encrypted file
+    /// must be retained.
     pub(super) fn may_be_stored(&self) -> bool {
         self.may_be_stored.load(Ordering::Relaxed)
     }
 
-    /// Stores it for clean rooms, in place of that of the version before.
+    /// Stores the key as a secret for clean rooms, replacing the key of the previous version.
     async fn store(&self, contract: &str, name: &str, service: &Service) -> client::Result<()> {
         let stored = service.put_secret(contract, name, &self.grant).await;
         let is_refused = stored.as_ref().is_err_and(|why| !why.is_outcome_unknown());
@@ -35,17 +36,17 @@ impl VersionKey {
     }
 }
 
-/// A table of a contract, by its name.
+/// Identifies a table by contract and name.
 #[derive(Debug, Clone)]
 pub(super) struct TableName {
     pub(super) contract: String,
     pub(super) name: String,
 }
 
-/// Stores the key of a new table, and signs its description. After an error it can be repeated.
+/// Stores the key of a new table and signs its description. The call can be retried after an error.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(super) async fn sign(
     new: &NewTable,
     progress: Progress,
@@ -61,13 +62,13 @@ pub(super) async fn sign(
     }
 }
 
-/// Gives clean rooms the key of another version, also after the table was taken back.
+/// Makes the key of a new version available to clean rooms, even if the table was withdrawn.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub(super) async fn replace(of: &TableName, key: &VersionKey, service: &Service) -> client::Result<()> {
     key.store(&of.contract, &of.name, service).await?;
-    // On a desk, consent needs another role and possibly two people, so it has a form of its own.
+    // In the team portal, consent requires a different role and possibly dual approval, so it has a separate form.
     if crate::user::present().is_some() {
         return Ok(());
     }

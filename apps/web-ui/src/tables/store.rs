@@ -1,8 +1,8 @@
-//! Encrypted tables: files that clean rooms open with a key which only they get.
+//! Stores tables as encrypted files, whose keys are released only to clean rooms.
 //!
-//! Each version has a key and a file of its own. The secret at the service changes from one key to the next at once, and a sidecar takes
-//! the file that its key opens: no key stays on this machine. Unless clean rooms read this folder, they can open no version
-//! from that moment until the owner delivers the new file.
+//! Each version has its own key and file. The secret in the service switches atomically from one key to the next, and a
+//! sidecar uses whichever file its key decrypts. No key is retained on this machine. If clean rooms do not read this
+//! folder directly, they cannot open any version between the switch and the owner's delivery of the new file.
 
 use std::{
     fs,
@@ -22,33 +22,33 @@ use tabular::{FileError, Table, Warning, convert, convert_leaving_out};
 
 use super::uploads::WaitingFile;
 
-/// End of the names of encrypted files.
+/// File name extension of encrypted tables.
 const END: &str = ".age";
 
-/// The files of a table.
+/// The encrypted files of one table.
 #[derive(Debug, Clone)]
 pub(super) struct Store {
     folder: PathBuf,
-    /// Whether clean rooms read the folder. Otherwise the owner takes the file to where they do.
+    /// Whether clean rooms read this folder directly. If not, the owner must copy the file to their storage.
     pub(super) is_read: bool,
-    /// Name of the table.
     name: String,
-    /// What the names of its files begin with.
+    /// Common prefix of the table's file names.
     prefix: String,
 }
 
-/// An encrypted version of a table, whose key nobody has yet.
+/// A newly encrypted version of a table, whose key has not been shared yet.
 #[derive(Debug)]
 pub(super) struct Version {
     pub(super) file: PathBuf,
-    /// The key for clean rooms, which opens only this version.
+    /// The key to release to clean rooms. It decrypts only this version.
     pub(super) grant: Zeroizing<String>,
-    /// What the owner should know about the rows.
+    /// Warnings about the rows, for the table's owner.
     pub(super) warnings: Vec<Warning>,
 }
 
 impl Store {
-    /// Returns the files of a table. Others can have tables of the same name in the same folder.
+    /// Opens the store for a table. File names include a hash of the contract and owner, because other tables in the
+    /// same folder can have the same name.
     pub(super) fn new(agent: &Agent, contract: &str, owner: &str, name: &str) -> Result<Self, Failure> {
         let mark = hex::encode(crypto::sha256(format!("{contract}\n{owner}").as_bytes()));
         let shared = agent.data_store().map(Path::to_owned);
@@ -63,10 +63,11 @@ impl Store {
         })
     }
 
-    /// Checks the rows of a file, and encrypts them as the next version of the table. Values that do not fit are left out, or an error.
+    /// Validates the rows of a file and encrypts them as the table's next version. Values that do not match the
+    /// description are omitted if `leaves_out` is set, and are an error otherwise.
     ///
     /// # Errors
-    /// Those of the conversion. Then there is no new file.
+    /// Fails if the conversion fails, in which case no file is created.
     pub(super) fn add(&self, table: &Table, file: &WaitingFile, leaves_out: bool) -> Result<Version, FileError> {
         let source = file.open().map_err(FileError::Read)?;
         let number = self.next_number().map_err(FileError::Write)?;
@@ -75,7 +76,7 @@ impl Store {
         let begun = tempfile::Builder::new()
             .prefix(".")
             .suffix(".part")
-            // Others may read it: it is encrypted.
+            // The file is encrypted, so it can be world-readable.
             .permissions(fs::Permissions::from_mode(0o644))
             .tempfile_in(&self.folder)
             .map_err(FileError::Write)?;
@@ -118,7 +119,7 @@ impl Store {
         })
     }
 
-    /// Returns the files of the table with their numbers, the latest last.
+    /// Returns the table's files and their version numbers, oldest first.
     fn files(&self) -> io::Result<Vec<(u64, PathBuf)>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
@@ -135,7 +136,7 @@ impl Store {
         Ok(found)
     }
 
-    /// Returns a number that is higher than those before, also if the clock was set back.
+    /// Returns a version number greater than all existing versions, even if the clock was set back.
     fn next_number(&self) -> io::Result<u64> {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
@@ -143,13 +144,13 @@ impl Store {
         Ok(now.max(latest.saturating_add(1)))
     }
 
-    /// Returns the latest file, with its time in seconds since 1970.
+    /// Returns the creation time, in seconds since the Unix epoch, and the path of the latest version.
     pub(super) fn latest(&self) -> Option<(i64, PathBuf)> {
         let (number, path) = self.files().ok()?.pop()?;
         Some((i64::try_from(number / 1000).ok()?, path))
     }
 
-    /// Removes a version whose key nobody has got.
+    /// Deletes a version whose key was never shared.
     pub(super) fn forget(version: &Version) {
         if let Err(why) = fs::remove_file(&version.file) {
             tracing::warn!(file = %version.file.display(), %why, "failed to remove a table version whose key was not \
@@ -157,7 +158,8 @@ impl Store {
         }
     }
 
-    /// Removes all files but one. What cannot be removed is removed after the next version: nobody has a key for it.
+    /// Deletes all of the table's files except `file`. A failed deletion is retried after the next version, and is
+    /// harmless because the file's key no longer exists.
     pub(super) fn keep_only(&self, file: Option<&Path>) {
         for (_, path) in self.files().unwrap_or_default() {
             if file != Some(path.as_path())

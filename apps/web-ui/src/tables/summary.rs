@@ -1,4 +1,4 @@
-//! A description in words, and rows that could be in the table: what other parties learn from it.
+//! Presents a table description as other parties see it: as readable text, with synthetic example rows.
 
 use askama::filters::Safe;
 use jiff::{ToSpan as _, civil::Date};
@@ -6,16 +6,16 @@ use tabular::{Column, PersonKind, Rows, Table};
 
 use crate::text::{count, escape, list};
 
-/// Most choices that are named. The document has all.
+/// Maximum number of allowed values listed for a column. The signed description contains all of them.
 const MAX_NAMED: usize = 6;
 
-/// Made-up rows on a page.
+/// Number of synthetic example rows shown.
 const EXAMPLES: usize = 5;
 
-/// Places of made-up values within the range of their column, in percent.
+/// Positions of the synthetic values within their column's range, in percent.
 const PLACES: [usize; EXAMPLES] = [37, 81, 12, 64, 50];
 
-/// Describes a table, as HTML: `people by email; ward: heart or lungs; age: 0 to 110`.
+/// Summarises a table as HTML, for example `people identified by email; ward: heart or lungs; age: 0 to 110`.
 pub(super) fn in_words(table: &Table) -> Safe<String> {
     let rows = match &table.rows {
         Rows::One => "",
@@ -29,7 +29,7 @@ pub(super) fn in_words(table: &Table) -> Safe<String> {
     Safe(std::iter::once(people).chain(columns).collect::<Vec<_>>().join("; "))
 }
 
-/// Describes whose rows a table has: `people by email, one row each`.
+/// Describes how a table identifies people, for example `people identified by email, with one row each`.
 pub(super) fn people(table: &Table) -> String {
     let rows = match &table.rows {
         Rows::One => "one row each".to_owned(),
@@ -47,7 +47,7 @@ fn kind(kind: PersonKind) -> &'static str {
     }
 }
 
-/// Describes the values of a column, as HTML.
+/// Describes a column's allowed values, as HTML.
 fn values(column: &Column) -> String {
     match column {
         Column::Date {
@@ -89,7 +89,7 @@ fn values(column: &Column) -> String {
     }
 }
 
-/// Returns the names of the columns with their values in words.
+/// Returns each column's name and a description of its allowed values.
 pub(super) fn columns(table: &Table) -> Vec<(String, Safe<String>)> {
     let person = (table.person.column.clone(), Safe("identifies the person".to_owned()));
     let others = table
@@ -99,10 +99,10 @@ pub(super) fn columns(table: &Table) -> Vec<(String, Safe<String>)> {
     std::iter::once(person).chain(others).collect()
 }
 
-/// Returns rows that the description allows, the same for everybody. Nothing in them is from a file.
+/// Generates synthetic rows that match the description. The rows are the same for every user and contain no real data.
 pub(super) fn made_up(table: &Table) -> Vec<Vec<String>> {
     let row = |number: usize| {
-        // Where people have several rows, the first two are of one person.
+        // If a person can have several rows, the first two rows belong to the same person.
         let person = match table.rows {
             Rows::One => number,
             Rows::Several(_) => number.saturating_sub(1),
@@ -136,7 +136,7 @@ fn somebody(kind: PersonKind, number: usize) -> String {
     }
 }
 
-/// Returns the value at a place, in percent of the range.
+/// Returns the value that lies `place` percent of the way through the column's range.
 fn value(column: &Column, place: usize) -> String {
     match column {
         Column::Integer { least, most, .. } => {

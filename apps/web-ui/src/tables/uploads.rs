@@ -1,4 +1,5 @@
-//! Files that were sent and are not signed for yet. On the disk they are encrypted, with keys that only this process has.
+//! Uploaded files whose table descriptions are not signed yet. They are encrypted on disk, with keys that only this
+//! process holds.
 
 use std::{
     collections::VecDeque,
@@ -29,59 +30,61 @@ use crate::{
     user::present,
 };
 
-/// Largest file that the page takes, in bytes.
+/// Maximum size of an uploaded file, in bytes.
 pub(super) const MAX_FILE_BYTES: u64 = 256 << 20;
-/// Longest form that is read to its end: browsers show no answer before they have sent the whole file.
+/// Maximum size of a request body that is read to the end, in bytes. Browsers do not display a response until they have
+/// sent the whole file.
 pub(super) const MAX_UPLOAD_BYTES: usize = 16 << 30;
 
-/// Field that is sent if values which do not fit are to be left out.
+/// Form field that requests omitting values that do not match the description.
 pub(super) const LEAVE_OUT: &str = "leave-out";
-/// Field with the precondition of a form that gives consent.
+/// Form field that carries the precondition of a form that gives consent.
 const READ_AT: &str = "read_at";
 
-/// Most files that wait for one person. The oldest is forgotten for the next one.
+/// Maximum number of pending uploads per user. A further upload evicts the oldest.
 const MAX_OF_PERSON: usize = 4;
-/// Most files that wait for all people together.
+/// Maximum number of pending uploads across all users.
 const MAX_WAITING: usize = 24;
-/// Time after which a file is forgotten that nobody has used.
+/// Time after which an unused upload is discarded.
 const MAX_IDLE: Duration = Duration::from_secs(2 * 3600);
-/// Parts of a file that wait for the disk.
+/// Number of upload chunks buffered while waiting to be written to disk.
 const QUEUE: usize = 4;
 
-/// The waiting files, the oldest first.
+/// Uploads that are waiting to be signed, oldest first.
 #[derive(Debug, Clone, Default)]
 pub(super) struct WaitingFiles {
     files: Arc<Mutex<VecDeque<Arc<WaitingFile>>>>,
-    /// Held while a table changes, from its new file to the removal of the earlier one: a form can be sent twice.
+    /// Lock held while a table is updated, from writing the new file until the previous file is deleted. It guards
+    /// against duplicate form submissions.
     pub(super) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The file schema and the row limit of a description, which determine the warnings for a file.
 type TrialKey = (String, u32);
 
-/// A file of a member, encrypted.
+/// An uploaded file that is waiting to be signed, encrypted on disk.
 pub(super) struct WaitingFile {
-    /// Names the file in addresses. Nobody can guess it.
+    /// Unguessable ID that identifies the upload in URLs.
     pub(super) id: String,
-    /// Name on the machine of the reader.
+    /// Original file name on the user's machine.
     pub(super) name: String,
-    /// The contract for which it was sent.
+    /// The contract for which the file was uploaded.
     pub(super) contract: String,
-    /// Id of the reader; empty where the pages belong to one.
+    /// ID of the user who uploaded the file. Empty in single-user mode.
     person: String,
     content: SealedFile,
-    /// Whether values that do not fit are left out.
+    /// Whether to omit values that do not match the description.
     pub(super) leaves_out: bool,
     /// The transaction at which the form was rendered, if the form states it.
     pub(super) read_at: Option<Precondition>,
-    /// What it seems to have, counted by the person column that was chosen last.
+    /// The file's inferred structure, computed with the most recently selected person column.
     pub(super) guess: Mutex<Option<Arc<Guess>>>,
-    /// The warnings of the last trial conversion.
+    /// Warnings from the last dry-run conversion.
     pub(super) warnings: Mutex<Option<(TrialKey, Vec<Warning>)>>,
     used: Mutex<Instant>,
 }
 
-/// An encrypted file that is removed with its last reader.
+/// An encrypted temporary file that is deleted when its last reference is dropped.
 struct SealedFile {
     path: TempPath,
     key: Identity,
@@ -96,7 +99,7 @@ impl fmt::Debug for WaitingFile {
 }
 
 impl WaitingFile {
-    /// Opens the content. It is decrypted while it is read.
+    /// Returns a reader that decrypts the file's contents as they are read.
     pub(super) fn open(&self) -> io::Result<Decryptor<fs::File>> {
         let file = fs::File::open(&self.content.path)?;
         Ok(Decryptor::new(std::slice::from_ref(&self.content.key), file)?)
@@ -104,10 +107,10 @@ impl WaitingFile {
 }
 
 impl WaitingFiles {
-    /// Keeps a file, in place of the oldest one of the same person if there are too many.
+    /// Stores an upload. If the user has reached the limit, their oldest upload is evicted.
     ///
     /// # Errors
-    /// 503 if too many people have sent files.
+    /// Returns 503 if there are too many pending uploads across all users.
     fn add(&self, file: WaitingFile) -> Result<Arc<WaitingFile>> {
         let mut all = self.files.lock();
         all.retain(|one| one.used.lock().elapsed() < MAX_IDLE);
@@ -129,10 +132,10 @@ impl WaitingFiles {
         Ok(file)
     }
 
-    /// Returns a file that was sent for a contract.
+    /// Looks up a pending upload for a contract.
     ///
     /// # Errors
-    /// 404 for one that was signed for or forgotten.
+    /// Returns 404 if the upload has already been signed or discarded.
     pub(super) fn get(&self, contract: &str, id: &str) -> Result<Arc<WaitingFile>> {
         let all = self.files.lock();
         let found = all.iter().find(|one| one.id == id && one.contract == contract);
@@ -145,7 +148,7 @@ impl WaitingFiles {
         Ok(Arc::clone(found))
     }
 
-    /// Returns the files that the reader has sent for a contract, and not signed for, the latest first.
+    /// Returns the current user's unsigned uploads for a contract, newest first.
     pub(super) fn of_reader(&self, contract: &str) -> Vec<Arc<WaitingFile>> {
         let reader = reader();
         let all = self.files.lock();
@@ -155,15 +158,14 @@ impl WaitingFiles {
         own.cloned().collect()
     }
 
-    /// Forgets a file.
     pub(super) fn remove(&self, id: &str) {
         self.files.lock().retain(|one| one.id != id);
     }
 
-    /// Takes the file of a form. Its content reaches the disk only encrypted.
+    /// Receives the file from a multipart form. The contents are encrypted before they reach the disk.
     ///
     /// # Errors
-    /// 400 without a file, 413 for one that is too long, and errors of the disk.
+    /// Returns 400 if the form has no file and 413 if the file is too large. Also fails on disk I/O errors.
     pub(super) async fn take(&self, site: &Site, contract: &str, mut form: Multipart) -> Result<Arc<WaitingFile>> {
         let token = form
             .next_field()
@@ -197,7 +199,7 @@ impl WaitingFiles {
         let mut length = 0;
         while let Some(part) = chosen.chunk().await.map_err(|why| broken(&why))? {
             length += part.len() as u64;
-            // The rest is read, and not kept. So it is after an error of the disk.
+            // Once the size limit is exceeded or a disk write fails, the rest of the upload is read and discarded.
             if length <= MAX_FILE_BYTES {
                 let _ = sender.send(part).await;
             }
@@ -233,12 +235,13 @@ impl WaitingFiles {
     }
 }
 
-/// Returns the id of the person who reads; an empty text where the pages belong to one.
+/// Returns the current user's ID, or an empty string in single-user mode.
 fn reader() -> String {
     present().map(|person| person.id.clone()).unwrap_or_default()
 }
 
-/// Returns the directory for waiting files. Those of an earlier process are removed, since their keys are gone.
+/// Returns the directory for pending uploads. Files left by a previous process are deleted, because their keys no
+/// longer exist.
 fn directory(agent: &Agent) -> Result<std::path::PathBuf> {
     static CLEANED: Once = Once::new();
     let directory = agent.page_files()?;
@@ -252,10 +255,10 @@ fn directory(agent: &Agent) -> Result<std::path::PathBuf> {
     Ok(directory)
 }
 
-/// Beginning of the names of waiting files.
+/// File name prefix of pending uploads.
 const PREFIX: &str = "waiting-";
 
-/// Encrypts the parts of a file as they come.
+/// Encrypts the chunks of an upload as they arrive.
 fn seal(directory: &Path, mut parts: mpsc::Receiver<Bytes>) -> io::Result<SealedFile> {
     let key = Identity::generate().map_err(io::Error::other)?;
     let (file, path) = tempfile::Builder::new()
@@ -274,7 +277,7 @@ fn refused(why: &str) -> Refusal {
     Refusal::invalid("The upload failed.", why)
 }
 
-/// Explains an error of the disk of this machine.
+/// Converts a local disk error into a user-facing error.
 pub(super) fn of_disk(why: &io::Error) -> Refusal {
     let words = match why.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
@@ -297,7 +300,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Creates a file that waits in a directory.
+    /// Creates a pending upload in `directory`.
     pub(in crate::tables) fn waiting(directory: &Path, content: &'static str) -> WaitingFile {
         let (sender, receiver) = mpsc::channel(2);
         sender.try_send(Bytes::from_static(content.as_bytes())).unwrap();
@@ -324,7 +327,7 @@ pub(super) mod tests {
         for text in texts {
             files.add(waiting(directory.path(), text)).unwrap();
         }
-        // The first one was forgotten for the last one.
+        // The last upload evicted the first.
         let count = || fs::read_dir(directory.path()).unwrap().count();
         assert_eq!(count(), MAX_OF_PERSON);
         assert!(files.get("trial", "1").is_err() && files.get("other", "5").is_err());

@@ -6,35 +6,35 @@ use std::borrow::Borrow;
 use askama::filters::Safe;
 use jiff::{Timestamp, ZonedDateTime, civil::Date, tz::TimeZone};
 
-/// Formats a time in seconds since 1970: `today, 09:41`, `12 January, 16:20`, or `3 March 2026, 10:12`.
+/// Formats a Unix timestamp as, for example, `today, 09:41`, `12 January, 16:20` or `3 March 2026, 10:12`.
 pub fn moment(seconds: impl Borrow<i64>) -> Safe<String> {
     with_paper(*seconds.borrow(), brief_moment)
 }
 
-/// Formats a day: `12 January`, or `3 March 2026`.
+/// Formats a Unix timestamp as a date, such as `12 January` or `3 March 2026`.
 pub(crate) fn day(seconds: impl Borrow<i64>) -> Safe<String> {
     with_paper(*seconds.borrow(), date)
 }
 
-/// Formats a time as [`moment`], without markup, for an option of a list.
+/// Formats a time like [`moment`], but without markup, for use in a drop-down option.
 pub(crate) fn plain(seconds: impl Borrow<i64>) -> String {
     let seconds = *seconds.borrow();
     local(seconds).map_or_else(|| seconds.to_string(), |at| brief_moment(&at, &ZonedDateTime::now()))
 }
 
-/// Formats a time of the day, with seconds.
+/// Formats the time of day, including seconds.
 pub(crate) fn clock(seconds: impl Borrow<i64>) -> Safe<String> {
     with_paper(*seconds.borrow(), |at, _| at.strftime("%H:%M:%S").to_string())
 }
 
-/// Formats the end of a contract, which is the same for all parties: its last day, `30 June 2027`, if it ends as that does in UTC.
-/// Another end has its time, `30 June 2027, 12:00 UTC`.
+/// Formats a contract's end, identically for all parties. An end at midnight UTC is shown as the contract's last day
+/// (`30 June 2027`). Any other end includes the time (`30 June 2027, 12:00 UTC`).
 pub(crate) fn last_day(seconds: impl Borrow<i64>) -> Safe<String> {
     let seconds = *seconds.borrow();
     time(seconds, &last_day_in_words(seconds))
 }
 
-/// As [`last_day`], without markup.
+/// Like [`last_day`], but without markup.
 pub(crate) fn last_day_in_words(seconds: impl Borrow<i64>) -> String {
     let seconds = *seconds.borrow();
     match whole_day_before(seconds) {
@@ -43,14 +43,14 @@ pub(crate) fn last_day_in_words(seconds: impl Borrow<i64>) -> String {
     }
 }
 
-/// Returns the day that ends at a time, in UTC; `None` if that is not the end of one.
+/// Returns the UTC day that ends at the given time, or `None` if the time is not midnight UTC.
 pub(crate) fn whole_day_before(seconds: i64) -> Option<Date> {
     let at = Timestamp::from_second(seconds).ok()?.to_zoned_datetime(TimeZone::UTC);
     let is_midnight = at.time() == jiff::civil::Time::midnight();
     is_midnight.then(|| at.date().yesterday().ok()).flatten()
 }
 
-/// Formats a time with its year and zone: `1 July 2027, 00:00 UTC`.
+/// Formats a time in UTC with its year, such as `1 July 2027, 00:00 UTC`.
 pub(crate) fn in_full(seconds: impl Borrow<i64>) -> String {
     let seconds = *seconds.borrow();
     let at = Timestamp::from_second(seconds).map(|at| at.to_zoned_datetime(TimeZone::UTC));
@@ -60,20 +60,20 @@ pub(crate) fn in_full(seconds: impl Borrow<i64>) -> String {
     )
 }
 
-/// Formats a time that must read the same for all parties, as [`in_full`].
+/// Renders a `<time>` element in the [`in_full`] format, for times that must read the same for all parties.
 pub(crate) fn for_all(seconds: impl Borrow<i64>) -> Safe<String> {
     let seconds = *seconds.borrow();
     time(seconds, &in_full(seconds))
 }
 
-/// Returns the name of the time zone in which pages have their times.
+/// Returns the name of the time zone in which the web UI displays times.
 pub(crate) fn zone() -> String {
     let zone = TimeZone::system();
     let name = zone.iana_name().map(|name| name.trim_start_matches("Etc/").to_owned());
     name.unwrap_or_else(|| ZonedDateTime::now().strftime("UTC%:z").to_string())
 }
 
-/// Parses a time as the service writes it, `2027-06-30T00:00:00Z`.
+/// Parses a timestamp in the service's format, such as `2027-06-30T00:00:00Z`, into seconds since the Unix epoch.
 pub(crate) fn parse(text: &str) -> Option<i64> {
     text.parse::<Timestamp>().ok().map(Timestamp::as_second)
 }
@@ -97,7 +97,7 @@ fn local(seconds: i64) -> Option<ZonedDateTime> {
     Some(at.to_zoned_datetime(TimeZone::system()))
 }
 
-/// Returns a time in brief for a screen, and in full for paper.
+/// Renders a time in two forms: brief for the screen, and in full for print.
 fn with_paper(seconds: i64, brief: impl FnOnce(&ZonedDateTime, &ZonedDateTime) -> String) -> Safe<String> {
     let Some(at) = local(seconds) else {
         return Safe(seconds.to_string());

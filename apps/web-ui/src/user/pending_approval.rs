@@ -1,41 +1,41 @@
-//! Signatures for two people of one company, as the pages of its member show them.
+//! Dual approvals as they are presented in the member's web UI.
 
 use super::{Act, Person, present};
 
-/// How far a signature for two people has come, for one of them.
+/// The state of a dual approval from one user's point of view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// This person can confirm it.
+    /// This user can act as the second approver.
     Confirm,
-    /// It waits for a colleague.
+    /// The approval is waiting for another user.
     Asked,
-    /// It has ended without a signature, which this person has asked for and not read yet.
+    /// This user's request ended without a signature, and the user has not seen the outcome yet.
     Ended,
-    /// It is signed, which this person has asked for and not read yet.
+    /// This user's request was signed, and the user has not seen the outcome yet.
     Signed,
 }
 
-/// A signature for two people.
+/// A dual approval that is pending, or whose outcome the requester has not seen yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Errand {
-    /// How far it has come.
     pub stage: Stage,
-    /// Who wants what, or what became of it, as a text without the full stop: `Lea wants to approve trial`.
+    /// A sentence that describes the request or its outcome, without a final full stop, such as
+    /// `Lea wants to approve trial`.
     pub words: String,
-    /// Address of its own page.
+    /// URL of the approval's own page.
     pub address: String,
-    /// Address of the page on which its form stands.
+    /// URL of the page that contains the form being approved.
     pub page: String,
-    /// In seconds since 1970.
+    /// When the approval was requested or resolved, in Unix seconds.
     pub since: i64,
 }
 
 impl Person {
-    /// Returns what the roles of the person allow, after "You may".
+    /// Describes what the user's roles allow, phrased to follow "You may".
     #[must_use]
     pub fn may(&self) -> &'static str {
         let may = |act| self.acts.contains(&act);
-        // Who signs may ask as well.
+        // Users who can sign can also ask questions, so that is not listed separately.
         match (may(Act::Draft), may(Act::Votes), may(Act::Ask)) {
             (true, true, _) => "write drafts and sign",
             (true, false, true) => "write drafts and ask questions",
@@ -46,7 +46,7 @@ impl Person {
         }
     }
 
-    /// Returns the signature for two people whose form stands on a page.
+    /// Returns the pending approval, if any, for the form on `page`.
     #[must_use]
     pub fn errand_on(&self, page: &str) -> Option<&Errand> {
         let mut errands = self.errands.iter();
@@ -54,14 +54,14 @@ impl Person {
     }
 }
 
-/// Returns the signatures for two people of the present person that are at a stage.
+/// Returns the current user's dual approvals at the given stage.
 pub(crate) fn errands(stage: Stage) -> Vec<Errand> {
     let person = present();
     let errands = person.iter().flat_map(|person| &person.errands);
     errands.filter(|errand| errand.stage == stage).cloned().collect()
 }
 
-/// Returns how many signatures for two people the present person should look at. They count as items of the inbox.
+/// Returns the number of dual approvals that need the current user's attention. They count as inbox items.
 pub(crate) fn awaiting() -> usize {
     present().map_or(0, |person| {
         let stages = person.errands.iter().map(|errand| errand.stage);
@@ -71,7 +71,7 @@ pub(crate) fn awaiting() -> usize {
     })
 }
 
-/// Returns whether the form of a page was sent already, and waits for a second person.
+/// Returns whether the form on `page` has already been submitted and is waiting for a second approver.
 pub(crate) fn is_held(page: &str) -> bool {
     present().is_some_and(|person| person.errand_on(page).is_some())
 }

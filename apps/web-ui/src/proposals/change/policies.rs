@@ -1,4 +1,4 @@
-//! Policies of clean rooms in proposals, in words, with marks where they change.
+//! Describes a proposal's attestation policies in plain language, highlighting the changes.
 
 use askama::{Template, filters::Safe};
 use client::{ClientError, Service, Write};
@@ -17,29 +17,29 @@ use crate::{
     text::escape,
 };
 
-/// Name of the action that changes a policy.
+/// Name of the action that changes an attestation policy.
 pub(super) const ACTION: &str = "set_clean_room_policy";
 
-/// The policy of a contract, before and after a proposal.
+/// A contract's attestation policy before and after a proposal.
 pub(super) struct ChangedPolicy {
     contract: String,
     before: Map<String, Value>,
     after: Map<String, Value>,
-    /// Time from which it holds, if that is not the acceptance.
+    /// When the policy takes effect, if not immediately on acceptance.
     from: Option<String>,
 }
 
-/// A claim in words, and how it changes. Both parts are HTML.
+/// One policy requirement in plain language with its underlying claim, both as HTML with changes highlighted.
 struct Line {
-    /// Whether it stays the same.
+    /// Whether the requirement is unchanged.
     is_same: bool,
     sentence: String,
     proof: String,
 }
 
-/// What one kind of clean rooms has to prove, with the changes.
+/// The requirements for one kind of evidence, with changes highlighted.
 struct Group {
-    /// HTML.
+    /// The group's heading, as HTML.
     title: String,
     lines: Vec<Line>,
 }
@@ -51,7 +51,7 @@ struct Groups {
     mistakes: Vec<String>,
 }
 
-/// Reads the policies that a proposal changes.
+/// Loads the attestation policies that a proposal changes.
 pub(super) async fn load(details: &ProposalDetails, service: &Service) -> Result<Vec<ChangedPolicy>, ClientError> {
     let mut policies: Vec<ChangedPolicy> = Vec::new();
     for write in details.writes() {
@@ -61,7 +61,7 @@ pub(super) async fn load(details: &ProposalDetails, service: &Service) -> Result
         };
         if !policies.iter().any(|policy| policy.contract == contract) {
             let before = match service.policy(contract).await {
-                // Of a contract that is proposed with its policy.
+                // A contract that is proposed together with its policy has no current policy.
                 Err(ClientError::Refused { .. }) => Map::new(),
                 policy => policy?.claims,
             };
@@ -74,11 +74,12 @@ pub(super) async fn load(details: &ProposalDetails, service: &Service) -> Result
     Ok(policies)
 }
 
-/// Returns the signed policies that `changed` does not show: those of decided proposals, whose effect is past, and those that change
-/// nothing now. Another proposal can take away what is there already, and then these add it again.
+/// Returns sections for the signed policy actions that `changed` does not cover: those in decided proposals, and those
+/// that currently change nothing. The latter still matter, because they would restore claims that another proposal
+/// removes first.
 pub(super) fn without_effect(details: &ProposalDetails, changed: &[ChangedPolicy]) -> Result<Vec<Part>> {
     let is_open = details.proposal.is_open();
-    // Without a known effect, the page shows the actions word for word.
+    // If the effect is unknown, the page shows the actions verbatim instead.
     if is_open && details.known_effect().is_none() {
         return Ok(Vec::new());
     }
@@ -106,14 +107,14 @@ pub(super) fn without_effect(details: &ProposalDetails, changed: &[ChangedPolicy
     Ok(parts)
 }
 
-/// Returns the part about the difference of two policies of a contract, in words and with the mistakes of the second one; `None` if
-/// they are the same.
+/// Returns a section that describes the difference between two policies for a contract, with lint warnings for the new
+/// policy. Returns `None` if they are identical.
 pub(crate) fn policy_part(contract: &str, before: Map<String, Value>, after: Map<String, Value>) -> Option<Part> {
     let mistakes = workflows::policy_lint::check_policy(&after);
     ChangedPolicy::new(contract, before, after).part(&mistakes)
 }
 
-/// As [`policy_part`], without the mistakes, for a page that shows the findings for the whole proposal.
+/// Like [`policy_part`], but without lint warnings, for pages that already show the findings for the whole proposal.
 pub(crate) fn proposed_policy_part(
     contract: &str,
     before: Map<String, Value>,
@@ -148,7 +149,7 @@ impl ChangedPolicy {
         }
     }
 
-    /// Returns the part with the claims in words; `None` if nothing changes.
+    /// Returns a section that describes the policy change in plain language, or `None` if nothing changes.
     pub(super) fn part(&self, mistakes: &[String]) -> Option<Part> {
         if self.before == self.after {
             return None;
@@ -186,7 +187,7 @@ impl ChangedPolicy {
             ),
         };
         let mistakes = mistakes.iter().map(|mistake| warning(mistake)).collect();
-        // The template has no part that can fail.
+        // Rendering this template cannot fail.
         let body = Groups { groups, mistakes }.render().unwrap_or_default();
         Some(Part::new(
             "Attestation policy",
@@ -195,7 +196,7 @@ impl ChangedPolicy {
         ))
     }
 
-    /// Returns whether a record is a part of this policy.
+    /// Returns whether a written record belongs to this policy.
     pub(super) fn covers(&self, write: &Write) -> bool {
         write.table.strip_prefix(POLICIES) == Some(&self.contract)
             || (write.table == NEXT_POLICIES && write.after.is_some() && key(write) == Some(&self.contract))
@@ -203,7 +204,7 @@ impl ChangedPolicy {
 }
 
 impl Group {
-    /// Compares what a kind of clean rooms had to prove with what it has to prove.
+    /// Compares the previous and new requirements for one kind of evidence.
     fn new(before: Option<&Alternative>, after: Option<&Alternative>, is_first: bool) -> Self {
         let old = before.map(sentences).unwrap_or_default();
         let new = after.map(sentences).unwrap_or_default();
@@ -237,7 +238,7 @@ impl Line {
     }
 }
 
-/// A claim in words, and its proof, in HTML.
+/// A requirement's plain-language sentence and its underlying claims, both as HTML.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Sentence {
     /// Pairs the sentence with its counterpart in the other policy.

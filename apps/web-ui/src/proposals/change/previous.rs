@@ -1,5 +1,5 @@
-//! What is different from the last proposal of the same thing that was not accepted: of a policy, a deployment, the data of a member or an
-//! option. Drafts have versions, which say it for texts.
+//! Compares a proposal with the last unsuccessful proposal on the same subject, such as a policy, deployment, member
+//! data or option. Contracts and documents are compared through their draft versions instead.
 
 use client::{Action, Proposal};
 use futures_util::future::join_all;
@@ -13,10 +13,10 @@ use crate::{
     proposals::{self, details::ProposalDetails},
 };
 
-/// Most earlier proposals that are looked at, the latest ones.
+/// Maximum number of recent unsuccessful proposals to search.
 const MAX_COMPARED: usize = 10;
 
-/// Arguments that name what an action is about.
+/// The action arguments that identify an action's subject.
 const SUBJECTS: [&str; 9] = [
     "cert",
     "contractId",
@@ -29,22 +29,22 @@ const SUBJECTS: [&str; 9] = [
     "name",
 ];
 
-/// Says what an action is about: its name with its subject.
+/// Returns a key for matching actions across proposals: the action's name and subject.
 fn subject(action: &Action) -> String {
     let named = |name: &&str| action.args.as_ref()?.get(*name).cloned();
     let subject = SUBJECTS.iter().find_map(named);
-    // Without a name, an action is only like one that asks for exactly the same.
+    // An action without a subject argument matches only actions with identical arguments.
     let subject = subject.unwrap_or_else(|| json!(action.args));
     format!("{} {subject}", action.name)
 }
 
-/// Returns what each action is about.
+/// Returns the matching key of each action.
 fn subjects(actions: &[&Action]) -> Vec<String> {
     actions.iter().map(|action| subject(action)).collect()
 }
 
-/// Returns the actions that no version of a draft is compared for, in the order of their subjects: two proposals of the same can have
-/// them in different ones.
+/// Returns the actions that are not compared through draft versions. They are sorted by subject, because two proposals
+/// may list them in different orders.
 fn others(actions: &[Action]) -> Vec<&Action> {
     let is_other = |action: &&Action| !has_text(action) && action.name != "assert_service_identity";
     let mut others: Vec<&Action> = actions.iter().filter(is_other).collect();
@@ -52,7 +52,7 @@ fn others(actions: &[Action]) -> Vec<&Action> {
     others
 }
 
-/// Returns the parts that compare an open proposal with the last one about the same, if that was not accepted.
+/// Returns sections that compare an open proposal with the last unsuccessful proposal on the same subject.
 pub(super) async fn parts(details: &ProposalDetails, visit: &PageContext, limit: TimeLimit) -> Result<Vec<Part>> {
     let now = others(&details.actions);
     if !details.proposal.is_open() || now.is_empty() {

@@ -1,4 +1,4 @@
-//! Records that have no words of their own, each with its difference.
+//! Shows a diff for each changed ledger record that has no plain-language description.
 
 use askama::{Template, filters::Safe};
 use client::{Action, Names, Write};
@@ -18,17 +18,17 @@ use crate::{
     text::{escape, name, phrase, short},
 };
 
-/// Longest difference that stands on the page unfolded, in bytes.
+/// Maximum size of a diff that is shown expanded.
 const MAX_BYTES: usize = 6000;
-/// Longest record that stands whole beside its difference, in bytes. The signed request has longer ones.
+/// Maximum size of a record that is shown in full next to its diff. Larger records can be read in the signed request.
 const MAX_WHOLE_BYTES: usize = 30_000;
 
-/// A record with its difference.
+/// A changed record and its diff.
 struct Item {
     title: Safe<String>,
     sheet: Safe<String>,
     is_long: bool,
-    /// The whole record, if the difference leaves parts of it out.
+    /// The full record, if the diff omits parts of it.
     whole: Option<Safe<String>>,
     remarks: Vec<String>,
 }
@@ -37,11 +37,12 @@ struct Item {
 #[template(path = "records.html")]
 struct Items {
     items: Vec<Item>,
-    /// Effects other than records.
+    /// The proposal's effects other than record changes.
     effects: Vec<String>,
 }
 
-/// Returns the part about the records that no other part shows. If the words of the page explain them, they are folded.
+/// Returns a section for the changed records that no other section covers. It is collapsed if the page already explains
+/// them in plain language.
 pub(super) fn part(
     details: &ProposalDetails,
     texts: &[Text],
@@ -81,7 +82,7 @@ pub(super) fn part(
                 effects,
             }
         }
-        // The words say what was signed, and the effect of a decided proposal is past.
+        // The description already says what was signed, and a decided proposal has no effect left to preview.
         None if is_explained && !details.proposal.is_open() => return Ok(None),
         None => {
             let is_past_policy = |action: &Action| !details.proposal.is_open() && action.name == policies::ACTION;
@@ -103,7 +104,7 @@ pub(super) fn part(
     };
     let html = Safe(items.render()?);
     if is_explained {
-        // The words above say what they mean. An engineer compares them.
+        // The description above explains these records, so collapse them. They remain available for technical review.
         let summary = ("Show each changed record".to_owned(), html);
         return Ok(Some(Part {
             rest: Some(summary),
@@ -114,13 +115,13 @@ pub(super) fn part(
     Ok(Some(Part::new(title, count, html)))
 }
 
-/// Returns whether a record is that of another open proposal, which ends with this one.
+/// Returns whether a write drops another open proposal.
 fn ends_proposal(write: &Write) -> bool {
     let state = write.after.as_ref().and_then(|after| after.get("state"));
     write.table == "public:ccf.gov.proposals_info" && state.is_some_and(|state| state == "Dropped")
 }
 
-/// Returns whether all values of a claim in an invitation stand on the page as personal data.
+/// Returns whether a write adds an invitation claim whose values are all shown on the page as personal data.
 fn is_personal(write: &Write, details: &ProposalDetails) -> bool {
     let values = write.after.as_ref().and_then(Value::as_array);
     let is_known = |value: &Value| details.personal.iter().any(|one| value == one.digest.as_str());
@@ -150,7 +151,7 @@ fn of_record(write: &Write, records: &Records<'_>, limit: TimeLimit) -> Item {
     }
 }
 
-/// Shows an action with its arguments, for a decided proposal, whose effect is past.
+/// Shows an action with its arguments. This is used for decided proposals, whose effect can no longer be previewed.
 fn of_action(action: &Action, names: &Names) -> Item {
     let request = workflows::request(std::slice::from_ref(action), names).capitalized();
     let sheet = action

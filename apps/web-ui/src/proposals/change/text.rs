@@ -1,4 +1,4 @@
-//! Texts in a proposal, contracts, documents and rules, each compared with the one that it replaces.
+//! Shows the contracts, documents and constitution in a proposal, each compared with the text that it replaces.
 
 use askama::filters::Safe;
 use client::{Action, ClientError, DraftId, Names, Service, Write, sealed_commitment};
@@ -21,29 +21,30 @@ use crate::{
     text::{escape, list, segment},
 };
 
-/// Most bytes of clauses that stay the same: the page of a longer text has them.
+/// Maximum size of the unchanged clauses shown. For longer text, they are available on the contract's or document's own
+/// page.
 const MAX_REST_BYTES: usize = 40_000;
 
-/// A text in a proposal.
+/// A contract, document or constitution contained in a proposal.
 pub(super) struct Text {
     title: &'static str,
-    /// The record that has it once it is accepted: its table and key.
+    /// The table and key of the record that will hold the text once it is accepted.
     record: (&'static str, Option<String>),
-    /// The accepted contract that ends with this one.
+    /// The accepted contract that this contract replaces.
     replaces: Option<String>,
     before: Option<Value>,
-    /// The version that the reader has read last, if this one is another.
+    /// The version that the viewer last read, if it differs from the proposed version.
     read: Option<LastRead>,
-    /// The clauses of a sealed text, and what has changed since the reader has seen it.
+    /// For sealed text, its clauses and the changes since the viewer last saw it.
     sealed: Option<(SealedClauses, Option<Unread>)>,
-    /// Address of the versions, with this one and its number.
+    /// The URL of the draft's page, and the proposed version.
     version: Option<(String, String)>,
-    /// The new text; `None` if only the parties read it.
+    /// The proposed text, or `None` if it is sealed and the viewer is not a party.
     after: Option<Value>,
     terms: Option<Value>,
 }
 
-/// Reads the texts in a proposal, and those that they replace.
+/// Loads the text in a proposal's actions, along with the text being replaced.
 pub(super) async fn load(details: &ProposalDetails, site: &Site, service: &Service) -> Result<Vec<Text>, ClientError> {
     let mut texts = Vec::new();
     for action in &details.actions {
@@ -73,7 +74,7 @@ pub(super) async fn load(details: &ProposalDetails, site: &Site, service: &Servi
 struct Draft<'a> {
     id: DraftId<'a>,
     version: &'a str,
-    /// Address of its page.
+    /// URL of the draft's page.
     address: String,
 }
 
@@ -108,21 +109,21 @@ fn draft(action: &Action) -> Option<Draft<'_>> {
     })
 }
 
-/// Returns the contract whose text an action seals.
+/// Returns the contract's name if the action proposes a sealed contract.
 fn sealed(action: &Action) -> Option<&str> {
     let args = action.args.as_ref().filter(|_| action.name == "set_contract")?;
     sealed_commitment(args.get("contract")?.get("data")?)?;
     args.text("contractId")
 }
 
-/// Notes that a page shows the texts of a proposal.
+/// Records that the viewer has been shown the draft versions in a proposal.
 pub(super) fn note_shown(details: &ProposalDetails, site: &Site, service: &Service) {
     for draft in details.actions.iter().filter_map(draft) {
         site.readings().of(draft.id, service).note(draft.version);
     }
 }
 
-/// Returns whether an action has a text.
+/// Returns whether an action sets a contract, a member document or the constitution.
 pub(super) fn has_text(action: &Action) -> bool {
     matches!(
         action.name.as_str(),
@@ -177,7 +178,7 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
             None,
             Some(data("document")),
         ),
-        // The rules before an earlier change are not known any more.
+        // For a decided proposal, the constitution that it replaced is no longer available.
         _ if !is_open => return Ok(None),
         _ => {
             let before = Some(Value::String(service.constitution().await?));
@@ -191,8 +192,8 @@ async fn read(action: &Action, is_open: bool, service: &Service) -> Result<Optio
     }))
 }
 
-/// Returns the text of a contract. A sealed one is read, and checked against the commitment in `data`; `None` if the reader is no
-/// party.
+/// Returns a contract's text. Sealed text is fetched and verified against the commitment in `data`, and is `None` if
+/// the viewer is not a party.
 async fn open(contract: &str, data: Value, service: &Service) -> Result<Option<Value>, ClientError> {
     if sealed_commitment(&data).is_none() {
         return Ok(Some(data));
@@ -207,7 +208,7 @@ async fn open(contract: &str, data: Value, service: &Service) -> Result<Option<V
     }
 }
 
-/// Returns the part about new rules. They are a program, so their lines are compared.
+/// Returns a section for a new constitution. It is source code, so it is compared line by line.
 fn rules(before: Option<&Value>, after: &Value) -> Part {
     let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
     let difference = Difference::new(&text(before), &text(Some(after)));
@@ -242,13 +243,13 @@ fn rules(before: Option<&Value>, after: &Value) -> Part {
 }
 
 impl Text {
-    /// Returns the key of the record.
+    /// Returns the key of the record that will hold the text.
     pub(super) fn id(&self) -> Option<&str> {
         self.record.1.as_deref()
     }
 
-    /// Returns the parts about the text. What has changed since the reader has read it comes first, then how it differs from the one
-    /// that it replaces.
+    /// Returns the sections for this text: first the changes since the viewer last read it, then the differences from
+    /// the text that it replaces.
     pub(super) fn parts(&self, limit: TimeLimit) -> Vec<Part> {
         let Some(after) = &self.after else {
             let body = Safe("<p>Only the parties and their clean rooms can read this text.</p>".to_owned());
@@ -268,7 +269,7 @@ impl Text {
             }
             Some(before) => {
                 let mut part = self.part(before, after, "", limit);
-                // A reader sees at once which text the marks are about.
+                // State which contract the highlighted changes are relative to.
                 if let Some(replaced) = &self.replaces {
                     part.note = format!("Compared with {replaced}: {}", part.note);
                 }
@@ -284,7 +285,7 @@ impl Text {
         parts
     }
 
-    /// Marks what has changed since the reader has read the text; `None` if it reads the first version.
+    /// Highlights the changes since the viewer last read this text. Returns `None` on the first reading.
     fn since_read(&self, after: &Value, limit: TimeLimit) -> Option<Part> {
         if let Some(read) = self.read.as_ref().filter(|read| read.has_text()) {
             let since = format!(" since {}", read.since());
@@ -295,7 +296,7 @@ impl Text {
         Some(Part::new(self.title, unread.note(), Safe(unread.text.html.0.clone())))
     }
 
-    /// Returns the way to the whole text, and to the versions of a draft.
+    /// Returns links to the full text and to the draft's version comparison.
     fn links(&self) -> Option<String> {
         let (address, version) = self.version.as_ref()?;
         let right = segment(version);
@@ -310,7 +311,8 @@ impl Text {
         ))
     }
 
-    /// Compares the text with another one. `since` ends the sentence about the number of changes.
+    /// Returns a section that compares two versions of the text. `since` is appended to the sentence that counts the
+    /// changes.
     fn part(&self, before: &Value, after: &Value, since: &str, limit: TimeLimit) -> Part {
         let difference = document_view::difference(Some(before), Some(after), limit);
         let changes = difference.changes;
@@ -336,8 +338,8 @@ impl Text {
         }
     }
 
-    /// Returns a part about a sealed contract that could not be deployed after its acceptance. The check of the actions covers other
-    /// contracts, but it sees only the digest of a sealed text.
+    /// Returns a warning section if a sealed contract could not be deployed once accepted. The general action checks
+    /// cover unsealed contracts, but see only the digest of sealed text.
     pub(super) fn mistake(&self, is_open: bool) -> Option<Part> {
         let after = self.after.as_ref().filter(|_| is_open && self.sealed.is_some())?;
         let why = deployment::mistake(after)?;
@@ -349,8 +351,7 @@ impl Text {
         ))
     }
 
-    /// Returns what a reader with little time has to know besides the terms: the headings of the text, with links to its page, and what
-    /// can go wrong.
+    /// Returns a short overview to accompany the terms: the text's headings, linked to its page, and the risks.
     pub(super) fn brief(&self, risks: &Safe<String>) -> Option<String> {
         let (address, _) = self.version.as_ref().filter(|_| self.terms.is_some())?;
         let text = self.after.as_ref().and_then(Value::as_str).unwrap_or_default();
@@ -359,8 +360,8 @@ impl Text {
         Some(headings.unwrap_or_default() + &format!("<p class=\"risks\">{risks}</p>"))
     }
 
-    /// Returns the parts about the terms of a contract. What has changed since the reader has read them comes first, then how they
-    /// differ from those of the contract that it replaces.
+    /// Returns the sections for a contract's terms: first the changes since the viewer last read them, then the
+    /// differences from the contract being replaced.
     pub(super) fn terms(&self, details: &ProposalDetails, names: &Names) -> Result<Vec<Part>> {
         let Some(after) = &self.terms else {
             return Ok(Vec::new());
@@ -393,7 +394,7 @@ impl Text {
         Ok(parts)
     }
 
-    /// Returns whether a record has nothing but this text with its terms, or the end of the contract that it replaces.
+    /// Returns whether a write contains only this text or its terms, or ends the contract being replaced.
     pub(super) fn covers(&self, write: &Write) -> bool {
         let Some(table) = write.table.strip_prefix("public:ccf.gov.") else {
             return false;

@@ -1,5 +1,5 @@
-//! Proposals of a deployment with its policy: from the files that `cgs deployment generate` and Azure's tools write, or of the clean room
-//! that answers questions.
+//! Proposes a deployment together with its attestation policy, either from files written by `cgs deployment generate`
+//! and Azure's tools, or for the built-in query engine.
 
 use askama::filters::Safe;
 use attestation::EvidenceKind;
@@ -21,20 +21,20 @@ use crate::{
     context::PageContext, error_page::Result, findings, policy, proposals::change::proposed_policy_part, text::escape,
 };
 
-/// First byte of a signed statement: the tag 18 of CBOR.
+/// The first byte of a signed statement: CBOR tag 18 (COSE_Sign1).
 const SIGNED: u8 = 0xd2;
 
-/// What the chosen files have.
+/// The deployment template and policy changes parsed from the uploaded files.
 #[derive(Debug, Default)]
 struct Chosen {
     template: Option<Value>,
-    /// The policy for the containers of the template.
+    /// The policy change that admits the template's containers.
     of_template: Option<PolicyChange>,
-    /// Changes of the policy, one for each kind of evidence and operation.
+    /// Explicit policy changes, one for each combination of evidence kind and operation.
     changes: Vec<PolicyChange>,
 }
 
-/// Returns the actions that deploy a contract, and admit the clean rooms of this deployment.
+/// Returns the actions that set a contract's deployment and admit that deployment's clean rooms.
 pub(super) async fn actions(fields: &Fields, visit: &PageContext) -> Result<Vec<Action>, Problem> {
     let contract = fields.required("of", "a contract")?;
     let service = visit.service();
@@ -72,12 +72,13 @@ pub(super) async fn actions(fields: &Fields, visit: &PageContext) -> Result<Vec<
     Ok(actions)
 }
 
-/// Returns whether this program knows the images of the clean room that answers questions.
+/// Returns whether this build knows the container images for the query engine's clean room.
 pub(crate) fn has_answers_room() -> bool {
     ReleaseImages::installed().is_some()
 }
 
-/// Generates the clean room that answers questions. `chosen` are the files of a release of Azure's clean rooms, or the folder with them.
+/// Generates the deployment for the query engine's clean room. `chosen` holds the files of an Azure clean room release,
+/// uploaded individually or as a folder.
 fn answers_room<'a>(
     order: &Order<'_>,
     images: &ReleaseImages,
@@ -109,7 +110,7 @@ fn answers_room<'a>(
     })
 }
 
-/// Returns the name of a file in a release. Browsers put the names of the folders before it, or leave them out.
+/// Returns an uploaded file's path within a release. Browsers may or may not include folder names in the file name.
 fn name_in_release(name: &str) -> String {
     let name = name.rsplit('/').next().unwrap_or(name);
     if crypto::is_sha256(name) {
@@ -120,7 +121,7 @@ fn name_in_release(name: &str) -> String {
 }
 
 impl Chosen {
-    /// Recognises a file by its content.
+    /// Adds an uploaded file, detecting its type from its content.
     fn add(&mut self, name: &str, content: &[u8]) -> Result<(), Problem> {
         // COSE_Sign1 messages begin with this tag.
         if content.first() == Some(&SIGNED) {
@@ -131,11 +132,11 @@ impl Chosen {
         match serde_json::from_slice(content) {
             Ok(Value::Object(template)) if template.contains_key("resources") => {
                 self.template = Some(template.into());
-                // A template has its container policy, whose digest is what a clean room proves.
+                // A template embeds its container policy, whose digest a clean room attests to.
                 let policy = ContainerPolicy::find(content).ok();
                 self.of_template = policy.map(|policy| PolicyChange::of_host_data(&policy.host_data));
             }
-            // Azure's tool has made the container policy from it.
+            // Ignore the input file from which Azure's tool generated the container policy.
             Ok(Value::Object(input)) if input.contains_key("containers") => {}
             Ok(Value::Object(claims)) => {
                 let change = PolicyChange::read(claims, EvidenceKind::of_unnamed().name);
@@ -155,7 +156,7 @@ impl Chosen {
         Ok(())
     }
 
-    /// Adds a change of the policy to those of the same kind.
+    /// Merges a policy change into any existing change with the same evidence kind and operation.
     fn change(&mut self, change: PolicyChange) {
         let same = |one: &&mut PolicyChange| one.operation == change.operation && one.kind == change.kind;
         match self.changes.iter_mut().find(same) {
@@ -164,7 +165,8 @@ impl Chosen {
         }
     }
 
-    /// Returns the actions for a contract with this policy. A file with host data counts more than those of the template.
+    /// Returns the proposal's actions for a contract whose current policy is `policy`. Host data from an uploaded
+    /// policy file takes precedence over the template's.
     fn actions(mut self, contract: &str, mut policy: Map<String, Value>) -> Vec<Action> {
         let names_software = |change: &PolicyChange| {
             [HOST_DATA, MAKER]
@@ -190,7 +192,7 @@ impl Chosen {
     }
 }
 
-/// Returns a change of claims that clean rooms can prove.
+/// Rejects a policy change that contains a claim which no clean room can attest to.
 fn known(change: PolicyChange) -> Result<PolicyChange, String> {
     let is_unknown = |claim: &&String| EvidenceKind::of_claim(claim).is_none();
     let unknown = change.claims.keys().find(is_unknown).cloned();
@@ -205,7 +207,8 @@ fn known(change: PolicyChange) -> Result<PolicyChange, String> {
     }
 }
 
-/// Says whether a deployment fits its contract, and what its clean rooms have to prove; `None` for other proposals.
+/// Renders whether a proposed deployment matches its contract, and what its clean rooms must attest to. Returns `None`
+/// for other proposals.
 pub(super) async fn judged(actions: &[Action], visit: &PageContext) -> Result<Option<Safe<String>>> {
     let arguments = |name: &'static str| {
         let named = actions.iter().filter(move |action| action.name == name);
@@ -249,7 +252,7 @@ pub(super) async fn judged(actions: &[Action], visit: &PageContext) -> Result<Op
         }),
         release: None,
     });
-    // The voters read the same about the policy.
+    // Describe the policy exactly as the voters will see it.
     let policy = match proposed_policy_part(contract, voted, policy.clone()) {
         Some(part) => format!("<p>{}</p>{}", escape(&part.note), part.body.0),
         None => format!("<p>The policy is unchanged.</p>{}", policy::html(&policy)?.0),
@@ -318,7 +321,7 @@ mod tests {
         );
     }
 
-    /// The arguments of the policy's changes that some files make.
+    /// Returns the arguments of the policy changes that uploading `files` would propose.
     fn changes(files: &[Value], present: &Value) -> Vec<Value> {
         let mut chosen = Chosen::default();
         for file in files {

@@ -1,4 +1,4 @@
-//! What a proposal means: what is signed, what follows from it, and what may be a mistake.
+//! Describes a proposal in plain language: what is signed, its consequences and possible mistakes.
 
 mod members;
 mod service;
@@ -10,33 +10,33 @@ use workflows::check::{Finding, check_actions};
 
 use crate::{context::PageContext, error_page::Result, proposals::change::finding_sentence};
 
-/// The meaning of a proposal.
+/// A plain-language description of a proposal.
 #[derive(Debug, Default, PartialEq, Serialize)]
 pub(super) struct Words {
-    /// What follows when the members have agreed, in sentences.
+    /// The consequences of acceptance, one sentence each.
     pub(super) follows: Vec<String>,
-    /// What may be a mistake, in sentences.
+    /// Possible mistakes, one sentence each.
     pub(super) warnings: Vec<String>,
-    /// What is signed.
+    /// The signed values, with their labels.
     pub(super) facts: Vec<(&'static str, SignedValue)>,
-    /// A document that is replaced, before and after.
+    /// The old and new content of a document that the proposal replaces.
     pub(super) change: Option<(Value, Value)>,
-    /// Names of the actions that have no words here.
+    /// Names of the actions that this module cannot describe.
     pub(super) untold: Vec<String>,
 }
 
-/// A value that is signed.
+/// A value that is signed as part of a proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) enum SignedValue {
-    /// Text, also of other parties.
+    /// Plain text, which may come from another party.
     Text(String),
-    /// Digest, hex.
+    /// A hex-encoded digest.
     Digest(String),
-    /// Day until which a certificate is valid, in seconds since 1970.
+    /// A certificate's expiry date, in Unix seconds.
     Until(i64),
 }
 
-/// Present records that the actions are about.
+/// The current service state that a proposal's actions refer to.
 #[derive(Default)]
 struct Records<'a> {
     me: Option<&'a str>,
@@ -48,7 +48,7 @@ struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// Requests the records that the actions need.
+    /// Fetches only the records needed to describe `actions`.
     async fn of(visit: &'a PageContext, actions: &[Action]) -> client::Result<Self> {
         let service = visit.service();
         let has = |names: &[&str]| actions.iter().any(|action| names.contains(&action.name.as_str()));
@@ -70,14 +70,13 @@ impl<'a> Records<'a> {
         Ok(records)
     }
 
-    /// Returns the members who hold a recovery share.
+    /// Returns the members that hold a recovery share.
     fn holders(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| member.holds_share())
     }
 }
 
 impl Words {
-    /// Describes actions.
     pub(super) async fn of(visit: &PageContext, actions: &[Action]) -> Result<Self> {
         let records = Records::of(visit, actions).await?;
         let mut words = Self::default();
@@ -87,7 +86,8 @@ impl Words {
         Ok(words)
     }
 
-    /// Describes and checks actions that the reader is about to propose. Also returns the error that prevents this, if any.
+    /// Describes and checks the actions that the viewer is about to propose. Also returns the first error that prevents
+    /// proposing them, if any.
     pub(super) async fn checked(visit: &PageContext, actions: &[Action]) -> Result<(Self, Option<String>)> {
         let mut words = Self::of(visit, actions).await?;
         let findings = check_actions(actions, visit.service()).await?;
@@ -96,7 +96,7 @@ impl Words {
         Ok((words, errors.first().map(finding_sentence)))
     }
 
-    /// Describes an action, with each argument that its words leave out.
+    /// Describes an action, listing any arguments that the description does not otherwise cover.
     fn describe(&mut self, action: &Action, records: &Records<'_>) {
         let arguments = action.args.as_ref().unwrap_or(&Value::Null);
         let known = workflows::consequences(&action.name).filter(|known| !known.is_shown_whole);
@@ -123,12 +123,13 @@ impl Words {
         }
     }
 
-    /// Returns whether there are no words for any action.
+    /// Returns whether none of the actions has a description.
     pub(super) fn is_silent(&self) -> bool {
         self.follows.is_empty() && self.warnings.is_empty() && self.facts.is_empty() && self.change.is_none()
     }
 
-    /// Keeps what was signed. What follows from a proposal, and what may be a mistake, depends on the time before its decision.
+    /// Keeps only the signed values, for a decided proposal. Consequences and warnings depend on the state before the
+    /// decision, so they are dropped.
     pub(super) fn of_past(self) -> Self {
         let mut past = Self {
             facts: self.facts,
@@ -158,7 +159,7 @@ impl Words {
     }
 }
 
-/// Returns an argument that is a text; empty without it.
+/// Returns a string argument, or an empty string if it is missing.
 fn text<'a>(arguments: &'a Value, name: &str) -> &'a str {
     arguments.get(name).and_then(Value::as_str).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! The fields of a form, also of one with files.
+//! The fields of a proposal form, with or without file uploads.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use crate::{
     state::Site,
 };
 
-/// Texts and files by the name of their field.
+/// A form's text fields and uploaded files, by field name.
 #[derive(Debug, Default)]
 pub(crate) struct Fields {
     texts: Vec<(String, String)>,
@@ -44,7 +44,7 @@ impl FromRequest<Site> for Fields {
 }
 
 impl Fields {
-    /// Returns a text without the blanks around it; empty if there is none.
+    /// Returns a text field's trimmed value, or an empty string if it is missing.
     pub(crate) fn text(&self, name: &str) -> &str {
         self.texts
             .iter()
@@ -52,7 +52,7 @@ impl Fields {
             .map_or("", |(_, text)| text.trim())
     }
 
-    /// Returns a text that must be there. `what` names it, for example "a name".
+    /// Returns a required text field. `what` describes it in the error message, for example "a name".
     pub(super) fn required(&self, name: &str, what: &str) -> Result<String, Problem> {
         match self.text(name) {
             "" => Err(Problem::input(format!("Enter {what}."))),
@@ -60,14 +60,14 @@ impl Fields {
         }
     }
 
-    /// Sets a text.
+    /// Sets a text field, replacing any previous value.
     pub(super) fn set(&mut self, name: &str, text: String) {
         self.texts.retain(|(field, _)| field != name);
         self.texts.push((name.to_owned(), text));
     }
 
-    /// Returns the certificates and public keys in the chosen files, or in those that an earlier form has kept as the text
-    /// `kept`. Private keys in them go no further.
+    /// Returns the certificates and public keys in the uploaded files, or in the `kept` field that preserves them from
+    /// a previous submission. Any private keys are discarded here.
     pub(super) fn keys(&self) -> Result<Vec<KeyFile>, Problem> {
         let kept = self.text("kept");
         let kept =
@@ -91,20 +91,21 @@ impl Fields {
         }
     }
 
-    /// Returns the chosen files by their names.
+    /// Iterates over the uploaded files as `(name, content)` pairs.
     pub(super) fn contents(&self) -> impl Iterator<Item = (&str, &[u8])> {
         self.files
             .iter()
             .map(|file| (file.name.as_str(), file.content.as_ref()))
     }
 
-    /// Returns the name of the first file.
+    /// Returns the first uploaded file's name.
     pub(super) fn file_name(&self) -> &str {
         self.files.first().map_or("The file", |file| &file.name)
     }
 }
 
-/// Returns whether a file is an invitation, or a profile: both have the certificate of a service, and come with the same mails.
+/// Returns whether a file is an invitation or a profile. Both contain a service certificate and arrive in the same
+/// emails as certificates, so they are easily uploaded by mistake.
 fn is_invitation(content: &[u8]) -> bool {
     let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
     let file: Option<serde_json::Value> = serde_json::from_slice(content).ok();
@@ -112,7 +113,7 @@ fn is_invitation(content: &[u8]) -> bool {
     ["service_certificate", "serviceCertificate"].into_iter().any(has)
 }
 
-/// Describes a file that cannot be used, without the commands for a terminal that the error names.
+/// Describes why a key file is unusable, omitting the error's suggestions for terminal commands.
 pub(super) fn unreadable(name: &str, why: &KeyFileError) -> Problem {
     let why = why.to_string();
     let is_for_people = |part: &&str| {

@@ -1,4 +1,4 @@
-//! The words with which a proposer has seen its proposal, for those who vote on it.
+//! Shows voters the same plain-language description of a proposal that its proposer saw.
 
 use askama::{Template, filters::Safe};
 
@@ -12,23 +12,24 @@ struct Meaning<'a> {
     limit: TimeLimit,
 }
 
-/// What a proposal means, in words.
+/// A proposal's rendered plain-language description.
 pub(crate) struct Meant {
     pub(crate) title: &'static str,
     pub(crate) html: Safe<String>,
-    /// Whether the page explains each action, so that the records need no look.
+    /// Whether the description covers every action, so that the reader need not inspect the changed records.
     pub(crate) is_complete: bool,
 }
 
-/// Returns what a proposal means; `None` for one whose texts or policies speak for themselves. Of a decided one, it is what was
-/// signed.
+/// Describes a proposal in plain language. Returns `None` if its text or policies need no further explanation. For a
+/// decided proposal, only the signed values are described.
 pub(crate) async fn meaning(details: &ProposalDetails, visit: &PageContext) -> Result<Option<Meant>> {
     let is_open = details.proposal.is_open();
     let mut words = Words::of(visit, &details.actions).await?;
     if !is_open {
         words = words.of_past();
     }
-    // Names that stay out of the ledger are digests here. Their part of the page has the values.
+    // Personal values that are kept out of the ledger appear here only as digests. Omit them, because another section
+    // shows the values.
     let is_digest = |text: &str| details.personal.iter().any(|value| value.digest == text);
     words
         .facts

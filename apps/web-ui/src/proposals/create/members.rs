@@ -1,4 +1,4 @@
-//! Proposals about members, users and invitations.
+//! Builds proposals about members, users and invitations.
 
 use client::{Action, Member, UserInvitation};
 use crypto::{Certificate, KeyFile, random_bytes};
@@ -10,10 +10,10 @@ use super::{
 };
 use crate::context::PageContext;
 
-/// The only account type in the shipped constitution. For users it has no effect.
+/// The only account type in the default constitution. It has no effect for users.
 const ACCOUNT: &str = "microsoft";
 
-/// Returns the actions that a form or link means; `None` for names of other proposals.
+/// Returns the actions for the proposal form or link `what`, or `None` if this module does not handle it.
 pub(super) async fn actions(
     what: &str,
     fields: &mut Fields,
@@ -59,7 +59,8 @@ fn known<'a>(mut all: impl Iterator<Item = &'a str>, id: &str) -> Result<(), Pro
     }
 }
 
-/// Returns the certificate and the key for a recovery share in the chosen files, and keeps both in the form.
+/// Extracts the certificate and the recovery share encryption key from the uploaded files, and preserves both in the
+/// form for resubmission.
 fn certified(fields: &mut Fields) -> Result<(Certificate, Option<String>), Problem> {
     let files = fields.keys()?;
     let certificate = files.iter().find_map(|file| file.member_certificate().ok());
@@ -98,8 +99,8 @@ fn member(fields: &mut Fields, visit: &PageContext) -> Result<Action, Problem> {
     Ok(Action::new("set_member", arguments))
 }
 
-/// Returns an error if a certificate belongs to a member who would be changed by mistake, since the certificate is the member's
-/// identity.
+/// Guards against accidentally overwriting an existing member. A member is identified by its certificate, so proposing
+/// the same certificate replaces that member's record.
 fn check_same(known: &Member, name: &str, with_share: bool) -> Result<(), Problem> {
     match known.name() {
         Some(other) if other != name => Err(Problem::input(format!(
@@ -124,7 +125,7 @@ fn member_data(fields: &Fields, visit: &PageContext) -> Result<Action, Problem> 
     ))
 }
 
-/// Returns the fields of the form that changes the data of a member.
+/// Returns the initial field values for the form that edits a member's data.
 pub(crate) fn data_fields(member: &Member) -> Fields {
     let mut rest = member.member_data.as_object().cloned().unwrap_or_default();
     rest.remove("isOperator");
@@ -144,7 +145,7 @@ pub(crate) fn data_fields(member: &Member) -> Fields {
     Fields::from(fields.map(|(name, text)| (name.to_owned(), text.to_owned())).to_vec())
 }
 
-/// Returns the data that the form makes: the name, the role, and the rest as JSON.
+/// Builds a member's data from the form: the name, the operator flag and the remaining JSON.
 fn changed_data(fields: &Fields) -> Result<Value, Problem> {
     let name = fields.required("name", "a name")?;
     let rest = if fields.text("data").is_empty() {
@@ -154,7 +155,7 @@ fn changed_data(fields: &Fields) -> Result<Value, Problem> {
     };
     let mut data: Map<String, Value> = serde_json::from_str(rest)
         .map_err(|why| Problem::input(format!("“Other data” must be a JSON object enclosed in braces: {why}.")))?;
-    // Some services name their members in this field.
+    // Some services store member names in `name` instead of `identifier`.
     if data.get("name").is_none_or(|known| *known != name) {
         data.insert("identifier".into(), name.into());
     }
@@ -175,7 +176,8 @@ async fn user(fields: &mut Fields, visit: &PageContext) -> Result<Action, Proble
     Ok(Action::new("set_user", json!({ "cert": certificate.to_pem() })))
 }
 
-/// Returns the action that admits a user with a token: one who has accepted an invitation, or one of another issuer.
+/// Returns the action that admits a token-authenticated user, who either accepted an invitation or comes from another
+/// issuer.
 async fn identity(fields: &Fields, visit: &PageContext) -> Result<Action, Problem> {
     let mut arguments = Map::from_iter([("accountType".to_owned(), Value::from(ACCOUNT))]);
     let mut name = Some(fields.text("name").to_owned()).filter(|name| !name.is_empty());
@@ -223,7 +225,7 @@ async fn invitation(fields: &Fields, visit: &PageContext) -> Result<Action, Prob
     Ok(Action::new("set_user_invitation_by_jwt_claims", arguments))
 }
 
-/// Returns the id of a new invitation. One that exists would be open to both users.
+/// Returns an unused ID for a new invitation. Reusing an ID would make one invitation valid for both users.
 fn new_id(role: &str, known: &[UserInvitation]) -> Result<String, Problem> {
     if role.is_empty() {
         let random = random_bytes::<4>().map_err(|why| Problem::Refused(client::ClientError::from(why).into()))?;

@@ -1,4 +1,4 @@
-//! Proposals about the service: its machines, certificates, recovery, and issuers of tokens.
+//! Builds proposals about the service: its nodes, certificates, recovery and token issuers.
 
 use client::Action;
 use crypto::Certificate;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{Problem, fields::Fields};
 use crate::{context::PageContext, service::DELEGATIONS};
 
-/// Returns the actions that a form or link means; `None` for names of other proposals.
+/// Returns the actions for the proposal form or link `what`, or `None` if this module does not handle it.
 pub(super) async fn actions(
     what: &str,
     fields: &mut Fields,
@@ -91,10 +91,10 @@ pub(super) async fn actions(
     Ok(Some(vec![action]))
 }
 
-/// Returns a validity that begins a few minutes ago, for machines whose clocks are behind, and lasts as long as possible.
+/// Returns validity arguments for the maximum period, backdated by a few minutes to allow for slow clocks.
 fn from_now() -> Value {
     let from = Timestamp::from_second(client::now() - 300).unwrap_or(Timestamp::UNIX_EPOCH);
-    // X.509 UTCTime, as CCF expects it.
+    // CCF expects the X.509 UTCTime format.
     json!({ "valid_from": from.strftime("%y%m%d%H%M%SZ").to_string() })
 }
 
@@ -106,7 +106,8 @@ fn audiences(issuer: &str, list: &str) -> Action {
     )
 }
 
-/// Returns the actions that trust an issuer whose keys the service fetches, with the authorities that know its server.
+/// Returns the actions that trust a token issuer whose keys the service fetches, including the CA certificates for the
+/// issuer's server.
 async fn issuer(fields: &mut Fields, visit: &PageContext) -> Result<Vec<Action>, Problem> {
     let files = fields.keys()?;
     let bundle: String = files
@@ -141,7 +142,7 @@ async fn issuer(fields: &mut Fields, visit: &PageContext) -> Result<Vec<Action>,
     ])
 }
 
-/// Returns the host in the address of an issuer.
+/// Validates an issuer URL and returns its host.
 fn check_address(issuer: &str) -> Result<&str, Problem> {
     let host = issuer
         .strip_prefix("https://")

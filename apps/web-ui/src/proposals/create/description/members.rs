@@ -1,4 +1,4 @@
-//! Proposals about members, users and invitations in words.
+//! Plain-language descriptions of proposals about members, users and invitations.
 
 use client::{Member, assessment::expiry};
 use crypto::Certificate;
@@ -8,7 +8,7 @@ use super::{Records, SignedValue, Words, text};
 use crate::members::duties;
 
 impl Words {
-    /// Adds what depends on the arguments of an action about people, or on the present records.
+    /// For an action about a member or user, adds the details that depend on its arguments or on the current state.
     pub(super) fn of_members(&mut self, name: &str, arguments: &Value, records: &Records<'_>) {
         match name {
             "set_member" => self.new_member(arguments, records),
@@ -39,7 +39,7 @@ impl Words {
         }
     }
 
-    /// Describes a certificate that is signed.
+    /// Describes a certificate contained in the proposal.
     fn certificate(&mut self, pem: &str) -> Option<Certificate> {
         let certificate = Certificate::from_pem(pem).ok()?;
         self.digest("Key", certificate.id());
@@ -88,7 +88,7 @@ impl Words {
             "This member can maintain nodes and certificates on its own, but cannot vote."
         });
         let Some(certificate) = certificate else { return };
-        // A member with a renewed certificate has kept its id.
+        // A member keeps its original ID after renewing its certificate, so compare both.
         let is_known = |known: &Member| {
             let renewed = Certificate::from_pem(&known.certificate);
             known.id == certificate.id() || renewed.is_ok_and(|renewed| renewed.id() == certificate.id())
@@ -117,7 +117,7 @@ impl Words {
         }
     }
 
-    /// Names those who take recovery shares with a removal.
+    /// Lists the members that receive recovery shares as part of a removal.
     fn new_holders(&mut self, arguments: &Value, records: &Records<'_>) {
         let keys = arguments.get("recovery_keys").and_then(Value::as_array);
         let holders = keys.into_iter().flatten().map(|key| text(key, "member_id"));
@@ -126,7 +126,7 @@ impl Words {
         }
     }
 
-    /// Adds the members of a JSON object that have no words of their own.
+    /// Adds the fields of a JSON object that are not described elsewhere.
     fn data(&mut self, label: &'static str, data: Option<&Value>, told: &[&str]) {
         let members = data.and_then(Value::as_object).into_iter().flatten();
         let rest: Map<String, Value> = members
@@ -138,7 +138,7 @@ impl Words {
         }
     }
 
-    /// Describes who can accept an invitation, or can no longer.
+    /// Describes who can accept an invitation, or who no longer can.
     fn invitation(&mut self, arguments: &Value) {
         let claims = arguments.get("claims").and_then(Value::as_object);
         let is_removal = text(arguments, "type") == "remove";

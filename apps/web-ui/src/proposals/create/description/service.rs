@@ -1,4 +1,4 @@
-//! Proposals about the service in words.
+//! Plain-language descriptions of proposals about the service.
 
 use crypto::certificates_from_pem;
 use jiff::{civil::DateTime, tz::TimeZone};
@@ -9,8 +9,8 @@ use super::{Records, SignedValue, Words, text};
 use crate::{assessment, service::DELEGATIONS};
 
 impl Words {
-    /// Adds what depends on the arguments of an action about the service, or on the present records. Returns `false` for an option that
-    /// is only shown word for word.
+    /// For an action about the service, adds the details that depend on its arguments or on the current state. Returns
+    /// `false` for an option that can only be shown verbatim.
     pub(super) fn of_service(&mut self, name: &str, arguments: &Value, records: &Records<'_>) -> bool {
         match name {
             "set_service_certificate_validity" | "set_all_nodes_certificate_validity" => self.validity(arguments),
@@ -46,7 +46,8 @@ impl Words {
         true
     }
 
-    /// Describes what operators may decide alone from then on, or may no longer; returns `false` for an unknown option.
+    /// Describes which decisions operators can, or can no longer, make without a vote. Returns `false` for an unknown
+    /// option.
     fn delegation(&mut self, arguments: &Value) -> bool {
         let option = text(arguments, "option");
         let Some(known) = DELEGATIONS.iter().find(|one| one.option == option) else {
@@ -78,7 +79,7 @@ impl Words {
         self.follows("Tokens issued for other services will be rejected.");
     }
 
-    /// Describes how long new certificates are valid.
+    /// Describes the validity period of the new certificates.
     fn validity(&mut self, arguments: &Value) {
         let days = arguments.number("validity_period_days");
         let lasts = match days {
