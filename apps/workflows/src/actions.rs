@@ -1,4 +1,5 @@
-//! Actions of proposals in words. The phrases are those of the shipped constitution (`constitution/actions.js`).
+//! Describes proposal actions in plain language, using the phrases of the default constitution
+//! (`constitution/actions.js`).
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -8,7 +9,7 @@ use serde_json::Value;
 
 use crate::{Phrase, amount};
 
-/// Most actions that are named in a phrase.
+/// Maximum number of actions that a summary phrase spells out.
 const MAX_NAMED: usize = 2;
 
 /// Display wording for some of the constitution's phrases. Editing a phrase in the constitution itself would change
@@ -16,16 +17,16 @@ const MAX_NAMED: usize = 2;
 static WORDING: LazyLock<BTreeMap<String, String>> =
     LazyLock::new(|| serde_json::from_str(include_str!("actions/wording.json")).unwrap_or_default());
 
-/// Returns the request of a proposal, as it follows "asks to".
+/// Returns a phrase that describes a proposal's actions, worded to follow "asks to".
 #[must_use]
 pub fn request(actions: &[Action], names: &Names) -> Phrase {
     request_with(actions, &|member| names.of(member).to_owned())
 }
 
-/// As [`request`], with the names that a function gives to the ids of members.
+/// Like [`request`], but uses `name_of` to turn member IDs into names.
 #[must_use]
 pub fn request_with(actions: &[Action], name_of: &dyn Fn(&str) -> String) -> Phrase {
-    // It only guards the others.
+    // Omit `assert_service_identity`, which is only a precondition for the other actions.
     let guard = |action: &&Action| actions.len() > 1 && action.name == "assert_service_identity";
     let actions: Vec<&Action> = actions.iter().filter(|action| !guard(action)).collect();
     if let Some(phrase) = with_contract(&actions, name_of) {
@@ -56,26 +57,27 @@ pub fn request_with(actions: &[Action], name_of: &dyn Fn(&str) -> String) -> Phr
     }
 }
 
-/// Returns whether one vote against a proposal ends it, under the shipped constitution. Others stay open without their last vote.
+/// Returns whether a single vote against the proposal rejects it under the default constitution. Other proposals stay
+/// open while a required vote is missing.
 #[must_use]
 pub fn ends_with_rejection(actions: &[Action]) -> bool {
     actions.iter().filter_map(shipped).any(|action| action.veto)
 }
 
-/// Returns whether one party decides on an action alone, under the shipped constitution.
+/// Returns whether a single party can decide on the action under the default constitution.
 #[must_use]
 pub fn needs_one_party(action: &Action) -> bool {
     shipped(action).is_some_and(|action| action.one_party)
 }
 
-/// Returns the value that an action replaces as a whole, under the shipped constitution.
+/// Describes the value that an action overwrites entirely under the default constitution, if any.
 #[must_use]
 pub fn replaced_value(action: &Action, names: &Names) -> Option<Phrase> {
     let template = shipped(action)?.replaces.as_deref()?;
     Some(fill(template, action, &|member| names.of(member).to_owned()))
 }
 
-/// Returns whether two actions replace the same value, so that the later one counts.
+/// Returns whether two actions overwrite the same value, so that only the later action has a lasting effect.
 #[must_use]
 pub fn replace_same_value(one: &Action, other: &Action) -> bool {
     let template = |action| shipped(action)?.replaces.as_deref();
@@ -85,7 +87,8 @@ pub fn replace_same_value(one: &Action, other: &Action) -> bool {
     arguments_in(value).all(|name| argument(one, name).is_some_and(|id| argument(other, name) == Some(id)))
 }
 
-/// Returns the contract to which an action belongs under the shipped constitution, so that its parties decide.
+/// Returns the contract to which an action belongs under the default constitution. That contract's parties decide on
+/// the action.
 #[must_use]
 pub fn contract_of(action: &Action) -> Option<&str> {
     shipped(action)?.contract_in(action.args.as_ref()?)
@@ -95,7 +98,7 @@ fn shipped(action: &Action) -> Option<&'static ShippedAction> {
     shipped_action(&action.name)
 }
 
-/// Describes a contract that is proposed with its policy and deployment.
+/// Describes a proposal that sets a contract together with its parts, such as its policy and deployment.
 fn with_contract(actions: &[&Action], name_of: &dyn Fn(&str) -> String) -> Option<Phrase> {
     let (contracts, others): (Vec<&Action>, Vec<&Action>) =
         actions.iter().partition(|action| action.name == "set_contract");
@@ -118,7 +121,7 @@ fn with_contract(actions: &[&Action], name_of: &dyn Fn(&str) -> String) -> Optio
     })
 }
 
-/// Describes all changes of a contract's parts at once, if there are several.
+/// Describes changes to several parts of one contract in a single phrase. Returns `None` if only one part changes.
 fn parts_of_contract(action: &Action, actions: &[&Action]) -> Option<Phrase> {
     let part = |action: &Action| shipped(action)?.part.as_deref();
     let id = argument(action, "contractId").filter(|_| part(action).is_some())?;
@@ -147,7 +150,7 @@ fn of(action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
     template.map_or_else(unknown, |template| fill(template, action, name_of))
 }
 
-/// Describes an extension that only raises budgets: `raise privacy to 9.000 in the contract trial`.
+/// Describes a contract extension that only raises budgets, such as `increase privacy to 9.000 in the contract trial`.
 fn larger_budgets(action: &Action, contract: &str) -> Option<Phrase> {
     let args = action.args.as_ref()?.as_object().filter(|args| args.len() == 2)?;
     let budgets = args
@@ -165,7 +168,7 @@ fn larger_budgets(action: &Action, contract: &str) -> Option<Phrase> {
     Some(phrase.text(" in the contract ").name(contract))
 }
 
-/// Describes actions whose purpose depends on the values of their arguments.
+/// Describes the actions whose meaning depends on their argument values.
 fn special(action: &Action) -> Option<Phrase> {
     let text = |name: &str| argument(action, name);
     let start = |text: &str| Phrase::default().text(text);
@@ -221,7 +224,8 @@ fn special(action: &Action) -> Option<Phrase> {
     })
 }
 
-/// Inserts arguments into a template: `@` marks the id of a member, `#` an id or digest that is abbreviated.
+/// Substitutes an action's arguments into a phrase template. In a placeholder, `@` marks a member ID, and `#` marks an
+/// ID or digest to abbreviate.
 fn fill(template: &str, action: &Action, name_of: &dyn Fn(&str) -> String) -> Phrase {
     let template = WORDING.get(template).map_or(template, String::as_str);
     let mut phrase = Phrase::default();
@@ -233,7 +237,7 @@ fn fill(template: &str, action: &Action, name_of: &dyn Fn(&str) -> String) -> Ph
         let name = part.trim_start_matches(MARKS);
         let value = argument(action, name).unwrap_or_else(|| "?".into());
         phrase = match part.chars().next() {
-            // A number is no text of its party.
+            // A number cannot contain party-supplied wording, so it need not be set off as a name.
             _ if is_number(action, name) => phrase.text(&value),
             Some('@') => phrase.name(&name_of(&value)),
             Some('#') => phrase.name(value.get(..12).unwrap_or(&value)),
@@ -245,7 +249,7 @@ fn fill(template: &str, action: &Action, name_of: &dyn Fn(&str) -> String) -> Ph
 
 const MARKS: [char; 2] = ['@', '#'];
 
-/// Returns the names of the arguments in a template.
+/// Returns the argument names that a template refers to.
 fn arguments_in(template: &str) -> impl Iterator<Item = &str> {
     let words = template.split(['{', '}']).skip(1).step_by(2);
     words.map(|word| word.trim_start_matches(MARKS))
@@ -256,7 +260,7 @@ fn is_number(action: &Action, name: &str) -> bool {
     arguments.is_some_and(|arguments| protocol::argument(arguments, name).is_some_and(Value::is_number))
 }
 
-/// Returns an argument that is a text or a number.
+/// Returns a string or numeric argument as a string.
 fn argument(action: &Action, name: &str) -> Option<String> {
     match protocol::argument(action.args.as_ref()?, name)? {
         Value::String(text) => Some(text.clone()),

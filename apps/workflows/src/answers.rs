@@ -1,4 +1,4 @@
-//! Answers of clean rooms to questions: numbers of people by group, or the reason why there are none.
+//! A clean room's answer to a question: either counts of people by group, or the reason why the query failed.
 
 mod text;
 
@@ -11,84 +11,83 @@ use tabular::{Column, Rows, Table};
 
 pub use text::{AnalysisText, MAX_TEXT_BYTES};
 
-/// Says what the noise in an answer does, and does not promise more.
+/// Explains the protection that noise provides, carefully worded not to overstate it.
 pub const NOISE_NOTE: &str =
     "Random noise limits what an answer can reveal about any one person (differential privacy).";
 
-/// The content of an answer.
+/// The content of a clean room's answer to a question.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Answer {
-    /// The clean room could not answer after the charge.
+    /// The query failed after the budget had been charged.
     Failure {
-        /// The reason, in its words.
+        /// The clean room's error message.
         failure: String,
     },
-    /// Numbers.
+    /// The query succeeded.
     Counts(Counts),
 }
 
-/// Numbers of people by group.
+/// Noisy counts of people by group, with optional sums.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Counts {
-    /// What the groups are about, one entry for each part of a group's name; empty for everybody.
+    /// The grouping dimensions, one for each component of a group's name. Empty if all people form a single group.
     #[serde(default)]
     pub by: Vec<String>,
-    /// Groups in the order of the descriptions.
+    /// The groups, in the order given by the table descriptions.
     pub groups: Vec<Group>,
-    /// How far 95 of 100 counts are off at most.
+    /// The margin of error for counts, at 95% confidence.
     pub people_within: u64,
-    /// How far 95 of 100 sums are off at most; `None` for an answer without sums.
+    /// The margin of error for sums, at 95% confidence. `None` if the answer has no sums.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sum_within: Option<u64>,
-    /// The bounds of one person's value in a sum; `None` without sums, and from clean rooms of earlier versions.
+    /// The range to which each person's value is clamped in a sum. `None` if there are no sums, or if the clean room
+    /// runs an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sum_bounds: Option<SumBounds>,
-    /// The limits on rows that can bias the numbers; empty from clean rooms of earlier versions.
+    /// Per-row limits that can bias the results. Empty if the clean room runs an older version.
     #[serde(flatten)]
     pub row_cuts: RowCuts,
-    /// Count from which on a group is shown.
+    /// The minimum count at which a group's figures are shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub smallest_shown: Option<u64>,
 }
 
-/// The range to which values are clamped before they are added up.
+/// The range to which values are clamped before being summed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SumBounds {
-    /// The lower bound.
     pub least: i64,
-    /// The upper bound.
     pub most: i64,
 }
 
-/// The limits in table descriptions that apply to rows before a person's value is computed.
+/// Limits from the table descriptions that are applied to individual rows, before each person's value is computed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RowCuts {
     /// The range to which each value was clamped when the table was encrypted, by `TABLE.COLUMN`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub row_bounds: BTreeMap<String, SumBounds>,
-    /// The most rows of one person that the clean room uses, by table.
+    /// The maximum number of rows per person that the clean room uses, by table.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub row_limits: BTreeMap<String, u32>,
 }
 
-/// A group of people.
+/// The results for one group of people.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// Its name.
+    /// The group's name, with one component for each grouping dimension.
     pub group: Vec<String>,
-    /// Number of people; `None` if they are too few to show.
+    /// The noisy number of people, or `None` if there are too few to show.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub people: Option<i64>,
-    /// Sum over these people.
+    /// The noisy sum over the people in this group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sum: Option<i64>,
 }
 
 impl Answer {
-    /// Parses the content of a result; `None` if it is no answer.
+    /// Parses a result's content as an answer. Returns `None` if it is not an answer.
     #[must_use]
     pub fn parse(content: &[u8]) -> Option<Self> {
         serde_json::from_slice(content).ok()
@@ -96,7 +95,7 @@ impl Answer {
 }
 
 impl Counts {
-    /// Returns the sentences that belong below the numbers, wherever these are shown.
+    /// Returns the explanatory notes that must accompany the figures wherever they are shown.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
         let margin = margin_of_error(self.people_within, self.sum_within);
@@ -116,7 +115,7 @@ impl Counts {
 }
 
 impl RowCuts {
-    /// Records the range of a column that is added up or grouped by, if the column is clamped.
+    /// Records the range of a column that is summed or grouped by, if the column is clamped.
     pub fn add_bounds(&mut self, full_name: &str, column: &Column) {
         if let Column::Integer {
             least,
@@ -129,14 +128,15 @@ impl RowCuts {
         }
     }
 
-    /// Records the row limit of a table whose columns are read, if a person can have several rows in it.
+    /// Records the row limit of a table that the query reads, if a person can have several rows in that table.
     pub fn add_limit(&mut self, name: &str, table: &Table) {
         if table.rows != Rows::One {
             self.row_limits.insert(name.to_owned(), table.row_limit());
         }
     }
 
-    /// States the limits, and that the margin of error does not include their bias; `None` if there are no limits.
+    /// Returns a warning that lists the row limits and says that the margin of error excludes their bias. Returns
+    /// `None` if there are no limits.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         let bounds = self.row_bounds.iter().map(|(column, SumBounds { least, most })| {
@@ -152,7 +152,7 @@ impl RowCuts {
     }
 }
 
-/// States the margins of error that a clean room has computed.
+/// Formats the margins of error computed by a clean room as a sentence.
 #[must_use]
 pub fn margin_of_error(people_within: u64, sum_within: Option<u64>) -> String {
     let people = if people_within == 1 { "person" } else { "people" };
@@ -160,7 +160,8 @@ pub fn margin_of_error(people_within: u64, sum_within: Option<u64>) -> String {
     format!("Margin of error: ±{people_within} {people}{sums}, at 95% confidence.")
 }
 
-/// Warns that a sum clamps each person's value, and that its margin of error does not include this bias.
+/// Returns a warning that each person's value in a sum is clamped, and that the margin of error excludes the resulting
+/// bias.
 #[must_use]
 pub fn clamping_warning(bounds: Option<SumBounds>) -> String {
     let (least, most) = bounds.map_or_else(
@@ -173,10 +174,11 @@ pub fn clamping_warning(bounds: Option<SumBounds>) -> String {
     )
 }
 
-/// Returns the accepted descriptions of the tables that the analysis in the data of a document can read, by name.
+/// Fetches the accepted descriptions of the tables that an analysis can read, keyed by table name. `data` is the
+/// content of the analysis document.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub async fn tables_of_analysis(
     service: &Service,
     contract: &str,
@@ -186,7 +188,8 @@ pub async fn tables_of_analysis(
     let Some(text) = AnalysisText::from_document(data) else {
         return Ok(tables);
     };
-    // The list only saves requests. Any member can make it too long to read, with large labels on its own drafts.
+    // The document list is only an optimisation, so tolerate failure. Any member can make the list too large to read by
+    // adding large labels to its own drafts.
     let listed = service.user_documents(None).await.ok();
     for name in text.possible_tables().into_iter().filter(|name| tabular::is_name(name)) {
         let id = crate::tables::document(contract, name);
@@ -208,7 +211,7 @@ pub async fn tables_of_analysis(
     Ok(tables)
 }
 
-/// Returns the warnings that approvers must see with the data of a document, each with a label. `tables` is the result of
+/// Returns the labelled warnings that must be shown to the approvers of an analysis document. `tables` is the result of
 /// [`tables_of_analysis`].
 #[must_use]
 pub fn warnings_for_approvers(data: &Value, tables: &BTreeMap<String, Table>) -> Vec<(&'static str, String)> {
@@ -227,7 +230,7 @@ pub fn warnings_for_approvers(data: &Value, tables: &BTreeMap<String, Table>) ->
 }
 
 impl Group {
-    /// Returns the mean of the sum in tenths, rounded; `None` without people or a sum.
+    /// Returns the mean per person, in tenths and rounded. Returns `None` if the group has no people or no sum.
     #[must_use]
     pub fn mean_in_tenths(&self) -> Option<i64> {
         let people = self.people.filter(|people| *people > 0).map(i128::from)?;
@@ -236,7 +239,8 @@ impl Group {
     }
 }
 
-/// Says why no clean room could begin with a question, and who can change that. `code` is that of [`client::Question::failure`].
+/// Explains why no clean room could start a question, and who can fix the problem. `code` comes from
+/// [`client::Question::failure`].
 #[must_use]
 pub fn why_not_begun(code: &str) -> String {
     let why = match code {

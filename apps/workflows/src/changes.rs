@@ -3,7 +3,7 @@ use std::{collections::BTreeMap, fmt};
 use client::{Effect, Names, Write};
 use text_diff::one_line;
 
-/// Governance tables without their prefix, and the name of a record in them.
+/// Maps governance table names, without their prefix, to a readable name for their records.
 const RECORDS: [(&str, &str); 39] = [
     ("accepted_contracts", "accepted contract"),
     ("accepted_member_documents", "accepted document"),
@@ -46,13 +46,14 @@ const RECORDS: [(&str, &str); 39] = [
     ("users.info", "user"),
 ];
 
-/// Tables of a contract or an invitation, whose name follows the prefix.
+/// Maps the prefixes of per-contract and per-invitation tables to a readable name for their records. The contract or
+/// invitation ID follows the prefix.
 const PARTS: [(&str, &str); 2] = [
     ("policies.cleanroom-", "policy claim"),
     ("user_invitations-", "invitation claim"),
 ];
 
-/// Describes an effect other than writes.
+/// Describes a proposal's side effect, as opposed to a table write.
 #[must_use]
 pub fn effect(name: &str) -> &str {
     match name {
@@ -68,32 +69,31 @@ pub fn effect(name: &str) -> &str {
     }
 }
 
-/// A changed record in words. It is displayed in one line, with its table.
+/// A readable description of one changed record. It is displayed on one line, together with its table name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Record<'a> {
-    /// `new`, `removed` or `changed`.
+    /// The kind of change: `new`, `removed` or `changed`.
     pub change: &'static str,
-    /// Kind of the record, such as `certificate of member`.
+    /// The kind of record, such as `certificate of member`.
     pub kind: &'static str,
-    /// Key of the record; `None` in a table with a single value.
+    /// The record's key, or `None` for a single-value table.
     pub key: Option<String>,
-    /// Name of the member that the record belongs to.
+    /// Name of the member to which the record belongs, if any.
     pub member: Option<String>,
-    /// Name of the table.
     pub table: &'a str,
 }
 
-/// Names the records in the preview of a proposal.
+/// Describes the changed records in a proposal's preview.
 #[derive(Debug)]
 pub struct Records<'a> {
     names: &'a Names,
-    /// Names of the members that the proposal adds.
+    /// Names of the members that the proposal adds, by member ID.
     new: BTreeMap<&'a str, &'a str>,
 }
 
 impl<'a> Records<'a> {
-    /// Takes the names of the present members, and those that the proposal adds.
+    /// Creates a describer that knows the names of the current members and of any members that `effect` adds.
     #[must_use]
     pub fn new(names: &'a Names, effect: &'a Effect) -> Self {
         let members = effect
@@ -110,7 +110,7 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Describes a record.
+    /// Describes the change that one write makes.
     #[must_use]
     pub fn of<'w>(&self, write: &'w Write) -> Record<'w> {
         let change = match (&write.before, &write.after) {

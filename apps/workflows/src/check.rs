@@ -1,7 +1,7 @@
-//! The check of a proposal's actions before a member proposes them or votes for them.
+//! Checks a proposal's actions before a member proposes them or votes for them.
 //!
-//! Commands, `cgs plan`, `cgs apply`, the web UI and the desk all use this check. It looks only at the actions and at the state
-//! of the service, so the result does not depend on how the actions were produced.
+//! The CLI commands, including `cgs plan` and `cgs apply`, the web UI and the team portal all use this check. It
+//! depends only on the actions and the service state, not on how the actions were produced.
 
 mod issuers;
 mod members;
@@ -18,12 +18,11 @@ use text_diff::one_line;
 use crate::policy_lint;
 pub(crate) use members::proposed_threshold;
 
-/// Something that a member should know before signing.
+/// An error, warning or note that a member should see before signing a proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// How serious it is.
     pub severity: Severity,
-    /// One line without a final full stop. It can contain text written by members.
+    /// A single-line message without a final full stop. It can contain text written by members.
     pub text: String,
 }
 
@@ -31,19 +30,19 @@ pub struct Finding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Severity {
-    /// Clients refuse to compose such a proposal. Other tools can still make it, and members can then vote on it.
+    /// cgs clients refuse to create such a proposal. Other tools can still submit it, and members can then vote on it.
     Error,
     /// Probably a mistake, or a risk that the signer must accept knowingly.
     Warning,
-    /// A consequence that the actions do not show.
+    /// A consequence that is not obvious from the actions.
     Note,
 }
 
-/// The parts of a service's state that the check compares actions with.
+/// The parts of the service state against which a proposal's actions are checked.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ServiceState {
     pub(crate) members: Vec<Member>,
-    /// Zero if it is unknown.
+    /// The current recovery threshold, or zero if it is unknown.
     pub(crate) recovery_threshold: u64,
     pub(crate) issuers: Option<TokenIssuers>,
     /// Accepted audiences, by issuer.
@@ -54,16 +53,16 @@ pub(crate) struct ServiceState {
     pub(crate) next_policies: BTreeMap<String, NextPolicy>,
 }
 
-/// Returns the errors, warnings and notes for the actions of one proposal.
+/// Returns the errors, warnings and notes for one proposal's actions.
 ///
 /// # Errors
-/// The service is unreachable, or its response is invalid.
+/// Fails if the service is unreachable or its response is invalid.
 pub async fn check_actions(actions: &[Action], service: &Service) -> client::Result<Vec<Finding>> {
     Ok(ServiceState::read(actions, service).await?.check(actions))
 }
 
 impl Finding {
-    /// Returns whether clients refuse to compose the proposal.
+    /// Returns whether this finding makes clients refuse to create the proposal.
     #[must_use]
     pub fn is_error(&self) -> bool {
         self.severity == Severity::Error
@@ -82,7 +81,7 @@ impl Finding {
 }
 
 impl fmt::Display for Finding {
-    /// Formats the finding for a signer who can continue, so an error is labelled as a warning.
+    /// Formats the finding for a signer who is allowed to proceed, so errors are labelled as warnings.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let label = if self.severity == Severity::Note {
             "note"
@@ -94,7 +93,7 @@ impl fmt::Display for Finding {
 }
 
 impl ServiceState {
-    /// Reads only what the actions are about, so most proposals need no request.
+    /// Fetches only the state that the actions affect, so most proposals need no requests.
     async fn read(actions: &[Action], service: &Service) -> client::Result<Self> {
         let has = |names: &[&str]| actions.iter().any(|action| names.contains(&action.name.as_str()));
         let mut state = Self::default();
@@ -122,7 +121,7 @@ impl ServiceState {
         Ok(state)
     }
 
-    /// As [`check_actions`], for a known state.
+    /// Like [`check_actions`], but uses state that has already been fetched.
     pub(crate) fn check(&self, actions: &[Action]) -> Vec<Finding> {
         let mut findings = policies::check(actions, self);
         findings.extend(issuers::check(actions, self));
@@ -138,8 +137,10 @@ impl ServiceState {
     }
 }
 
-/// Warns if a contract describes a clean room that cannot be deployed. A proposal contains only the digest of a sealed text,
-/// so callers that can read such a text check it with this function.
+/// Returns a warning if a contract describes a clean room that cannot be deployed.
+///
+/// A proposal contains only the digest of a sealed text, so callers that can read the sealed text must check it with
+/// this function.
 #[must_use]
 pub fn undeployable(contract: &str, data: &Value) -> Option<Finding> {
     let why = deployment::mistake(data)?;
@@ -149,14 +150,16 @@ pub fn undeployable(contract: &str, data: &Value) -> Option<Finding> {
     )))
 }
 
-/// Returns the arguments of all actions with a name.
+/// Returns the arguments of every action called `name`.
 fn arguments_of<'a>(actions: &'a [Action], name: &'a str) -> impl Iterator<Item = &'a Value> {
     let named = actions.iter().filter(move |action| action.name == name);
     named.filter_map(|action| action.args.as_ref())
 }
 
-/// Treats a record that the service does not show as absent. A contract can be proposed together with its policy, and an
-/// invalid id in another member's proposal must not prevent reading that proposal.
+/// Converts a 4xx response or an invalid ID into `None`.
+///
+/// A contract can be proposed together with its policy, so it may not exist yet. An invalid ID in another member's
+/// proposal must also not prevent that proposal from being read.
 fn unless_refused<T>(response: client::Result<T>) -> client::Result<Option<T>> {
     match response {
         Err(ClientError::Refused { status: 400..500, .. } | ClientError::Name { .. } | ClientError::Id { .. }) => {

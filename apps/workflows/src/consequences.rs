@@ -1,5 +1,7 @@
-//! What a page says about an action before a member signs it. The sentences are data, in `consequences.json`: they are not in
-//! `constitution/actions.js`, whose text the members have voted on.
+//! The explanations that the web UI shows for an action before a member signs it.
+//!
+//! The wording lives in `consequences.json` rather than in `constitution/actions.js`, whose text the members have voted
+//! on.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 
@@ -8,24 +10,25 @@ use serde::Deserialize;
 static ALL: LazyLock<BTreeMap<String, Consequences>> =
     LazyLock::new(|| serde_json::from_str(include_str!("consequences.json")).unwrap_or_default());
 
-/// What follows from an action of the shipped constitution, and what is signed with it.
+/// Describes the consequences of an action in the default constitution, and which of its signed arguments to display.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "camelCase", deny_unknown_fields)]
 pub struct Consequences {
-    /// What follows when the members have agreed, in sentences.
+    /// Sentences that describe what happens once the members accept the action.
     pub follows: Vec<String>,
-    /// Labels of digests that are signed, each with the argument that has it.
+    /// The signed digests to display, as pairs of label and argument name.
     pub digests: Vec<(String, String)>,
-    /// Labels of texts that are signed, each with the argument that has it.
+    /// The signed text values to display, as pairs of label and argument name.
     pub facts: Vec<(String, String)>,
-    /// Further arguments that a page says in other words, or that change nothing for a reader.
+    /// Other arguments that need no separate display, because the web UI explains them elsewhere or they do not matter
+    /// to the reader.
     pub told: Vec<String>,
-    /// Whether pages show the whole action, such as a text, so that it needs no sentence.
+    /// Whether the web UI shows the action in full, as it does a contract text, so that no explanation is needed.
     pub is_shown_whole: bool,
 }
 
 impl Consequences {
-    /// Returns whether the words about an action tell an argument.
+    /// Returns whether the action's explanation accounts for `argument`.
     #[must_use]
     pub fn tell(&self, argument: &str) -> bool {
         let named = self.facts.iter().chain(&self.digests);
@@ -34,7 +37,7 @@ impl Consequences {
     }
 }
 
-/// Returns what follows from an action; `None` for one that has no words.
+/// Returns the explanation for an action, or `None` if it has none.
 #[must_use]
 pub fn consequences(action: &str) -> Option<&'static Consequences> {
     ALL.get(action)

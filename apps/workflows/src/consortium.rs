@@ -1,13 +1,13 @@
-//! A consortium as its text describes it, compared with a living service.
+//! Compares a consortium file (`consortium.yaml`) with a running service.
 //!
-//! | Module | For |
+//! | Module | Purpose |
 //! |---|---|
-//! | `plan` | what differs, and what would have to be proposed: a pure function of text and service |
-//! | `present` | what a service has, and what its members have decided |
-//! | `same` | whether two actions ask for the same |
+//! | `plan` | Computes the differences and the proposals that would resolve them, as a pure function of the file and the service state |
+//! | `present` | Reads the service's current state and its members' past decisions |
+//! | `same` | Decides whether two actions are equivalent |
 //!
-//! The text is the wish of its reader, and the service is the only state: nothing is removed because it is missing in the text, and
-//! nothing comes back that somebody has rejected or ended.
+//! The file only expresses what its user wants, and the service is the only source of state. Nothing is removed because
+//! the file omits it, and nothing that members have rejected or undone is proposed again automatically.
 
 mod current_state;
 mod plan;
@@ -20,69 +20,66 @@ use crate::policy_change::PolicyChange;
 pub use current_state::{Decision, Present, PresentContract};
 pub use plan::{Difference, DraftBelow, EntryKind, Mismatch, Missing, Obstacle, Plan, PlannedEntry, Step};
 
-/// The entries of a text, with ids in place of names, and contents in place of files.
+/// The desired state from a consortium file, with names resolved to IDs and file references replaced by their contents.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Consortium {
-    /// Members.
     pub members: Vec<WantedMember>,
-    /// Issuers of tokens.
+    /// Token issuers.
     pub issuers: Vec<WantedIssuer>,
-    /// Contracts.
     pub contracts: Vec<WantedContract>,
-    /// Documents that the members agree on.
+    /// Documents on which the members vote.
     pub documents: Vec<WantedDocument>,
-    /// Number of recovery shares that recover the service.
+    /// Number of recovery shares needed to recover the service.
     pub recovery_threshold: Option<u64>,
 }
 
-/// A member.
+/// A member listed in the consortium file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WantedMember {
-    /// Its name in the text.
+    /// The member's name in the consortium file.
     pub name: String,
-    /// Its id.
     pub id: String,
-    /// The action that admits it; `None` if the text has its id alone.
+    /// The action that admits the member, or `None` if the consortium file gives only its ID.
     pub admission: Option<Action>,
 }
 
-/// An issuer of tokens.
+/// A token issuer listed in the consortium file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WantedIssuer {
-    /// Its URL or name.
+    /// The issuer's URL or name.
     pub url: String,
-    /// Name and content of the bundle with the CA certificates of its server, PEM.
+    /// The name and PEM content of the CA bundle for the issuer's server.
     pub bundle: Option<(String, String)>,
-    /// Whether the service fetches its keys.
+    /// Whether the service fetches the issuer's keys automatically.
     pub auto_refresh: bool,
-    /// Its keys, a JSON Web Key Set.
+    /// The issuer's keys, as a JSON Web Key Set.
     pub keys: Option<Value>,
-    /// Accepted audiences, none for any; `None` if the text does not say.
+    /// The accepted audiences, where an empty list accepts any audience. `None` if the consortium file does not specify
+    /// them.
     pub audiences: Option<Vec<String>>,
 }
 
-/// A contract.
+/// A contract listed in the consortium file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WantedContract {
-    /// Its id.
     pub id: String,
-    /// Its text.
+    /// The contract text.
     pub data: Value,
-    /// Its terms.
+    /// The terms that the service enforces.
     pub terms: Option<Value>,
-    /// The policy of its clean rooms, a part for each kind of evidence; empty if the text does not say.
+    /// The clean room attestation policy, with one part for each kind of evidence. Empty if the consortium file does
+    /// not specify a policy.
     pub policy: Vec<PolicyChange>,
     /// Options to enable: `logging`, `telemetry`.
     pub options: Vec<String>,
 }
 
-/// A document that belongs to a contract.
+/// A contract document listed in the consortium file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct WantedDocument {
-    /// Its id.
     pub id: String,
-    /// Its contract.
+    /// ID of the contract to which the document belongs.
     pub contract: String,
-    /// Its text.
+    /// The document's content.
     pub data: Value,
 }

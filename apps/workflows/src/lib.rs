@@ -1,18 +1,18 @@
-//! What a member does, once, for the command line, the page, the desk and the agent.
+//! Member-side logic shared by the command line, the web UI, the team portal and the member agent.
 //!
-//! | Module | For |
+//! | Module | Purpose |
 //! |---|---|
-//! | `text` | reads a contract or document with its seal, and writes its draft: [`TextKind`], [`CurrentText`] |
-//! | `results` | decisions on results of clean rooms |
-//! | `answers` | answers of clean rooms to questions |
-//! | `tables` | signs for tables, and takes them back |
-//! | `terms` | terms of contracts in words |
-//! | `actions`, `phrase` | what a proposal asks for, as a [`Phrase`] |
-//! | `changes`, `remarks` | the records that a proposal would change, and what follows from that |
-//! | `check` | errors and warnings for the actions of a proposal, before they are signed |
-//! | `log` | entries of the log in words, for a list and for a page |
-//! | `consortium` | a consortium as one text, compared with a living service |
-//! | `policy_change`, `policy_lint` | policies of clean rooms: what changes, and mistakes in them |
+//! | `text` | Reads a contract or document, unsealing it if needed, and writes drafts: [`TextKind`], [`CurrentText`] |
+//! | `results` | Reviewer decisions on clean room results |
+//! | `answers` | Clean room answers to questions |
+//! | `tables` | Signing and withdrawing table descriptions |
+//! | `terms` | Contract terms in plain language |
+//! | `actions`, `phrase` | Describes a proposal's actions as a [`Phrase`] |
+//! | `changes`, `remarks` | The records that a proposal would change, and the consequences |
+//! | `check` | Errors and warnings for a proposal's actions, before they are signed |
+//! | `log` | Service log entries in plain language, for lists and for the web UI |
+//! | `consortium` | Compares a consortium file with a running service |
+//! | `policy_change`, `policy_lint` | Clean room policy changes, and checks for mistakes in policies |
 //!
 //! ```
 //! use client::{Action, Names};
@@ -23,7 +23,8 @@
 //! assert_eq!(format!("Ada proposes to {request}."), "Ada proposes to stop accepting tokens from https://login.example.");
 //! ```
 //!
-//! Functions that take a service speak to it; all others are pure. Their results contain texts of members, which a caller escapes for a terminal or a page.
+//! Functions that take a service send requests to it, and all others are pure. Results can contain member-supplied
+//! text, which the caller must escape for a terminal or HTML.
 
 mod actions;
 pub mod answers;
@@ -52,18 +53,18 @@ pub use remarks::{Departure, PODS_AFTER_RENEWAL, field_of, leaving, remarks, unk
 use strict_input::amount::Amount;
 pub use text::{CurrentText, DraftDetails, Seal, TextKind, title};
 
-/// Formats a time as `YYYY-MM-DD`.
+/// Formats a Unix time as `YYYY-MM-DD`.
 fn date(seconds: i64) -> String {
     let date = time::OffsetDateTime::from_unix_timestamp(seconds).map(time::OffsetDateTime::date);
     date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
 }
 
-/// Formats an amount as budgets count: `8.000`, or `0.000001` where thousandths are too coarse.
+/// Formats a budget amount, such as `8.000`, or `0.000001` if three decimal places are not enough.
 fn amount(thousandths: u64, exact: Option<&str>) -> String {
     Amount::of_record(thousandths, exact).to_string()
 }
 
-/// Formats a time in terms of contracts as `YYYY-MM-DD HH:MM UTC`.
+/// Formats an RFC 3339 time from a contract's terms as `YYYY-MM-DD HH:MM UTC`.
 #[must_use]
 pub fn moment(text: &str) -> String {
     let short = text

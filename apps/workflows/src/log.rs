@@ -1,14 +1,14 @@
-//! Entries of the log of a service in words.
+//! Describes service log entries in plain language.
 
 use std::borrow::Cow;
 
 use client::LogEntry;
 use text_diff::one_line;
 
-/// Digits of the id of a proposal after its actions.
+/// Number of proposal ID digits shown after the proposal's actions.
 const ID_DIGITS: usize = 12;
 
-/// Says what happened, in one line. Texts of members and clean rooms are quoted.
+/// Describes a log entry in one line. Text supplied by members or clean rooms is quoted.
 #[must_use]
 pub fn line(entry: &LogEntry) -> String {
     let words = fill(templates(entry).0, entry, one_line);
@@ -17,7 +17,8 @@ pub fn line(entry: &LogEntry) -> String {
     words + &reason.unwrap_or_default()
 }
 
-/// Says what somebody did, for a page that shows what it was about; `None` if it tells a reader nothing. Texts stay as they are.
+/// Briefly describes what the actor of a log entry did, for a web page that already shows the context. Returns `None`
+/// if the entry is of no interest there. Member-supplied text is not escaped.
 #[must_use]
 pub fn deed(entry: &LogEntry) -> Option<String> {
     let template = templates(entry).1;
@@ -28,7 +29,7 @@ fn as_it_is(text: &str) -> Cow<'_, str> {
     text.into()
 }
 
-/// Returns the templates for [`line()`] and [`deed`].
+/// Returns an entry's templates for [`line()`] and [`deed`], in that order.
 fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
     let text = entry.text.as_deref().unwrap_or_default();
     let subject = entry.subject.as_deref().unwrap_or_default();
@@ -77,7 +78,7 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
         ("question", "failed", _) => ("could not start on question {subject}{ of}", ""),
         ("question", ..) => ("{text} question {subject}{ of}", ""),
         ("result", ..) => ("{text} result {subject}{ of}", ""),
-        // The text of a sealed event is for the parties.
+        // A sealed event's text is visible only to the parties, so it is empty here.
         ("event", "", _) => ("event {subject}{ of}", ""),
         ("event", ..) => ("event {subject}{ of}: \"{text}\"", ""),
         ("delegation", ..) => ("policy for {subject}{ of}{ text}", ""),
@@ -92,12 +93,13 @@ fn templates(entry: &LogEntry) -> (&'static str, &'static str) {
             "registered a statement: {subject}{ text}",
             "registered a statement about {subject}",
         ),
-        // Of a later version.
+        // An entry kind from a newer software version.
         _ => ("{kind}{ text}{ subject}{ contract}", ""),
     }
 }
 
-/// Inserts the fields of an entry. A blank before the name of a field is left out if the entry lacks it.
+/// Substitutes a log entry's fields into a template. A space before a field name, as in `{ text}`, is output only if
+/// the field is not empty.
 fn fill(template: &str, entry: &LogEntry, shown: fn(&str) -> Cow<'_, str>) -> String {
     let mut words = String::new();
     for (at, part) in template.split(['{', '}']).enumerate() {

@@ -1,10 +1,12 @@
-//! What the owner of a secret has to know about pods.
+//! Advice for a secret's owner about how Confidential Containers pods can retrieve the secret.
 
 use client::{ContractState, Service};
 use protocol::terms::TermsDocument;
 
-/// Returns a note for the owner of a secret that pods do not get by its name alone, since the owner is no party of the contract. `id`
-/// is that of the secret. `None` also if the service does not answer: the secret is stored already.
+/// Returns a note for a secret's owner if pods cannot retrieve the secret by name alone, because the owner is not a
+/// party to the contract. `id` is the secret's ID.
+///
+/// Also returns `None` if the service does not respond, since the secret has already been stored.
 pub async fn note_for_pods(service: &Service, contract: &str, id: &str) -> Option<String> {
     let (owner, name) = id.split_once('_')?;
     let parties = parties(service, contract).await.ok()?;
@@ -25,7 +27,8 @@ pub async fn note_for_pods(service: &Service, contract: &str, id: &str) -> Optio
     })
 }
 
-/// Returns the members who decide on a contract, accepted or not: its parties, or all with a vote if it names none.
+/// Returns the members who decide on a contract, whether or not it is accepted yet: its parties, or all voting members
+/// if it lists none.
 async fn parties(service: &Service, contract: &str) -> client::Result<Vec<String>> {
     let now = service.contract(contract).await?;
     let terms = if now.state == ContractState::Accepted {

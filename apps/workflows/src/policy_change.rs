@@ -1,4 +1,4 @@
-//! Changes of clean room policies, as members propose them. Command line and page propose by the same rules.
+//! Builds the clean room policy changes that members propose. The command line and the web UI share these rules.
 
 use attestation::{
     EvidenceKind,
@@ -12,29 +12,29 @@ use serde_json::{Map, Value, json};
 
 use crate::policy_lint::{HOST_DATA, NO_HOST_DATA};
 
-/// Claim with the measurement of what started the guest.
+/// The claim that contains the guest's launch measurement.
 pub const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
-/// Claim with the maker of the software, whose signed releases a policy for containers admits.
+/// The claim that identifies the publisher whose signed software versions a container policy admits.
 pub const MAKER: &str = "container-software-issuer";
 const ENDORSER: &str = "uvm_endorsements-did";
 const FEED: &str = "uvm_endorsements-feed";
 const IS_DEBUGGABLE: &str = "x-ms-sevsnpvm-is-debuggable";
 
-/// What happens to the claims of a policy.
+/// How a change affects a policy's claims.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
-    /// The policy accepts further values.
+    /// Adds the values to those that the policy accepts.
     Add,
-    /// The policy accepts these values no longer.
+    /// Removes the values from those that the policy accepts.
     Remove,
-    /// The policy accepts nothing else.
+    /// Replaces the whole policy, so that it accepts only these values.
     Replace,
 }
 
 impl Operation {
     const ALL: [Self; 3] = [Self::Add, Self::Remove, Self::Replace];
 
-    /// Returns the name in actions.
+    /// Returns the operation's name as used in an action's `type` argument.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -45,19 +45,19 @@ impl Operation {
     }
 }
 
-/// A change of the policy of a contract.
+/// A change to a contract's attestation policy.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PolicyChange {
-    /// What happens to the claims.
+    /// Whether the claims are added, removed or replace the policy.
     pub operation: Operation,
-    /// Name of the kind of evidence that has the claims.
+    /// Name of the evidence kind to which the claims belong.
     pub kind: String,
-    /// Claims with their values.
+    /// The values for each claim, by claim name.
     pub claims: Map<String, Value>,
 }
 
 impl PolicyChange {
-    /// Returns the addition of containers with some host data.
+    /// Creates a change that admits containers with the given host data.
     #[must_use]
     pub fn of_host_data(host_data: &str) -> Self {
         Self {
@@ -67,11 +67,13 @@ impl PolicyChange {
         }
     }
 
-    /// Returns a whole policy for containers whose maker signs their releases as in this statement: of the same product line, from its
-    /// version on, registered by the ledgers that have registered it.
+    /// Builds a complete container policy from a publisher's signed statement.
+    ///
+    /// The policy admits software from the same publisher and product line, at the statement's version or later,
+    /// registered with the same ledgers as the statement.
     ///
     /// # Errors
-    /// What the statement lacks, as a sentence without its subject.
+    /// Returns a message that says what the statement lacks. The caller must prefix it with a subject.
     pub fn of_statement(statement: &[u8]) -> Result<Self, String> {
         let parsed = Statement::from_bytes(statement).map_err(|why| format!("is not a signed statement: {why}"))?;
         let mut ledgers: Vec<String> = parsed.receipts().flatten().map(|one| one.ledger().to_owned()).collect();
@@ -103,11 +105,11 @@ impl PolicyChange {
         Ok(change.completed())
     }
 
-    /// Reads a file with claims, alone or as tools of Azure CGS write them: `{type, policyType, claims}`. Claims without a kind are
-    /// of the given one.
+    /// Parses a policy file, which holds either bare claims or the `{type, policyType, claims}` object that Azure CGS
+    /// tools write. `kind` is the evidence kind to use if the file does not specify one.
     ///
     /// # Errors
-    /// A sentence without its subject, which is the file.
+    /// Returns a message that describes the problem. The caller must prefix it with the file's name.
     pub fn read(mut file: Map<String, Value>, kind: &str) -> Result<Self, String> {
         let kind = file
             .get("policyType")
@@ -143,8 +145,8 @@ impl PolicyChange {
         })
     }
 
-    /// Divides the change by the kinds of evidence that have its claims, which have names of their own. Unknown claims stay with the
-    /// kind that was given.
+    /// Splits the change into one change per evidence kind. Each claim name belongs to exactly one kind, and unknown
+    /// claims stay with this change's kind.
     #[must_use]
     pub fn by_kind(self) -> Vec<Self> {
         let mut parts: Vec<Self> = Vec::new();
@@ -164,12 +166,14 @@ impl PolicyChange {
         parts
     }
 
-    /// Fits a change of host data to the present policy; others stay as they are. The changes are safe in whichever order
-    /// concurrent proposals are accepted.
+    /// Adapts a host data change to the current policy, and returns other changes unmodified.
+    ///
+    /// The resulting changes are safe regardless of the order in which concurrent proposals are accepted.
     #[must_use]
     pub fn adapted(mut self, present: &Map<String, Value>) -> Vec<Self> {
         if self.operation == Operation::Add && self.claims.contains_key(MAKER) && present.contains_key(HOST_DATA) {
-            // Clean rooms would have to meet both.
+            // Replace the policy, since an addition would require clean rooms to match both the host data and the
+            // publisher.
             self.operation = Operation::Replace;
             return vec![self];
         }
@@ -185,7 +189,8 @@ impl PolicyChange {
                 if !has_digest && (digests.is_none() || hole(present).is_some()) {
                     return vec![self.completed()];
                 }
-                // Other claims stay as they are, since changing them would end what clean rooms have delegated.
+                // Drop other claims that the policy already accepts, since rewriting them would revoke the clean rooms'
+                // delegations.
                 self.claims
                     .retain(|claim, values| claim == HOST_DATA || !accepts(present, claim, values));
                 vec![self]
@@ -193,8 +198,8 @@ impl PolicyChange {
         }
     }
 
-    /// Adds what a whole policy for containers needs beside their host data: who has endorsed the machine below them, and that
-    /// nobody can debug it.
+    /// Adds the claims that a complete container policy needs in addition to host data: the endorser of the utility VM,
+    /// and that debugging is disabled.
     #[must_use]
     pub fn completed(self) -> Self {
         let mut claims = Map::new();
@@ -207,14 +212,13 @@ impl PolicyChange {
         Self { claims, ..self }
     }
 
-    /// Returns a policy after this change.
     #[must_use]
     pub fn applied(&self, mut policy: Map<String, Value>) -> Map<String, Value> {
         change_policy(&mut policy, self.operation.name(), &self.claims);
         policy
     }
 
-    /// Returns the action that changes the policy of a contract.
+    /// Converts the change into a proposal action for `contract`.
     #[must_use]
     pub fn action(self, contract: &str) -> Action {
         let change = self.operation.name();
@@ -224,14 +228,15 @@ impl PolicyChange {
     }
 }
 
-/// Returns whether a policy accepts all these values of a claim already.
+/// Returns whether `policy` already accepts all the given values for `claim`.
 fn accepts(policy: &Map<String, Value>, claim: &str, values: &Value) -> bool {
     let list = |values: &Value| values.as_array().cloned().unwrap_or_else(|| vec![values.clone()]);
     let accepted = policy.get(claim).map(list).unwrap_or_default();
     list(values).iter().all(|value| accepted.contains(value))
 }
 
-/// Explains which unintended containers would meet a policy, or that the policy relies on the default endorser (D54).
+/// Returns a warning if unintended containers would satisfy the policy, or if the policy relies on the default endorser
+/// (D54).
 #[must_use]
 pub fn hole(policy: &Map<String, Value>) -> Option<&'static str> {
     let claims = Kind::Caci.part(policy);
@@ -303,7 +308,7 @@ mod tests {
         assert!(read(later).unwrap_err().contains("--from"));
     }
 
-    /// Whatever the order of decisions, not every container meets the policy.
+    /// Whatever the order in which proposals are accepted, the policy must never end up admitting every container.
     #[test]
     fn a_policy_keeps_host_data_and_endorsements() {
         let only = |digest: &str| claims(json!({HOST_DATA: [digest]}));
@@ -336,7 +341,8 @@ mod tests {
                 .unwrap()
                 .contains("not require host data")
         );
-        // A policy with neither gets all claims, and one that never had endorsements gets a note.
+        // A policy with neither real host data nor endorsements receives all the default claims. A policy that never
+        // had endorsements only receives a warning.
         assert_eq!(addition_of("aa", &only(NO_HOST_DATA)), whole);
         assert_eq!(addition_of("bb", &only("aa")), [only("bb")]);
         assert!(hole(&only("aa")).unwrap().contains("requires Microsoft's"));

@@ -1,5 +1,6 @@
-//! Finds mistakes in policies: values that no evidence can have, and values that all evidence has. Values are compared exactly, so
-//! a digest in another encoding never matches.
+//! Finds mistakes in attestation policies: values that no evidence can match, and values that all evidence matches.
+//!
+//! Values are compared exactly, so a digest in the wrong encoding never matches.
 
 pub mod container_policy;
 
@@ -13,7 +14,7 @@ use text_diff::one_line;
 
 use container_policy::{in_base64, printed};
 
-/// Host data of well-known container policies that allow every container, from samples of Azure and CCF.
+/// Host data of well-known allow-all container policies, from Azure and CCF samples.
 const OPEN: [&str; 5] = [
     "4f4448c67f3c8dfc8de8a5e37125d807dadcc41f06cf23f615dbd52eec777d10",
     "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20",
@@ -21,10 +22,12 @@ const OPEN: [&str; 5] = [
     "ab6ccfea6e8c9c6233b1a4631cfd6440ecf910694b34d7e92e0236738758831e",
     "cadd74f71ebb8fbf9782baab649612520f3c416bc5ce9ac768808ddc8d9b031c",
 ];
-/// The claim for host data.
+/// Name of the host data claim.
 pub const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
-/// Host data that no machine has. It replaces removed values: any container would meet a policy without host data, and a
-/// concurrent proposal may remove the other values.
+/// A placeholder host data value that no machine reports.
+///
+/// It is added when values are removed, because a policy without host data would admit any container, and a concurrent
+/// proposal may remove the remaining values.
 pub const NO_HOST_DATA: &str = "none";
 /// Claims that identify the paravisor of a virtual machine.
 const PARAVISOR: [&str; 3] = [
@@ -32,11 +35,12 @@ const PARAVISOR: [&str; 3] = [
     "paravisor-idkeydigest",
     "paravisor-authorkeydigest",
 ];
-/// Claims of which one says what runs below the containers of a confidential container group.
+/// Claims that identify the utility VM in which a confidential container group runs. Either is sufficient.
 const UTILITY_VM: [&str; 2] = ["uvm_endorsements-did", "x-ms-sevsnpvm-launchmeasurement"];
-/// Part of the names of claims about GPUs, after that of the machine.
+/// The infix of GPU claim names, which follows the machine's prefix.
 const OF_GPU: &str = "-gpu-";
-/// Claims that name software besides those for which a signed release can stand. They end with `*` if more than one does.
+/// Claims that identify software, in addition to the claims that a signed software version can substitute for. A
+/// trailing `*` matches any suffix.
 const SOFTWARE: [&str; 9] = [
     "x-ms-sevsnpvm-launchmeasurement",
     "pcr*",
@@ -48,15 +52,15 @@ const SOFTWARE: [&str; 9] = [
     "dstack-app-mr-aggregated",
     "dstack-kms-mr-aggregated",
 ];
-/// Claim of the evidence that anybody can make up.
+/// A claim from the `sample` evidence kind, which anyone can forge.
 const MADE_UP: &str = "sample-svn";
-/// Claims about GPUs that depend on their measurements, of which the ninth has the mode.
+/// GPU claims that depend on the GPU's measurements. Measurement 9 records whether the GPU is in developer mode.
 const MEASURED: [&str; 5] = ["measres", "differences", "dbgstat", "secboot", "measurement9"];
-/// Most characters of a value in a message.
+/// Maximum number of characters of a value to show in a message.
 const MAX_SHOWN: usize = 80;
 
-/// Returns what members should know of a policy before they accept it, each as a sentence: whom it admits besides clean rooms, and its
-/// mistakes.
+/// Returns the warnings that members should see before accepting a policy: what it admits other than the intended clean
+/// rooms, and any mistakes in it.
 #[must_use]
 pub fn check_policy(claims: &Map<String, Value>) -> Vec<String> {
     let mut all = openness(claims);
@@ -89,8 +93,8 @@ fn mistakes_in(claims: &Map<String, Value>) -> Vec<String> {
         .collect()
 }
 
-/// Says that a policy opens a contract to others than its clean rooms, each as a sentence: to everybody, if the evidence can be made
-/// up, or to machines with any program, if it names none.
+/// Returns a warning for each way in which a policy admits more than the intended clean rooms: anyone, if the evidence
+/// can be forged, or any workload, if the policy identifies no software.
 #[must_use]
 pub fn openness(policy: &Map<String, Value>) -> Vec<String> {
     let kinds = EvidenceKind::of_policies().filter(|kind| !kind.part(policy).is_empty());
@@ -104,7 +108,7 @@ fn opened(kind: &EvidenceKind, part: &Map<String, Value>) -> Option<String> {
              data";
         return Some(text.to_owned());
     }
-    // Tokens name people and programs. They only write events.
+    // Skip token-based policies. Tokens identify users and programs, and only permit writing events.
     if kind.has("oid") || part.keys().any(|claim| names_software(kind, claim)) {
         return None;
     }
@@ -120,13 +124,13 @@ fn names_software(kind: &EvidenceKind, claim: &str) -> bool {
         Some(beginning) => claim.starts_with(beginning),
         None => claim == *name,
     };
-    // The firmware of a guest starts any software.
+    // `mrtd` measures only the guest firmware, which can boot any software.
     let is_firmware = claim.ends_with("mrtd");
     let is_release = kind.release_claim("issuer").as_deref() == Some(claim);
     is_release || (kind.identifies_software(claim) && !is_firmware) || SOFTWARE.iter().any(is_named)
 }
 
-/// Explains why a policy admits GPUs in developer mode: it names GPUs, and none of the claims that depend on this mode.
+/// Warns if a policy admits GPUs in developer mode, because it has GPU claims but none that depend on that mode.
 fn unmeasured_gpus(policy: &Map<String, Value>) -> Option<String> {
     let of_gpus = |claim: &str| {
         claim
@@ -147,11 +151,12 @@ fn unmeasured_gpus(policy: &Map<String, Value>) -> Option<String> {
     ))
 }
 
-/// Explains why registers of a virtual TPM prove nothing, if a policy names them without the paravisor that reports them.
+/// Warns if a policy relies on virtual TPM registers without identifying the paravisor that reports them, in which case
+/// the registers prove nothing.
 #[must_use]
 pub fn unproven_registers(policy: &Map<String, Value>) -> Option<&'static str> {
     let part = Kind::Cvm.part(policy);
-    // A signed release stands for registers.
+    // A signed software version substitutes for register values, so it also depends on the paravisor.
     let is_register = |claim: &String| claim.starts_with("pcr") || claim == "machine-software-issuer";
     let has_registers = part.keys().any(is_register);
     let text = "the owner of any SEV-SNP machine can make it report these registers (pcr…), regardless of what it \
@@ -160,7 +165,8 @@ pub fn unproven_registers(policy: &Map<String, Value>) -> Option<&'static str> {
     (has_registers && !PARAVISOR.iter().any(|claim| part.contains_key(*claim))).then_some(text)
 }
 
-/// Explains why the workload claims in a verifier's token prove nothing, if a policy names them without the system that reports them.
+/// Warns if a policy relies on the workload claims in a verifier's token without identifying the system that reports
+/// them, in which case the claims prove nothing.
 fn unproven_token_claims(policy: &Map<String, Value>) -> Option<&'static str> {
     let names = |prefix: &str| policy.keys().any(|claim| claim.starts_with(prefix));
     if (names("tdx_rtmr") || names("tdx_mrconfigid")) && !names("tdx_mrtd") {
@@ -175,8 +181,10 @@ fn unproven_token_claims(policy: &Map<String, Value>) -> Option<&'static str> {
     )
 }
 
-/// Explains why host data did not identify a workload, if the claims that a service enforced included neither a launch measurement nor
-/// an endorser. This concerns audits of earlier releases only: policies now imply an endorser (D54).
+/// Warns if host data failed to identify a workload, because the enforced claims included neither a launch measurement
+/// nor an endorser.
+///
+/// This applies only when auditing old key releases, since policies now imply an endorser (D54).
 #[must_use]
 pub fn unendorsed_machine(policy: &Map<String, Value>) -> Option<&'static str> {
     let part = Kind::Caci.part(policy);
@@ -185,8 +193,8 @@ pub fn unendorsed_machine(policy: &Map<String, Value>) -> Option<&'static str> {
     (part.contains_key(HOST_DATA) && !UTILITY_VM.iter().any(|claim| part.contains_key(*claim))).then_some(text)
 }
 
-/// Says whom members trust with a policy besides the makers of processors: verifiers that vouch for machines, and makers of software
-/// that sign its releases. `None` if there is none.
+/// Describes the third parties that a policy trusts in addition to the CPU vendors: verifiers that vouch for machines,
+/// and publishers that sign software versions. Returns `None` if there are none.
 #[must_use]
 pub fn trust(claims: &Map<String, Value>) -> Option<String> {
     let verifiers = attestation::trusted_verifiers(claims);
@@ -200,7 +208,7 @@ pub fn trust(claims: &Map<String, Value>) -> Option<String> {
     (!all.is_empty()).then(|| one_line(&all.join("; ")).into_owned())
 }
 
-/// Says what the maker of the software may do without a vote, if a policy names it.
+/// If a policy trusts a software publisher, describes what that publisher can do without a vote.
 fn trusted_maker(kind: &EvidenceKind, claims: &Map<String, Value>) -> Option<String> {
     let values = |part: &str| {
         let values = claims.get(&kind.release_claim(part)?)?;
@@ -225,7 +233,7 @@ pub(crate) fn check_claims(claims: &Map<String, Value>) -> Vec<String> {
         .collect()
 }
 
-/// Returns the mistakes in the claims and node policies that the actions of a proposal add.
+/// Returns the mistakes in the claims and node policies that a proposal's actions add.
 #[must_use]
 pub fn check_actions(actions: &[Action]) -> Vec<String> {
     let changes = actions
@@ -242,7 +250,8 @@ pub fn check_actions(actions: &[Action]) -> Vec<String> {
         .collect()
 }
 
-/// Finds a container policy of nodes in another form than the machine gets, whose digest is not that of its text.
+/// Detects a node container policy that is not in the exact form that the node receives, so that its digest will not
+/// match the node's host data.
 fn check_node_policy(args: &Value) -> Option<String> {
     let text = args.get("security_policy")?.as_str()?;
     let digest = |policy: &[u8]| hex::encode(crypto::sha256(policy));
@@ -261,19 +270,19 @@ fn check_node_policy(args: &Value) -> Option<String> {
     ))
 }
 
-/// Returns whether accepted host data belongs to a well-known container policy that allows every program.
+/// Returns whether a host data value is the digest of a well-known allow-all container policy.
 #[must_use]
 pub fn allows_everything(host_data: &Value) -> bool {
     host_data.as_str().is_some_and(|digits| OPEN.contains(&digits))
 }
 
-/// Returns the mistakes in the accepted values of a claim.
+/// Returns the mistakes in the values that a policy accepts for one claim.
 #[must_use]
 pub fn check_claim(claim: &str, values: &Value) -> Vec<String> {
     let values = values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice);
     let mistake_in = |value: &Value| {
         let why = match (value.as_str(), ClaimForm::of(claim)) {
-            // It replaces removed host data.
+            // The placeholder for removed host data is not a mistake when other values are present.
             (Some(NO_HOST_DATA), _) if claim == HOST_DATA && values.len() > 1 => return None,
             _ if claim == HOST_DATA && allows_everything(value) => {
                 "is the digest of an allow-all container policy, so any program can run".to_owned()
@@ -299,9 +308,9 @@ pub fn check_claim(claim: &str, values: &Value) -> Vec<String> {
     values.iter().filter_map(mistake_in).collect()
 }
 
-/// Explains why no evidence has a value, with the intended value if that is clear.
+/// Explains why no evidence can contain `value`, suggesting the intended value if it is obvious.
 fn mistake(value: &Value, form: ClaimForm) -> Option<String> {
-    // Versions and ages can also be digits in quotation marks.
+    // Versions and ages may also be given as strings of digits.
     let is_number = value.is_u64() || value.as_str().is_some_and(|text| text.parse::<u64>().is_ok());
     let (bytes, in_hex) = match form {
         ClaimForm::Truth => {
@@ -354,7 +363,7 @@ fn mistake(value: &Value, form: ClaimForm) -> Option<String> {
     }
 }
 
-/// Decodes a digest in one of the usual encodings.
+/// Decodes a digest from hex or base64, allowing a `0x` or `sha256:` prefix and separators between hex digits.
 #[must_use]
 pub fn digest(text: &str) -> Option<Vec<u8>> {
     static PREFIX: LazyLock<Option<regex::Regex>> = LazyLock::new(|| regex::Regex::new("^(?i:0x|sha-?256[:-])").ok());
@@ -377,7 +386,7 @@ mod tests {
         mistakes_in(policy.as_object().unwrap()).join("\n")
     }
 
-    /// Genuine evidence confirms the forms of claims.
+    /// Validates the expected claim formats against genuine evidence.
     #[test]
     fn values_of_genuine_evidence_have_no_mistakes() {
         let has_form = |claim: &str| ClaimForm::of(claim).is_some_and(|form| form != ClaimForm::Text);
@@ -388,7 +397,8 @@ mod tests {
             assert!(claims.keys().filter(|claim| has_form(claim)).count() > 5, "{file}");
             for (claim, value) in claims {
                 let mistakes = check_claim(&claim, &json!([value]));
-                // The evidence was created with a sample of Azure, which allows every container.
+                // The evidence comes from an Azure sample with an allow-all container policy, so that warning is
+                // expected.
                 assert!(
                     mistakes
                         .iter()

@@ -6,13 +6,13 @@ use text_diff::one_line;
 
 use crate::{date, moment, policy_lint};
 
-/// What a new certificate of the service means for pods.
+/// A warning about how renewing the service certificate affects pods.
 pub const PODS_AFTER_RENEWAL: &str = "pods whose init data contains the current service certificate will fail to \
      start once it expires. Before then, update their init data with the certificate from `cgs service \
      pod-authority`, which remains valid across renewals and recoveries. Their contracts will also need a policy \
      with the new digest";
 
-/// Explains a changed record: facts and mistakes that its difference does not show, each in one line.
+/// Returns one-line remarks on a changed record, covering facts and mistakes that its diff does not show.
 #[must_use]
 pub fn remarks(write: &Write) -> Vec<String> {
     [
@@ -25,7 +25,8 @@ pub fn remarks(write: &Write) -> Vec<String> {
     .concat()
 }
 
-/// Marks certificates that the service issues only on acceptance, so that the preview has a placeholder.
+/// Flags certificates that are only placeholders in a preview, because the service issues the real certificate when the
+/// proposal is accepted.
 fn stand_in(write: &Write) -> Vec<String> {
     let certificate = |value: &Option<Value>| value.as_ref().and_then(|value| value.get("cert")).cloned();
     let has = match write.table.as_str() {
@@ -44,7 +45,7 @@ fn stand_in(write: &Write) -> Vec<String> {
     .collect()
 }
 
-/// Describes the certificates in a record.
+/// Describes each certificate in a changed record.
 fn certificates(write: &Write) -> Vec<String> {
     let text = write.after.as_ref().and_then(Value::as_str).unwrap_or_default();
     let found = certificates_from_pem(text).unwrap_or_default();
@@ -58,7 +59,7 @@ fn certificates(write: &Write) -> Vec<String> {
     found.iter().map(describe).collect()
 }
 
-/// Notes a change of a member's right to vote, under the shipped constitution.
+/// Reports a change to a member's voting rights under the default constitution.
 fn vote(write: &Write) -> Vec<String> {
     let counts = |value: &Option<Value>| member(write, value.as_ref()).map(|member| member.is_counted());
     let says = match (counts(&write.before), counts(&write.after)) {
@@ -70,7 +71,7 @@ fn vote(write: &Write) -> Vec<String> {
     vec![says.to_owned()]
 }
 
-/// Notes a member that could recover the service, and so decrypt its secrets, alone.
+/// Warns if a member becomes able to recover the service, and therefore decrypt its secrets, on its own.
 fn share(write: &Write) -> Vec<String> {
     let owns =
         |value: &Option<Value>| member(write, value.as_ref()).is_some_and(|member| member.recovery_role == "Owner");
@@ -80,7 +81,7 @@ fn share(write: &Write) -> Vec<String> {
         .collect()
 }
 
-/// Mistakes in the claims of an attestation policy.
+/// Reports mistakes in the claims of a changed attestation policy.
 fn policy(write: &Write) -> Vec<String> {
     let is_policy = write.table.starts_with(tables::POLICIES);
     match (write.key.as_ref().and_then(Value::as_str), &write.after) {
@@ -94,7 +95,7 @@ fn policy(write: &Write) -> Vec<String> {
     }
 }
 
-/// Says that a policy that comes later can be stopped, and names mistakes in its claims.
+/// Explains that a scheduled policy replacement can be cancelled, and reports any mistakes in its claims.
 fn next_policy(next: &Value) -> Vec<String> {
     let from = moment(next.text("from").unwrap_or_default());
     let stop = format!("any party can cancel the replacement and keep the current policy until {from}");
@@ -120,15 +121,16 @@ fn member(write: &Write, record: Option<&Value>) -> Option<Member> {
     })
 }
 
-// Personal data, of which the actions have digests.
+// Personal data, which actions contain only as digests.
 
-/// Names the field of a personal value: `preferred_username of invitation analyst`.
+/// Returns a label for the field that holds a personal value, such as `preferred_username of invitation analyst`.
 #[must_use]
 pub fn field_of(value: &PersonalValue) -> String {
     format!("{} of {} {}", value.field, value.kind, value.id)
 }
 
-/// Says why nobody can vote for a proposal with these values; `None` if the service shows each value that the proposer has signed.
+/// Explains why members cannot vote for a proposal with these personal values. Returns `None` if the service returned
+/// every value that the proposer signed.
 #[must_use]
 pub fn unknown_value(values: &[PersonalValue]) -> Option<String> {
     let unknown = values.iter().find(|one| one.state != PersonalValueState::Verified)?;
@@ -141,24 +143,23 @@ pub fn unknown_value(values: &[PersonalValue]) -> Option<String> {
     })
 }
 
-// What ends when a member leaves.
+// Consequences of a member's departure.
 
-/// Contracts that are named in a line. More are counted.
+/// Maximum number of contracts listed in one line. Any others are only counted.
 const MAX_NAMED: usize = 20;
 
-/// A member that leaves, or loses its vote.
+/// A member that is being removed or is losing its vote.
 #[derive(Debug, Clone, Copy)]
 pub struct Departure<'a> {
-    /// Name of the member.
     pub name: &'a str,
-    /// The contracts that it is a party of.
+    /// The contracts to which the member is a party.
     pub contracts: &'a MemberContracts,
-    /// Whether it is removed, and does not only lose its vote.
+    /// Whether the member is being removed, rather than only losing its vote.
     pub removed: bool,
 }
 
 impl Departure<'_> {
-    /// Describes the consequences, each in one line. The contracts that stop in any case come first.
+    /// Describes the consequences of the departure, one per line. Contracts that are certain to stop come first.
     #[must_use]
     pub fn lines(self) -> Vec<String> {
         let Self {
@@ -206,7 +207,7 @@ fn list(contracts: &[String]) -> String {
     }
 }
 
-/// Returns the ids of the members with a vote that a proposal removes or takes the vote from.
+/// Returns the IDs of the voting members that a proposal would remove or make non-voting.
 pub fn leaving<'a>(actions: &[Action], members: impl Iterator<Item = &'a Member>) -> Vec<&'a str> {
     let leaves = |member: &&Member| member.is_counted() && actions.iter().any(|action| ends_vote(action, member));
     members.filter(leaves).map(|member| member.id.as_str()).collect()

@@ -1,19 +1,20 @@
-//! Results of clean rooms, as their reviewers decide on them.
+//! Reviewer decisions on clean room results.
 
 use client::{CleanRoomResult, ResultState, Service};
 use crypto::streaming_aead::Plaintext;
 
-/// The decision of a reviewer.
+/// A reviewer's decision on a clean room result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResultVerdict {
     /// The result may leave the clean room.
     Approve,
-    /// It stays locked, for good.
+    /// The result stays locked permanently.
     Reject,
 }
 
 impl ResultVerdict {
-    /// Returns whether a member has signed this decision before. Then an answer was lost, or a form was sent twice.
+    /// Returns whether the member `me` has already signed this decision, as happens if a response was lost or a form
+    /// was submitted twice.
     #[must_use]
     pub fn is_signed(self, result: &CleanRoomResult, me: Option<&str>) -> bool {
         me.is_some_and(|me| match self {
@@ -22,10 +23,10 @@ impl ResultVerdict {
         })
     }
 
-    /// Signs the decision on a result as it was announced.
+    /// Signs this decision on the result, exactly as the result was announced.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if the request to the service fails.
     pub async fn sign(
         self,
         service: &Service,
@@ -40,11 +41,11 @@ impl ResultVerdict {
     }
 }
 
-/// Notes that the member has read the file of a result, which its approval needs. Returns false for another file than the announced
-/// one.
+/// Records that the member has read a result's file, which is required before the member can approve it. Returns
+/// `false` if `file` is not the file that was announced.
 ///
 /// # Errors
-/// The note cannot be written.
+/// Fails if the review record cannot be written.
 pub fn note_read(
     service: &Service,
     contract: &str,

@@ -1,4 +1,5 @@
-//! Signs for tables: the owner of data describes them in a document that only this member accepts, and whose text never changes again.
+//! Signs and withdraws table descriptions. A data owner describes a table in a document that only that owner approves,
+//! and whose text can never change afterwards.
 
 use client::{
     Approver, ApproverKind, ClientError, ContractState, Service, Switch, UserBallot, UserDocument, UserDraft,
@@ -6,10 +7,10 @@ use client::{
 use serde_json::Value;
 use tabular::Table;
 
-/// The option of a document that its approvers can switch off.
+/// The document option that approvers can disable to stop the table from being used.
 const USE: &str = "execution";
 
-/// A table that its owner is about to sign for.
+/// A table description that its owner is about to sign.
 #[derive(Debug, Clone)]
 pub struct NewTable {
     contract: String,
@@ -18,24 +19,25 @@ pub struct NewTable {
     data: Value,
 }
 
-/// How far the document of a table has come.
+/// How far the signing of a table description has progressed.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum Progress {
-    /// There is none of this name.
+    /// No table description with this name exists.
     New,
-    /// An earlier attempt has left a draft.
+    /// A previous attempt left a draft.
     Drafted(UserDocument),
-    /// An earlier attempt has proposed it.
+    /// A previous attempt proposed the description, but it has not been accepted.
     Proposed(UserDocument),
-    /// This description is signed.
+    /// This exact description has already been signed.
     Signed,
-    /// The name belongs to something else, in a sentence.
+    /// The name is already in use for something else, as the message explains.
     Taken(&'static str),
 }
 
 impl NewTable {
-    /// Describes a table. `name` is that of the table in analyses, and of the key of its data; `owner` is the member id of the caller.
+    /// Prepares a table description. `name` identifies the table in analyses and also names its data key. `owner` is
+    /// the caller's member ID.
     #[must_use]
     pub fn new(contract: &str, name: &str, owner: &str, table: &Table) -> Self {
         Self {
@@ -49,10 +51,10 @@ impl NewTable {
         }
     }
 
-    /// Looks for what is there already.
+    /// Checks the service for an existing description or key with this table's name.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if a request to the service fails.
     pub async fn progress(&self, service: &Service) -> client::Result<Progress> {
         let found = match service.user_document(&document(&self.contract, &self.name)).await {
             Err(ClientError::Refused { status: 404, .. }) => {
@@ -78,13 +80,14 @@ impl NewTable {
         })
     }
 
-    /// Proposes the description to its owner, and returns the id of the proposal; `None` if it is signed, or if the name is taken. After an
-    /// error it can be repeated.
+    /// Proposes the description with its owner as the only approver, and returns the proposal ID. Returns `None` if the
+    /// description is already signed or the name is taken. It is safe to retry after an error.
     ///
-    /// From then on the name is that of the table. Store the key of the data next, then [accept](Self::accept) it.
+    /// Once this succeeds, the name is reserved for the table. Store the data key next, then [accept](Self::accept) the
+    /// proposal.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if a request to the service fails.
     pub async fn propose(&self, progress: Progress, service: &Service) -> client::Result<Option<String>> {
         let id = document(&self.contract, &self.name);
         let version = match progress {
@@ -110,26 +113,26 @@ impl NewTable {
         service.propose_user_document(&document, &approvers).await.map(Some)
     }
 
-    /// Signs the proposed description.
+    /// Signs the proposed table description.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if the request to the service fails.
     pub async fn accept(&self, proposal: &str, service: &Service) -> client::Result<()> {
         let decided = service.decide_user_proposal(proposal, UserBallot::Accepted).await;
         decided.map(drop)
     }
 }
 
-/// Returns the id of the document that describes a table.
+/// Returns the ID of the document that describes the table `name`.
 #[must_use]
 pub fn document(contract: &str, name: &str) -> String {
     format!("{contract}.{name}")
 }
 
-/// Lets clean rooms use a table again that was taken back.
+/// Allows clean rooms to use a previously withdrawn table again.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if the request to the service fails.
 pub async fn allow(contract: &str, name: &str, service: &Service) -> client::Result<()> {
     let document = document(contract, name);
     service
@@ -137,17 +140,17 @@ pub async fn allow(contract: &str, name: &str, service: &Service) -> client::Res
         .await
 }
 
-/// Takes a table back: no question can be about it, and no clean room gets its key any more.
+/// Withdraws a table, so that no question can use it and its key is no longer released to clean rooms.
 ///
 /// # Errors
-/// Those of the service.
+/// Fails if a request to the service fails.
 pub async fn take_back(contract: &str, name: &str, service: &Service) -> client::Result<()> {
     let document = document(contract, name);
     service
         .set_document_option(contract, &document, USE, Switch::Disabled)
         .await?;
     match service.delete_secret(contract, name).await {
-        // It was taken back before.
+        // The key is already gone, because the table was withdrawn before.
         Err(ClientError::Refused { status: 404, .. }) => Ok(()),
         deleted => deleted.map(drop),
     }

@@ -1,4 +1,4 @@
-//! Terms of contracts in words.
+//! Describes contract terms in plain language.
 
 pub mod extension;
 
@@ -15,7 +15,7 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{Phrase, amount, phrase::last_day};
 
-/// Units of windows, with their seconds and article.
+/// The time units for rate limit windows, each with its length in seconds and its indefinite article.
 pub const UNITS: [(&str, u64, &str); 5] = [
     ("second", 1, "a"),
     ("minute", 60, "a"),
@@ -24,14 +24,14 @@ pub const UNITS: [(&str, u64, &str); 5] = [
     ("week", 604_800, "a"),
 ];
 
-/// A term: its subject, and what the service enforces.
+/// One contract term, described as a label and what the service enforces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fact {
-    /// The subject, such as `Parties`; the name of a term that this version does not know.
+    /// The term's label, such as `Parties`. For a term that this version does not recognise, its raw name.
     pub label: String,
-    /// What holds, a sentence without its point each. None for an unknown term.
+    /// The term's provisions, each a sentence without a full stop. Empty for an unrecognised term.
     pub phrases: Vec<Phrase>,
-    /// The value of an unknown term, as JSON: it is shown as it is, not left out.
+    /// The raw JSON of an unrecognised term, so that it is shown verbatim rather than omitted.
     pub value: Option<String>,
 }
 
@@ -52,7 +52,7 @@ impl Fact {
     }
 }
 
-/// Returns whether terms seal the text of their contract, so that only its parties read it.
+/// Returns whether the terms seal the contract text, so that only the parties can read it.
 #[must_use]
 pub fn is_sealed(terms: Option<&Value>) -> bool {
     terms.is_some_and(|terms| Terms::from_json_lossy(terms).sealed)
@@ -65,7 +65,8 @@ pub fn in_force(status: &TermsStatus) -> Terms {
     document.unwrap_or_default().known
 }
 
-/// Describes all terms of a contract. `status` is that of an accepted one, with what is left of its limits and budgets.
+/// Describes all of a contract's terms. For an accepted contract, `status` supplies the remaining release limits and
+/// budgets.
 #[must_use]
 pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Names) -> Vec<Fact> {
     let Terms {
@@ -114,10 +115,10 @@ pub fn facts(document: &TermsDocument, status: Option<&TermsStatus>, names: &Nam
     facts
 }
 
-/// What follows for clean rooms from a last day.
+/// Explains what happens to clean rooms after a contract's last day.
 const AFTER_LAST_DAY: &str = "the contract expires at midnight UTC, after which clean rooms no longer receive keys";
 
-/// Describes the end of a contract: its last day, if that is a whole one in UTC.
+/// Describes when a contract expires. If it expires at midnight UTC, its last full day is shown.
 fn end(valid_until: Option<&str>) -> Phrase {
     let phrase = Phrase::default();
     let Some(text) = valid_until else {
@@ -135,7 +136,7 @@ fn end(valid_until: Option<&str>) -> Phrase {
     ))
 }
 
-/// Describes who decides on a contract.
+/// Lists a contract's parties and explains that they decide on it.
 #[must_use]
 pub fn parties(parties: &[String], names: &Names) -> Phrase {
     Phrase::default()
@@ -143,15 +144,15 @@ pub fn parties(parties: &[String], names: &Names) -> Phrase {
         .text(" (only the parties vote, and any party can stop the contract)")
 }
 
-/// What follows for a contract that another one replaces, after its name.
+/// Explains what happens to a contract that is being replaced. Worded to follow that contract's name.
 pub const REPLACED: &str = ", which ends when this contract is accepted. Its secrets and keys carry over, as does the \
     spending against budgets with the same name";
 
-/// Describes a contract whose text is sealed.
+/// Describes a contract text that is sealed.
 pub const SEALED: &str = "sealed, so only the parties and their clean rooms can read it";
 
-/// Describes a limit, and how much is left of it where that is known: `20 releases of secret key of ada, 13 left`,
-/// `1 token an hour`. Commands take limits in the same words.
+/// Describes a release limit and, if known, how much of it remains, such as `20 releases of secret key of ada, 13 left`
+/// or `1 token an hour`. The CLI uses the same vocabulary for limits.
 #[must_use]
 pub fn limit(limit: &Limit, left: Option<u64>, names: &Names) -> Phrase {
     let Limit {
@@ -176,7 +177,7 @@ pub fn limit(limit: &Limit, left: Option<u64>, names: &Names) -> Phrase {
     phrase.text(&window).text(&left)
 }
 
-/// Formats a limit as commands take it: `secret ada/vitals: 20`, `tokens: 1 an hour`.
+/// Formats a release limit in the syntax that the CLI accepts, such as `secret ada/vitals: 20` or `tokens: 1 an hour`.
 #[must_use]
 pub fn limit_option(limit: &Limit, names: &Names) -> String {
     let Limit {
@@ -195,8 +196,8 @@ pub fn limit_option(limit: &Limit, names: &Names) -> String {
     format!("{what}: {most}{window}")
 }
 
-/// Describes a budget, and how much is left of it where that is known: `privacy of vitals-2025: 8.000, 1.500 left; protects ada`. Commands
-/// take budgets in the same words.
+/// Describes a budget and, if known, how much of it remains, such as `privacy of vitals-2025: 8.000, 1.500 left;
+/// protects ada`. The CLI uses the same vocabulary for budgets.
 #[must_use]
 pub fn budget(budget: &Budget, status: Option<&BudgetStatus>, names: &Names) -> Phrase {
     let Budget {
@@ -241,8 +242,11 @@ pub async fn fetch_renewed_budgets(service: &Service, terms: &Value) -> client::
     Ok(spent.map(|spent| renewed_budgets(&terms, &spent)).unwrap_or_default())
 }
 
-/// Says for each budget of a contract that replaces others whether it goes on or begins anew: `privacy goes on: 6.000 were spent before`.
-/// `spent` has the sums of the earlier contracts, by the names of their budgets. A name that only looks the same begins anew.
+/// For a contract that replaces others, describes whether each budget carries over its previous spending or starts from
+/// zero.
+///
+/// `spent` holds the totals spent under the previous contracts, by budget name. Names must match exactly, so a
+/// lookalike name starts from zero.
 #[must_use]
 pub fn renewed_budgets(terms: &Terms, spent: &BTreeMap<String, String>) -> Vec<Phrase> {
     let renewed = |budget: &Budget| {
@@ -255,7 +259,8 @@ pub fn renewed_budgets(terms: &Terms, spent: &BTreeMap<String, String>) -> Vec<P
     terms.budgets.iter().map(renewed).collect()
 }
 
-/// Describes what a clean room has charged: `0.500 of privacy of vitals-2025 (1.500 left), by the analysis monthly`.
+/// Describes a clean room's budget charge, such as `0.500 of privacy of vitals-2025 (1.500 left), by the analysis
+/// monthly`.
 #[must_use]
 pub fn charge(charge: &Charge) -> Phrase {
     let mut phrase = Phrase::default();
@@ -285,7 +290,7 @@ pub fn charge(charge: &Charge) -> Phrase {
     }
 }
 
-/// Adds the parameters of a run: ` (since 2025-06-01, top 5)`.
+/// Appends the parameter values of an analysis run, such as ` (since 2025-06-01, top 5)`.
 fn with_parameters(mut phrase: Phrase, parameters: Option<&Map<String, Value>>) -> Phrase {
     let Some(parameters) = parameters.filter(|parameters| !parameters.is_empty()) else {
         return phrase;
@@ -303,7 +308,8 @@ fn is_owner(id: &str, names: &Names) -> bool {
 }
 
 impl Phrase {
-    /// Adds the kind of a limit. One that this version does not know is a text of the parties.
+    /// Appends the kind of item that a limit counts, pluralised for `count`. An unrecognised kind is treated as
+    /// party-supplied text.
     fn kinds(self, kind: &LimitedKind, count: u64) -> Self {
         let plural = match kind {
             LimitedKind::Secret => "secrets",
@@ -316,7 +322,7 @@ impl Phrase {
     }
 }
 
-/// Formats the window of a limit: ` an hour`, ` per 10 minutes`.
+/// Formats a rate limit's window, such as ` an hour` or ` per 10 minutes`.
 fn window(seconds: u64) -> String {
     match UNITS
         .into_iter()
@@ -366,7 +372,7 @@ pub fn results(terms: &ResultTerms, names: &Names) -> Phrase {
     phrase.text("; results go to ").names(recipients.into_iter())
 }
 
-/// Returns the names of members in their order. Ids are in the order of random keys.
+/// Returns the members' names in alphabetical order, since the order of their IDs is effectively random.
 fn named<'a>(ids: impl IntoIterator<Item = &'a String>, names: &'a Names) -> Vec<&'a str> {
     let mut found: Vec<&str> = ids.into_iter().map(|id| names.of(id)).collect();
     found.sort_unstable();
@@ -464,7 +470,7 @@ mod tests {
 
     #[test]
     fn a_budget_whose_name_only_looks_the_same_begins_anew() {
-        // The second name has a Cyrillic letter.
+        // The second budget's name contains a Cyrillic "а".
         let terms = json!({"replaces": "old", "budgets": [{"name": "data", "most": 8000}, {"name": "d\u{430}ta", "most": 8000}]});
         let spent = BTreeMap::from([("data".to_owned(), "6.000".to_owned())]);
         let said = renewed_budgets(&Terms::from_json_lossy(&terms), &spent);

@@ -1,4 +1,4 @@
-//! The texts that members agree on: contracts and documents, as the service has them now, and how their drafts are written.
+//! Reads the current contracts and documents that members agree on, and writes their drafts.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,95 +12,93 @@ use serde_json::{Value, json};
 
 use crate::terms::is_sealed;
 
-/// Longest wait for time and author of a draft, which a service that still reads its ledger does not know yet.
+/// Maximum time to wait for a draft's timestamp and author, which are unavailable while the service is still reading
+/// its ledger.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 
-/// Longest title in lists and headlines, in characters.
+/// Maximum length of a title in lists and headings, in characters.
 const MAX_TITLE_CHARS: usize = 120;
 
-/// The contract in requests about a removed document: the service finds documents by their own id.
+/// Placeholder contract ID for requests about a removed document. The service looks documents up by their own ID alone.
 const NO_CONTRACT: &str = "-";
 
-/// The kinds of texts with drafts.
+/// The kinds of item that start as a draft and are then approved.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum TextKind {
-    /// A contract.
     #[default]
     Contract,
-    /// A document that the members vote on.
+    /// A document on which the members vote.
     Document,
-    /// A document that its approvers decide on.
+    /// A document that has its own list of approvers.
     UserDocument,
 }
 
-/// A contract or document as the service has it now, in any state.
+/// The current version of a contract or document, in any approval state.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CurrentText {
-    /// Its kind.
     #[serde(skip)]
     pub kind: TextKind,
-    /// Its id.
     pub id: String,
-    /// Its state.
+    /// The approval state, such as draft or accepted.
     pub state: ContractState,
-    /// The transaction of the last write.
+    /// ID of the transaction that last wrote this contract or document.
     #[serde(default)]
     pub version: String,
-    /// The text; for a [closed seal](Seal::Closed), the commitment to it.
+    /// The content or, if the [seal is closed](Seal::Closed) to the caller, the commitment to it.
     pub data: Value,
-    /// Who can read the text.
+    /// Whether the content is sealed, and whether the caller can read it.
     #[serde(skip)]
     pub seal: Seal,
-    /// Id of the proposal that accepts or has accepted it; empty for a draft.
+    /// ID of the proposal to accept this contract or document. Empty for a draft.
     #[serde(default, rename = "proposalId")]
     pub proposal: String,
-    /// Contract that a document belongs to.
+    /// For a document, the ID of the contract to which it belongs.
     #[serde(default, rename = "contractId")]
     pub contract: Option<String>,
-    /// Terms of a contract; `None` without any.
+    /// For a contract, its terms, if it has any.
     pub terms: Option<Value>,
-    /// Votes of the members that have accepted it.
+    /// The members' final votes, once accepted.
     #[serde(default, rename = "finalVotes")]
     pub votes: Option<Vec<Vote>>,
-    /// A user document, with its approvers and labels.
+    /// For a user document, the full record with its approvers and labels.
     #[serde(skip)]
     pub user_document: Option<UserDocument>,
-    /// A contract or member document as the service sends it, null for a user document. Proposals contain it.
+    /// The contract or member document exactly as the service returned it, which is what a proposal must contain. Null
+    /// for a user document.
     #[serde(skip)]
     pub whole: Value,
 }
 
-/// Who can read a text.
+/// Whether a contract's text is sealed, and whether the caller can read it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Seal {
-    /// Everybody.
+    /// The text is not sealed.
     #[default]
     None,
-    /// The parties, and the caller is one.
+    /// The text is sealed, and the caller is a party and can read it.
     Open,
-    /// The parties, and the caller is none.
+    /// The text is sealed, and the caller is not a party and cannot read it.
     Closed,
 }
 
-/// What is written with the text of a draft.
+/// The metadata that is written along with a draft's content.
 #[derive(Debug, Clone, Default)]
 pub struct DraftDetails {
-    /// Contract that a document belongs to.
+    /// For a document, the ID of the contract to which it belongs.
     pub contract: Option<String>,
-    /// Terms of a contract.
+    /// For a contract, its terms.
     pub terms: Option<Value>,
-    /// Labels of a user document.
+    /// For a user document, its labels.
     pub labels: BTreeMap<String, Value>,
-    /// Approvers of a user document; `None` until they are named.
+    /// For a user document, its approvers, or `None` if they have not been chosen yet.
     pub approvers: Option<Vec<Approver>>,
 }
 
 impl TextKind {
-    /// All kinds.
     pub const ALL: [Self; 3] = [Self::Contract, Self::Document, Self::UserDocument];
 
-    /// Returns the name of the kind, as in `cgs user-document show`.
+    /// Returns the kind's name on the command line, as in `cgs user-document show`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -110,13 +108,14 @@ impl TextKind {
         }
     }
 
-    /// Returns the word for a text of this kind in a sentence.
+    /// Returns the noun for this kind in messages: "contract" or "document".
     #[must_use]
     pub fn noun(self) -> &'static str {
         if self == Self::Contract { "contract" } else { "document" }
     }
 
-    /// Names a text for requests about its history. The contract of a removed document is unknown.
+    /// Builds the identifier for requests about a draft's history. `contract` is `None` for a removed document, whose
+    /// contract is unknown.
     #[must_use]
     pub fn draft<'a>(self, contract: Option<&'a str>, id: &'a str) -> DraftId<'a> {
         let contract = contract.unwrap_or(NO_CONTRACT);
@@ -127,10 +126,10 @@ impl TextKind {
         }
     }
 
-    /// Reads a text, and opens its seal if the caller is a party.
+    /// Fetches a contract or document, unsealing it if the caller is a party.
     ///
     /// # Errors
-    /// Those of the service; 404 for an unknown id.
+    /// Fails if a request to the service fails, with status 404 for an unknown ID.
     pub async fn read(self, service: &Service, id: &str) -> client::Result<CurrentText> {
         match self {
             Self::Contract => {
@@ -154,7 +153,7 @@ impl TextKind {
         }
     }
 
-    /// Parses a text as the service sends it.
+    /// Parses a contract or document from the service's JSON response.
     fn parse(self, whole: Value) -> client::Result<CurrentText> {
         let text = serde_json::from_value(whole.clone()).map_err(|why| ClientError::Malformed {
             what: if self == Self::Contract {
@@ -177,10 +176,11 @@ impl TextKind {
         })
     }
 
-    /// Writes a draft in place of a version, or a new one. The text is sealed if the terms say so.
+    /// Writes a new draft, or replaces the draft at `version`. The text is sealed if the terms require it.
     ///
     /// # Errors
-    /// Those of the service; 409 if there is a text of this name already, 412 if there is a newer version.
+    /// Fails if the request to the service fails, with status 409 if the ID is already in use, or 412 if there is a
+    /// newer version.
     pub async fn write(
         self,
         service: &Service,
@@ -210,7 +210,7 @@ impl TextKind {
     }
 }
 
-/// Returns the title of a text: its first line, or the member `title` of JSON.
+/// Returns the title of a contract or document: the first line of a string, or the `title` field of a JSON object.
 #[must_use]
 pub fn title(data: &Value) -> Option<&str> {
     let title = match data {
@@ -227,7 +227,7 @@ impl CurrentText {
         self.terms.as_ref().map(Terms::from_json_lossy).unwrap_or_default()
     }
 
-    /// Takes the text of a sealed contract in place of the commitment to it, if the caller can read it.
+    /// Replaces a sealed contract's commitment with its text, if the caller is allowed to read it.
     async fn open(&mut self, service: &Service) -> client::Result<()> {
         if sealed_commitment(&self.data).is_none() {
             return Ok(());
@@ -237,7 +237,7 @@ impl CurrentText {
                 self.data = text.open(&self.id, &self.data)?.data;
                 self.seal = Seal::Open;
             }
-            // A text that looks like the commitment to one.
+            // The contract is not sealed. Its data merely looks like a commitment.
             Err(why) if why.code() == Some("ContractNotSealed") => {}
             Err(why) if why.code() == Some("NotParty") => self.seal = Seal::Closed,
             Err(why) => return Err(why),
@@ -245,19 +245,20 @@ impl CurrentText {
         Ok(())
     }
 
-    /// Returns the title that the text has; `None` without one, or if the reader cannot read it.
+    /// Returns the title, or `None` if there is no title or the text is sealed from the caller.
     #[must_use]
     pub fn title(&self) -> Option<&str> {
         (self.seal != Seal::Closed).then(|| title(&self.data)).flatten()
     }
 
-    /// Returns the text as it is recorded for all members, and proposed. Of a sealed text that is the commitment to it.
+    /// Returns the content as recorded in the ledger and included in proposals. For a sealed text, this is the
+    /// commitment.
     #[must_use]
     pub fn recorded(&self) -> &Value {
         self.whole.get("data").unwrap_or(&self.data)
     }
 
-    /// Returns the SHA-256 of the [recorded](Self::recorded) text, hex, as audit reports have it.
+    /// Returns the hex SHA-256 digest of the [recorded](Self::recorded) content, as shown in audit reports.
     #[must_use]
     pub fn digest(&self) -> String {
         let recorded = self.recorded();
@@ -267,13 +268,15 @@ impl CurrentText {
         hex::encode(crypto::sha256(text.as_bytes()))
     }
 
-    /// Returns what a proposal of the text signs, for a comparison with what a page has shown.
+    /// Returns the fields that a proposal for this text would sign, for comparison with what the web UI showed the
+    /// user.
     #[must_use]
     pub fn signed(&self) -> (&str, &Value, &Option<Value>, &Option<String>) {
         (&self.version, &self.data, &self.terms, &self.contract)
     }
 
-    /// Returns the action by which members accept the text; `None` for a user document, which its approvers decide on.
+    /// Returns the action with which members accept this contract or document. Returns `None` for a user document,
+    /// which its own approvers decide on.
     #[must_use]
     pub fn action(&self) -> Option<Action> {
         let Self { id, whole, .. } = self;
@@ -290,13 +293,14 @@ impl CurrentText {
         }
     }
 
-    /// Returns the name of the draft for requests about its history.
+    /// Returns the identifier for requests about this draft's history.
     #[must_use]
     pub fn draft(&self) -> DraftId<'_> {
         self.kind.draft(self.contract.as_deref(), &self.id)
     }
 
-    /// Returns the record of the present draft, with time and author; `None` while the service does not know them.
+    /// Fetches the history record of the current draft, with its timestamp and author. Returns `None` if the service
+    /// cannot supply it yet.
     pub async fn written(&self, service: &Service) -> Option<EarlierDraft> {
         tokio::time::timeout(MAX_WAIT, self.earlier(service, &self.version))
             .await
@@ -304,10 +308,10 @@ impl CurrentText {
             .ok()
     }
 
-    /// Returns an earlier version.
+    /// Fetches a previous version of the draft.
     ///
     /// # Errors
-    /// Those of the service; 404 `VersionNotFound`.
+    /// Fails if the request to the service fails, with status 404 and code `VersionNotFound` for an unknown version.
     pub async fn earlier(&self, service: &Service, version: &str) -> client::Result<EarlierDraft> {
         let malformed = |_| ClientError::Malformed {
             what: "the version",
@@ -317,7 +321,7 @@ impl CurrentText {
         service.draft_version(self.draft(), version).await
     }
 
-    /// Returns everything that was written with the text.
+    /// Returns the metadata that was written along with the content.
     #[must_use]
     pub fn details(&self) -> DraftDetails {
         let document = self.user_document.as_ref();
@@ -331,10 +335,10 @@ impl CurrentText {
         }
     }
 
-    /// Replaces the text of this version. Terms, labels and approvers stay.
+    /// Replaces the content of this draft version, keeping its terms, labels and approvers.
     ///
     /// # Errors
-    /// Those of the service; 412 if there is a newer version.
+    /// Fails if the request to the service fails, with status 412 if there is a newer version.
     pub async fn replace(&self, service: &Service, data: &Value) -> client::Result<TxId> {
         self.kind
             .write(service, &self.id, data, &self.details(), Some(&self.version))

@@ -10,7 +10,7 @@ fn say(actions: &[(&str, Value)]) -> String {
     request(&actions, &Names::default()).to_string()
 }
 
-/// A misspelt argument would be a question mark in every proposal.
+/// A misspelt argument name in a template would be rendered as `?` in every proposal.
 #[test]
 fn phrases_name_arguments_that_their_actions_take() {
     let rules: String = sandbox::DEFAULT_CONSTITUTION_FILES

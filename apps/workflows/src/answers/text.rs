@@ -1,7 +1,7 @@
-//! What approvers can be told about the text of a `people_1` analysis without parsing it.
+//! Inspects the source of a `people_1` analysis without fully parsing it, in order to inform its approvers.
 //!
-//! Only the clean room parses the language. The results here cover all values that an asker can choose, so they can include more than
-//! one question uses, and never less.
+//! Only the clean room parses the language. The results here cover every parameter value that an asker could choose, so
+//! they may include more than a particular question uses, but never less.
 
 use std::collections::BTreeSet;
 
@@ -10,19 +10,19 @@ use tabular::Table;
 
 use super::RowCuts;
 
-/// Longest text. The clean room applies the same limit (`language.py`).
+/// Maximum size of an analysis text, in bytes. The clean room applies the same limit (`language.py`).
 pub const MAX_TEXT_BYTES: usize = 256 << 10;
 
-/// Most occurrences of `$name` in a text. Each is replaced by a value, so their number multiplies the size of a page. The clean room
-/// applies the same limit.
+/// Maximum number of `$name` parameter references in an analysis text. Each is replaced by a value, so their number
+/// multiplies the size of the rendered page. The clean room applies the same limit.
 const MAX_PARAMETER_USES: usize = 256;
 
-/// The characters at which the clean room ends a line: those of Python's `str.splitlines`.
+/// The characters that the clean room treats as line breaks, matching Python's `str.splitlines`.
 const LINE_ENDS: [char; 10] = [
     '\n', '\r', '\u{b}', '\u{c}', '\u{1c}', '\u{1d}', '\u{1e}', '\u{85}', '\u{2028}', '\u{2029}',
 ];
 
-/// The text of a `people_1` analysis, with its parameters.
+/// The source text of a `people_1` analysis, with its parameter definitions.
 #[derive(Debug, Clone, Copy)]
 pub struct AnalysisText<'a> {
     text: &'a str,
@@ -30,7 +30,7 @@ pub struct AnalysisText<'a> {
 }
 
 impl<'a> AnalysisText<'a> {
-    /// Takes the members `text` and `parameters` of an analysis.
+    /// Wraps the `text` and `parameters` fields of an analysis.
     #[must_use]
     pub fn new(text: &'a str, parameters: &'a Map<String, Value>) -> Self {
         Self {
@@ -39,7 +39,7 @@ impl<'a> AnalysisText<'a> {
         }
     }
 
-    /// Reads the data of a document; `None` unless it is a `people_1` analysis.
+    /// Extracts the analysis from a document's data. Returns `None` unless it is a `people_1` analysis.
     #[must_use]
     pub fn from_document(data: &'a Value) -> Option<Self> {
         let analysis = data.get("analysis")?;
@@ -48,10 +48,10 @@ impl<'a> AnalysisText<'a> {
         (analysis.get("language")? == "people_1").then_some(Self { text, parameters })
     }
 
-    /// Checks the length of the text, and how often it uses parameters.
+    /// Checks the size of the analysis text and the number of parameter references in it.
     ///
     /// # Errors
-    /// A sentence that states the exceeded limit.
+    /// Returns a message that identifies the exceeded limit.
     pub fn check_size(self) -> Result<(), String> {
         let bytes = self.text.len();
         if bytes > MAX_TEXT_BYTES {
@@ -75,26 +75,26 @@ impl<'a> AnalysisText<'a> {
         Ok(())
     }
 
-    /// Returns the lines that are not empty, as the clean room divides them.
+    /// Returns the non-empty lines, split and trimmed as the clean room does.
     pub fn lines(self) -> impl Iterator<Item = &'a str> {
         let lines = self.text.split(LINE_ENDS).map(|line| line.trim_matches(is_space));
         lines.filter(|line| !line.is_empty())
     }
 
-    /// Returns whether a question can have a sum.
+    /// Returns whether the analysis computes a sum for any choice of parameter values.
     #[must_use]
     pub fn has_sum(self) -> bool {
         self.lines_starting_with("sum").next().is_some()
     }
 
-    /// Returns the words that can be names of tables.
+    /// Returns every word that could be a table name, for any choice of parameter values.
     #[must_use]
     pub fn possible_tables(self) -> BTreeSet<&'a str> {
         let words = self.possible_words(self.lines());
         words.into_iter().filter_map(|word| word.split('.').next()).collect()
     }
 
-    /// Returns the words that can be names of tables in a question with these parameter values.
+    /// Returns every word that could be a table name in a question with the given parameter values.
     #[must_use]
     pub fn tables_of_question(self, values: &'a Map<String, Value>) -> BTreeSet<&'a str> {
         let chosen = values.values().filter_map(Value::as_str);
@@ -102,7 +102,7 @@ impl<'a> AnalysisText<'a> {
         all.filter_map(|word| word.split('.').next()).collect()
     }
 
-    /// Returns the limits on rows that can bias an answer. `table` looks a description up by its name.
+    /// Returns the row limits that can bias an answer. `table` looks up a table description by name.
     pub fn row_cuts<'t>(self, table: impl Fn(&str) -> Option<&'t Table>) -> RowCuts {
         let mut cuts = RowCuts::default();
         let column = |word: &str| {
@@ -115,7 +115,7 @@ impl<'a> AnalysisText<'a> {
                 cuts.add_bounds(word, column);
             }
         }
-        // A funnel reads the days of its tables without mentioning their columns.
+        // A funnel query reads the day column of each of its tables without mentioning that column.
         let mut step_lines: Vec<&str> = self.lines_starting_with("then").collect();
         if !step_lines.is_empty() {
             step_lines.extend(self.lines().next());
@@ -130,7 +130,7 @@ impl<'a> AnalysisText<'a> {
         cuts
     }
 
-    /// Returns the lines that start with a keyword for some values of the parameters.
+    /// Returns the lines that start with `keyword` for at least one choice of parameter values.
     fn lines_starting_with(self, keyword: &'static str) -> impl Iterator<Item = &'a str> {
         let starting_with = |first: Option<&str>| -> BTreeSet<&'a str> {
             let names = self.parameters.into_iter().flat_map(Map::keys).map(String::as_str);
@@ -152,7 +152,7 @@ impl<'a> AnalysisText<'a> {
         })
     }
 
-    /// Returns the words of some lines, and those of all choices of their parameters.
+    /// Returns the words in `lines`, plus the words in every choice of the parameters that those lines use.
     fn possible_words(self, lines: impl Iterator<Item = &'a str>) -> BTreeSet<&'a str> {
         let written: BTreeSet<&str> = lines.flat_map(words).collect();
         let names = written.iter().filter_map(|word| word.strip_prefix('$'));
@@ -164,7 +164,7 @@ impl<'a> AnalysisText<'a> {
         self.parameters?.get(name)
     }
 
-    /// Returns the choices of a parameter; none for a range of numbers or days.
+    /// Returns a parameter's permitted choices. Numeric and date ranges yield no choices.
     pub fn choices(self, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
         let choices = self
             .parameter(name)
@@ -177,7 +177,7 @@ fn words(line: &str) -> impl Iterator<Item = &str> {
     line.split(is_space).filter(|word| !word.is_empty())
 }
 
-/// Returns whether the clean room separates words at a character, as Python's `str.split` does.
+/// Returns whether the clean room treats `c` as a word separator, matching Python's `str.split`.
 fn is_space(c: char) -> bool {
     c.is_whitespace() || ('\u{1c}'..='\u{1f}').contains(&c)
 }

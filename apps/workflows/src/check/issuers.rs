@@ -1,4 +1,4 @@
-//! Checks actions about token issuers and their CA bundles.
+//! Checks actions that change token issuers and their CA bundles.
 
 use std::collections::BTreeSet;
 
@@ -11,8 +11,8 @@ use super::{Finding, ServiceState, arguments_of};
 
 const SET_AUDIENCES: &str = "set_jwt_issuer_audiences";
 
-/// Warns of server certificates in a bundle that are also CA certificates. The service would trust such a certificate as a CA,
-/// but reject the server that presents it.
+/// Warns if a bundle contains a certificate that is both a server certificate and a CA certificate. The service would
+/// trust it as a CA, but reject any server that presents it.
 fn unusable_authority(bundle: &str) -> Option<Finding> {
     let certificates = certificates_from_pem(bundle).unwrap_or_default();
     let servers = certificates
@@ -63,7 +63,7 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<Finding> {
     findings
 }
 
-/// Warns of each issuer in the actions that would have no list of audiences afterwards.
+/// Warns about each issuer in the actions that would be left without an audience list.
 fn unrestricted_audiences(actions: &[Action], state: &ServiceState) -> Vec<Finding> {
     let changed = arguments_of(actions, "set_jwt_issuer").chain(arguments_of(actions, SET_AUDIENCES));
     let issuers: BTreeSet<&str> = changed.filter_map(|args| args.text("issuer")).collect();

@@ -1,4 +1,4 @@
-//! Checks actions about members and the recovery threshold.
+//! Checks actions that change members or the recovery threshold.
 
 use client::{Action, Member, Names};
 use crypto::{Certificate, PeerPublicKey};
@@ -65,7 +65,7 @@ fn check_admission(args: &Value, members: &[Member]) -> Vec<Finding> {
             Names::default().of(&same.id)
         )));
     }
-    // A party that replaces its certificate can keep its encryption key.
+    // Skip members with the same name, since a party that replaces its certificate can keep its encryption key.
     let mut others = members
         .iter()
         .filter(|member| member.id != admitted.id && !has_name(member));

@@ -15,10 +15,10 @@ use crate::{
     policy_lint::{self, HOST_DATA},
 };
 
-/// Name of the action that changes a policy.
+/// Name of the action that changes a clean room policy.
 pub(super) const ACTION: &str = "set_clean_room_policy";
 
-/// One action that changes a policy.
+/// The parsed arguments of one policy-changing action.
 struct PolicyAction<'a> {
     contract: &'a str,
     operation: &'a str,
@@ -39,7 +39,7 @@ impl<'a> PolicyAction<'a> {
         })
     }
 
-    /// Warns of claims that the evidence kind does not have, which are usually misspelt.
+    /// Warns about claims that this kind of evidence does not contain, which are usually misspellings.
     fn unknown_claims(&self) -> impl Iterator<Item = Finding> {
         let kind = EvidenceKind::named(self.kind);
         let names = self.claims.keys();
@@ -82,7 +82,8 @@ pub(super) fn check(actions: &[Action], state: &ServiceState) -> Vec<Finding> {
     findings
 }
 
-/// Checks the policy that results from applying changes in order. A single change can look harmless and still open the policy.
+/// Checks the policy that results from applying `changes` in order. A change can look harmless in isolation and still
+/// leave the policy too permissive.
 fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -> Vec<Finding> {
     let is_addition = !policy.is_empty()
         && changes.iter().all(|change| change.operation != "replace")
@@ -94,7 +95,7 @@ fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -
     }
     let mut findings = Vec::new();
     if policy.contains_key(MAKER) && policy.contains_key(HOST_DATA) {
-        // Removing host data also adds a placeholder, and a removal must always be possible.
+        // Removing host data also adds a placeholder claim, and a removal must never be blocked.
         let removes = changes.iter().any(|change| change.operation == "remove");
         findings.push(Finding::new(
             if is_addition && !removes {
@@ -112,7 +113,8 @@ fn check_result(mut policy: Map<String, Value>, changes: &[&PolicyAction<'_>]) -
         .into_iter()
         .chain(policy_lint::trust(&policy));
     findings.extend(notes.map(|note| Finding::new(Severity::Note, note)));
-    // An existing policy can have unproven registers. They are an error only if the proposal adds claims of that kind.
+    // An existing policy may already have unproven TPM registers. Treat them as an error only if the proposal adds
+    // confidential VM claims.
     let adds_machines = changes
         .iter()
         .any(|change| change.operation != "remove" && change.kind == Kind::Cvm.name());

@@ -26,7 +26,7 @@ fn with_policy(claims: Value) -> ServiceState {
     }
 }
 
-/// Returns the findings of one severity, one on each line.
+/// Returns the messages of all findings with the given severity, one per line.
 fn found(state: &ServiceState, actions: &[Action], severity: Severity) -> String {
     let findings = state.check(actions).into_iter();
     let texts: Vec<String> = findings
@@ -60,7 +60,7 @@ fn the_resulting_policy_is_checked() {
     assert!(warnings(&open, &[policy("add", "snp-caci", digest.clone())]).contains("any program"));
     assert_eq!(warnings(&open, &[policy("replace", "snp-caci", digest.clone())]), "");
 
-    // A later change of the current policy does not repair a scheduled one.
+    // A later change to the current policy does not fix a permissive scheduled policy.
     let mut scheduled = policy("replace", "snp-caci", json!({"x-ms-sevsnpvm-is-debuggable": [false]}));
     scheduled.args.as_mut().unwrap()["from"] = "2099-01-01T00:00:00Z".into();
     assert!(warnings(&state, &[scheduled, policy("add", "snp-caci", digest)]).contains("any program"));

@@ -1,4 +1,5 @@
-//! What a service has of the things that a text can name, and what its members have decided about them.
+//! Reads the parts of a service's state that a consortium file can describe, and the members' past decisions about
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,46 +16,45 @@ use crate::{
     check::{ServiceState, proposed_threshold},
 };
 
-/// Most requests that are sent at the same time.
+/// Maximum number of concurrent requests to the service.
 const MAX_CONCURRENT: usize = 8;
-/// Options of a contract that its members switch on by vote.
+/// The contract options that members can enable by vote.
 pub(super) const OPTIONS: [&str; 2] = ["logging", "telemetry"];
 
-/// The state of a service.
+/// The current state of a service, for comparison with a consortium file.
 #[derive(Debug, Clone)]
 pub struct Present {
-    /// The members.
     pub members: Vec<Member>,
-    /// Number of recovery shares that recover the service.
+    /// Number of recovery shares needed to recover the service.
     pub recovery_threshold: u64,
-    /// Issuers of tokens, with their keys and bundles.
+    /// Token issuers, with their keys and CA bundles.
     pub issuers: TokenIssuers,
-    /// Accepted audiences of each issuer.
+    /// Accepted audiences, by issuer.
     pub audiences: BTreeMap<String, Vec<String>>,
-    /// All contracts.
+    /// All contracts, by ID.
     pub contracts: BTreeMap<String, PresentContract>,
-    /// All documents that members agree on.
+    /// All member documents, by ID.
     pub documents: BTreeMap<String, CurrentText>,
-    /// The open proposals, and those closed ones that matter for a plan.
+    /// All open proposals, plus the closed proposals that are relevant to a plan.
     pub(super) proposals: Vec<KnownProposal>,
 }
 
-/// A contract. Of one that the text does not name, only its own text is read.
+/// A contract's current state. If the consortium file does not list the contract, only its text is fetched.
 #[derive(Debug, Clone)]
 pub struct PresentContract {
-    /// Its text and state.
+    /// The contract's text and approval state.
     pub text: CurrentText,
-    /// The terms in force, if it is accepted.
+    /// The terms in force, if the contract has been accepted.
     pub status: Option<TermsStatus>,
-    /// The policy in force.
+    /// The attestation policy in force.
     pub policy: Map<String, Value>,
-    /// The scheduled replacement of the policy.
+    /// A scheduled replacement for the attestation policy, if any.
     pub next_policy: Option<NextPolicy>,
-    /// Enabled options.
+    /// The names of the enabled contract options.
     pub options: BTreeSet<String>,
 }
 
-/// A proposal with its actions, and with its log once it is closed.
+/// A proposal with its actions and, once it has closed, its log entries.
 #[derive(Debug, Clone)]
 pub(super) struct KnownProposal {
     pub(super) proposal: Proposal,
@@ -62,19 +62,18 @@ pub(super) struct KnownProposal {
     pub(super) log: Vec<LogEntry>,
 }
 
-/// A decision of members that matters for an entry.
+/// A past decision on a proposal that is relevant to a plan entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Decision {
-    /// Id of the proposal.
     pub proposal: String,
-    /// Its state: `Accepted`, `Rejected` or `Withdrawn`.
+    /// The proposal's final state: `Accepted`, `Rejected` or `Withdrawn`.
     pub state: String,
-    /// Ids of the members who voted against a rejected proposal, and otherwise that of the proposer.
+    /// For a rejected proposal, the IDs of the members who voted against it. Otherwise, the proposer's ID.
     pub by: Vec<String>,
-    /// Its time in seconds since 1970, by the clock of the node.
+    /// Time of the decision by the node's clock, in seconds since the Unix epoch.
     pub time: Option<i64>,
-    /// The reasons that these members gave: texts of theirs.
+    /// The reasons that the members in `by` gave with their votes. This text is member-supplied.
     pub reasons: Vec<String>,
 }
 
@@ -98,7 +97,6 @@ impl Default for Present {
 }
 
 impl PresentContract {
-    /// Returns whether its members have accepted it.
     #[must_use]
     pub fn is_accepted(&self) -> bool {
         self.text.state == ContractState::Accepted
@@ -106,10 +104,11 @@ impl PresentContract {
 }
 
 impl Present {
-    /// Reads the state of a service, with the details of the contracts that a text names, or of all.
+    /// Fetches a service's state, with full details for the contracts listed in `wanted`, or for all contracts if
+    /// `wanted` is `None`.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if a request to the service fails.
     pub async fn read(wanted: Option<&Consortium>, service: &Service) -> client::Result<Self> {
         let (info, members, issuers, audiences, proposals) = tokio::try_join!(
             service.service_info(),
@@ -159,11 +158,11 @@ impl Present {
         Ok(())
     }
 
-    /// Returns whether an accepted proposal has set the recovery threshold. Until then, the threshold is either the founders'
-    /// setting or follows the majority of the share holders.
+    /// Returns whether an accepted proposal has set the recovery threshold. Until then, the threshold is either the
+    /// founders' setting or tracks a majority of the share holders.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if a request to the service fails.
     pub async fn is_threshold_voted(service: &Service) -> client::Result<bool> {
         let proposals = service.proposals().await?;
         let accepted = proposals.iter().filter(|proposal| proposal.state == "Accepted");
@@ -174,7 +173,7 @@ impl Present {
             .any(|action| proposed_threshold(action).is_some()))
     }
 
-    /// Returns the state that actions are checked against.
+    /// Returns the subset of the state that is needed to check a proposal's actions.
     pub(super) fn for_check(&self) -> ServiceState {
         let contracts = self.contracts.iter();
         ServiceState {
@@ -192,18 +191,16 @@ impl Present {
         }
     }
 
-    /// Returns a member by its id.
     #[must_use]
     pub fn member(&self, id: &str) -> Option<&Member> {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// Returns the open proposals.
     pub(super) fn open(&self) -> impl Iterator<Item = &KnownProposal> {
         self.proposals.iter().filter(|known| known.proposal.is_open())
     }
 
-    /// Returns the latest decision among the closed proposals for which a condition holds.
+    /// Returns the most recent decision among the closed proposals that satisfy `is_wanted`.
     pub(super) fn last_decision(&self, is_wanted: impl Fn(&KnownProposal) -> bool) -> Option<Decision> {
         let closed = self.proposals.iter().filter(|known| !known.proposal.is_open());
         let last = closed
@@ -222,7 +219,7 @@ impl KnownProposal {
         })
     }
 
-    /// Returns the position of its end in the ledger.
+    /// Returns the seqno of the proposal's last log entry, which is where it closed.
     fn position(&self) -> u64 {
         let transactions = self.log.iter().filter_map(|entry| entry.transaction_id.split_once('.'));
         let positions = transactions.filter_map(|(_, seqno)| seqno.parse().ok());
@@ -249,7 +246,7 @@ impl KnownProposal {
         }
     }
 
-    /// Returns whether it asks for exactly these actions.
+    /// Returns whether the proposal has exactly the same effect as `actions`.
     pub(super) fn has_same(&self, actions: &[Action]) -> bool {
         same::keys(&self.actions) == same::keys(actions)
     }
@@ -279,7 +276,7 @@ async fn read_contract(id: &str, with_details: bool, service: &Service) -> clien
     Ok(contract)
 }
 
-/// Runs requests, a few at a time, and returns their results in the same order.
+/// Runs requests with limited concurrency, and returns their results in order.
 async fn all<T>(requests: impl Iterator<Item = impl Future<Output = client::Result<T>>>) -> client::Result<Vec<T>> {
     let requests: Vec<_> = requests.collect();
     stream::iter(requests).buffered(MAX_CONCURRENT).try_collect().await

@@ -1,4 +1,4 @@
-//! The plan: what differs between a text and a service, and what would have to be proposed.
+//! Plans the proposals needed to bring a service into line with a consortium file.
 
 mod contracts;
 
@@ -17,124 +17,124 @@ use super::{
 };
 use crate::{CurrentText, check::Finding};
 
-/// Digits of [`Plan::number`]. Two texts with the same number cannot be made.
+/// Number of hex digits in [`Plan::number`], enough to make it infeasible to construct two plans with the same number.
 const NUMBER_DIGITS: usize = 32;
 
-/// What differs between a text and a service.
+/// The differences between a consortium file and a service.
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
-    /// The entries of the text, also those without a difference.
+    /// Every entry in the consortium file, including entries that already match the service.
     pub entries: Vec<PlannedEntry>,
-    /// What the service has and the text does not name. It stays.
+    /// Items that exist in the service but not in the consortium file. They are left in place.
     pub unnamed: Vec<(EntryKind, String)>,
 }
 
-/// Kinds of entries.
+/// The kind of item that a plan entry describes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum EntryKind {
-    /// A setting of the service.
+    /// A service setting.
     Service,
-    /// A member.
     Member,
-    /// An issuer of tokens, with its CA bundle and audiences.
+    /// A token issuer, with its CA bundle and audiences.
     Issuer,
     /// A contract with its terms and policy.
     Contract,
-    /// An option of a contract, named `CONTRACT/OPTION`.
+    /// A contract option, named `CONTRACT/OPTION`.
     Option,
     /// A document that belongs to a contract.
     Document,
 }
 
-/// An entry of the text, compared with the service.
+/// One entry of the consortium file, compared with the service.
 #[derive(Debug, Clone)]
 pub struct PlannedEntry {
-    /// Its kind.
     pub kind: EntryKind,
-    /// Its name.
     pub name: String,
-    /// What is to be done about it.
+    /// The next step for this entry.
     pub step: Step,
-    /// The actions that bring the service to the text, decided together. That of a draft has no version.
+    /// The actions that would make the service match this entry, to be decided in one proposal. An action for a draft
+    /// does not include the draft's version.
     pub actions: Vec<Action>,
-    /// The draft that the text would replace.
+    /// The existing draft that this entry would overwrite.
     pub below: Option<DraftBelow>,
-    /// Values that differ.
+    /// The values that differ between the service and the consortium file.
     pub differences: Vec<Difference>,
-    /// The last accepted decision about a value that the actions set.
+    /// The last accepted decision that changed a value which these actions set.
     pub last_change: Option<Decision>,
-    /// An accepted contract with the same text: this would be a second one.
+    /// ID of an accepted contract with the same text, of which this entry would be a duplicate.
     pub same_text: Option<String>,
-    /// Errors, warnings and notes for its actions.
+    /// Errors, warnings and notes for the entry's actions.
     pub findings: Vec<Finding>,
-    /// How the open proposal that blocks it differs from it.
+    /// If an open proposal blocks this entry, how that proposal differs from it.
     pub mismatch: Option<Mismatch>,
-    /// The values at the service that the actions replace, in a form that is the same for every reader.
+    /// The service's current values that the actions would replace, in a canonical form that is identical for every
+    /// member.
     replaced: Vec<Value>,
-    /// The action that would undo it.
+    /// The action that would undo this entry.
     undone_by: Option<Action>,
-    /// Further actions that agree with the text, and have no effect now.
+    /// Additional actions that are consistent with the consortium file but would currently have no effect.
     also: Vec<Action>,
 }
 
-/// What is to be done about an entry.
+/// The next step for a plan entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "name", content = "detail", rename_all = "camelCase")]
 pub enum Step {
-    /// Nothing: text and service say the same.
+    /// The service already matches the consortium file.
     Nothing,
-    /// It can be proposed.
+    /// The entry can be proposed now.
     Propose,
-    /// These open proposals have exactly the effect of the entry.
+    /// These open proposals have exactly the same effect as the entry.
     InVote(Vec<String>),
-    /// It has to wait for other decisions.
+    /// The entry must wait for other decisions.
     Later(Vec<Missing>),
-    /// Members have rejected or ended it.
+    /// Members have rejected or undone the entry.
     Ended(Decision),
-    /// The text has to change, or another proposal has to end.
+    /// The entry cannot proceed until the consortium file changes or another proposal closes.
     Blocked(Obstacle),
 }
 
-/// What an entry waits for.
+/// A prerequisite that a plan entry is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Missing {
-    /// A member with this name or id has to be active.
+    /// The member with this name or ID must be active.
     Member(String),
-    /// This contract has to be accepted.
+    /// The contract with this ID must be accepted.
     Contract(String),
 }
 
-/// Why an entry cannot be proposed.
+/// The reason why a plan entry cannot be proposed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Obstacle {
-    /// Its text was accepted, and never changes.
+    /// A different text has already been accepted, and accepted text cannot change.
     Text,
-    /// Its terms were accepted, and cannot be extended to those of the text.
+    /// The accepted terms cannot be extended to match the terms in the consortium file.
     Terms,
-    /// Only its parties read it.
+    /// The contract is sealed, so only its parties can read it.
     Sealed,
-    /// The text has only the id of the new member.
+    /// The consortium file gives only the new member's ID, without its certificate.
     Certificate,
-    /// An open proposal is about the same thing, but has a different effect.
+    /// The open proposal with this ID concerns the same item but has a different effect.
     Proposal(String),
-    /// The check of its actions found an error.
+    /// Checking the entry's actions found an error.
     Invalid,
 }
 
-/// How an open proposal differs from an entry. Policy actions are merged into one for each contract.
+/// The differences between an open proposal and a plan entry. Policy actions are merged into one action per contract.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Mismatch {
-    /// Actions of the entry that the proposal lacks.
+    /// Actions that are in the plan entry but not in the proposal.
     pub missing: Vec<Action>,
-    /// Actions of the proposal that the entry lacks.
+    /// Actions that are in the proposal but not in the plan entry.
     pub extra: Vec<Action>,
 }
 
 impl Mismatch {
-    /// Returns the extra actions and the missing actions in a form whose difference shows only what matters.
+    /// Returns the extra and the missing actions as two normalised JSON documents, so that a diff shows only meaningful
+    /// differences.
     #[must_use]
     pub fn documents(&self) -> [Value; 2] {
         [&self.extra, &self.missing].map(|actions| {
@@ -148,33 +148,34 @@ impl Mismatch {
     }
 }
 
-/// A draft that differs from the text.
+/// An existing draft that differs from the consortium file and would be overwritten.
 #[derive(Debug, Clone)]
 pub struct DraftBelow {
-    /// The draft.
+    /// The draft as currently stored by the service.
     pub text: CurrentText,
-    /// Id of its author, if the service knows it.
+    /// ID of the draft's author, if the service recorded it.
     pub author: Option<String>,
-    /// Its time in seconds since 1970.
+    /// Time at which the draft was written, in seconds since the Unix epoch.
     pub time: Option<i64>,
 }
 
-/// A value that differs.
+/// A value that differs between the service and the consortium file.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Difference {
-    /// Its name: `text`, `terms`, `policy`, `issuer` or `recovery threshold`.
+    /// The name of the value: `text`, `terms`, `policy`, `issuer` or `recovery threshold`.
     pub of: &'static str,
-    /// The value of the service; null if it has none.
+    /// The value in the service, or null if it is not set.
     pub before: Value,
-    /// The value of the text.
+    /// The value in the consortium file.
     pub after: Value,
 }
 
 impl Plan {
-    /// Compares a text with a service. Entries that are named in `again` are proposed although members have ended them.
+    /// Fetches the service state and compares it with a consortium file. Entries listed in `again` are proposed even if
+    /// members have rejected or undone them.
     ///
     /// # Errors
-    /// Those of the service.
+    /// Fails if a request to the service fails.
     pub async fn read(wanted: &Consortium, again: &[String], service: &Service) -> client::Result<Self> {
         let mut present = Present::read(Some(wanted), service).await?;
         let first = Self::new(wanted, again, &present);
@@ -193,7 +194,7 @@ impl Plan {
         Ok(plan)
     }
 
-    /// As [`Self::read`], for a known state.
+    /// Like [`Self::read`], but uses service state that has already been fetched.
     #[must_use]
     pub fn new(wanted: &Consortium, again: &[String], present: &Present) -> Self {
         let mut entries: Vec<PlannedEntry> = wanted.members.iter().map(|member| of_member(member, present)).collect();
@@ -212,7 +213,8 @@ impl Plan {
                 .iter()
                 .map(|document| contracts::of_document(document, present)),
         );
-        // Entries can share an action, such as the CA bundle of two issuers. The proposal of one does not block the other.
+        // Entries can share an action, as when two issuers use one CA bundle. A proposal for one of those entries must
+        // not block the other.
         let is_planned = |known: &&KnownProposal| {
             let mut changing = entries.iter().filter(|entry| !entry.actions.is_empty());
             changing.any(|entry| entry.is_about(&known.actions) && entry.compare(&known.actions).is_none())
@@ -233,20 +235,23 @@ impl Plan {
         }
     }
 
-    /// Returns whether text and service differ.
+    /// Returns whether the service differs from the consortium file.
     #[must_use]
     pub fn differs(&self) -> bool {
         self.entries.iter().any(|entry| entry.step != Step::Nothing)
     }
 
-    /// Returns whether an entry cannot be proposed before the text changes or another proposal ends.
+    /// Returns whether any entry is blocked until the consortium file changes or another proposal closes.
     #[must_use]
     pub fn is_blocked(&self) -> bool {
         self.entries.iter().any(|entry| matches!(entry.step, Step::Blocked(_)))
     }
 
-    /// Returns a digest of all actions to sign, as proposals or votes, and of the values and draft versions that they replace. It is
-    /// the same for every reader, and stays the same while others propose or vote for these actions.
+    /// Returns a digest that identifies the plan. It covers all the actions to be signed, whether as proposals or
+    /// votes, and the values and draft versions that they replace.
+    ///
+    /// The digest is the same for every member, and does not change while other members propose or vote for these
+    /// actions.
     #[must_use]
     pub fn number(&self) -> String {
         let signed = self
@@ -288,7 +293,7 @@ impl PlannedEntry {
         self.differences.push(Difference { of, before, after });
     }
 
-    /// Returns whether actions of a proposal are about the same thing.
+    /// Returns whether any of a proposal's `actions` concerns the same item as this entry.
     pub(super) fn is_about(&self, actions: &[Action]) -> bool {
         let own = || self.actions.iter().chain(&self.undone_by);
         actions
@@ -296,14 +301,16 @@ impl PlannedEntry {
             .any(|action| own().any(|own| same::is_about_same(own, action)))
     }
 
-    /// Returns whether an action asks for the same as one of this entry.
+    /// Returns whether `action` is equivalent to one of this entry's actions.
     #[must_use]
     pub fn has(&self, action: &Action) -> bool {
         self.actions.iter().any(|own| same::key(own) == same::key(action))
     }
 
-    /// Returns how a proposal differs from this entry; `None` if it has exactly the same effect. A part of the entry is not
-    /// enough, because it can grant more than the whole: an issuer without its audiences, for example.
+    /// Returns how a proposal differs from this entry, or `None` if it has exactly the same effect.
+    ///
+    /// A subset of the entry's actions does not count as a match, because it can grant more than the whole entry does.
+    /// An example is an issuer without its audience list.
     fn compare(&self, proposal: &[Action]) -> Option<Mismatch> {
         let mut extra = same::effect(proposal);
         let mut missing = same::effect(&self.actions);
@@ -317,7 +324,8 @@ impl PlannedEntry {
         })
     }
 
-    /// Decides on the step, unless the text itself has to change. `planned` are the ids of the open proposals that match any entry.
+    /// Determines the entry's next step, unless the consortium file itself must change. `planned` holds the IDs of the
+    /// open proposals that match any entry.
     fn decide(&mut self, planned: &BTreeSet<&str>, again: bool, present: &Present) {
         let is_settled = match &self.step {
             Step::Nothing => self.actions.is_empty(),
@@ -359,7 +367,8 @@ impl PlannedEntry {
         }
     }
 
-    /// Returns the decision by which members have ended it: the last one about exactly these actions, or one that undid it.
+    /// Returns the decision by which members ruled this entry out: either the latest decision on exactly these actions,
+    /// if it did not accept them, or an accepted proposal that undid them.
     fn ended(&self, present: &Present) -> Option<Decision> {
         let last = present.last_decision(|known| !self.actions.is_empty() && known.has_same(&self.actions));
         let undone = || {
@@ -405,7 +414,7 @@ fn of_issuer(wanted: &WantedIssuer, present: &Present) -> PlannedEntry {
     let used = known.and_then(|known| known.ca_cert_bundle_name.as_ref());
     let used_content = used.and_then(|name| bundles.get(name));
 
-    // Its bundle keeps the name that it has, unless another issuer uses it, too.
+    // Keep the name of the issuer's existing CA bundle, unless another issuer also uses that bundle.
     let mut bundle_name = used.cloned();
     if let Some((name, content)) = &wanted.bundle {
         let certificates = |content: &str| same::certificates(&content.into());
@@ -441,7 +450,7 @@ fn of_issuer(wanted: &WantedIssuer, present: &Present) -> PlannedEntry {
     if is_same && has_keys {
         entry.also.push(action);
     } else {
-        // Keys that the service fetches change without a vote.
+        // Leave out automatically refreshed keys, since they change without a vote.
         let voted_keys = known
             .filter(|known| !known.auto_refresh)
             .map(|_| known_keys(url, present));
@@ -476,7 +485,7 @@ fn of_issuer(wanted: &WantedIssuer, present: &Present) -> PlannedEntry {
     entry
 }
 
-/// Returns the keys of a JSON Web Key Set by their ids.
+/// Returns the keys in a JSON Web Key Set, as pairs of key ID and public key.
 fn public_keys(set: &Value) -> BTreeSet<(String, String)> {
     let keys = set.get("keys").and_then(Value::as_array).into_iter().flatten();
     let named = keys.map(|key| {
@@ -486,7 +495,7 @@ fn public_keys(set: &Value) -> BTreeSet<(String, String)> {
     named.collect()
 }
 
-/// Returns the keys that the service has of an issuer.
+/// Returns the keys that the service currently holds for `issuer`, as pairs of key ID and public key.
 fn known_keys(issuer: &str, present: &Present) -> BTreeSet<(String, String)> {
     let all = present
         .issuers

@@ -1,4 +1,5 @@
-//! Whether two actions ask for the same. Another member makes them from its own copy of the text, with other tools.
+//! Decides whether two actions are equivalent. They need not be byte-identical, because another member may build them
+//! from its own copy of the consortium file, with different tools.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,23 +9,23 @@ use crypto::{Certificate, KeyParts, certificates_from_pem};
 use protocol::{JsonFields as _, terms::TermsDocument};
 use serde_json::{Map, Value, json};
 
-/// Fields that the service adds to the text of a draft.
+/// Fields that the service adds to a stored draft, which are ignored in comparisons.
 const OF_DRAFT: [&str; 5] = ["id", "state", "version", "proposalId", "finalVotes"];
-/// Arguments that name the subject of an action.
+/// The arguments that identify the item on which an action operates.
 const SUBJECTS: [&str; 6] = ["contractId", "documentId", "issuer", "name", "cert", "member_id"];
-/// Members of a JSON Web Key that services keep, beside the key itself.
+/// The JSON Web Key fields that the service stores in addition to the key material.
 const OF_KEY: [&str; 2] = ["kid", "issuer"];
-/// Name of the action that changes a policy.
+/// Name of the action that changes a clean room policy.
 const SET_POLICY: &str = "set_clean_room_policy";
-/// Arguments of a policy change that takes effect immediately.
+/// The arguments of a policy change that takes effect immediately.
 const OF_POLICY: [&str; 4] = ["contractId", "type", "policyType", "claims"];
 
-/// Returns a text that is the same for actions that ask for the same, and for no others.
+/// Returns a comparison key that is equal for two actions if and only if they are equivalent.
 pub(super) fn key(action: &Action) -> String {
     text(&json!([action.name, arguments(action)]))
 }
 
-/// Returns the arguments of an action in one form.
+/// Returns an action's arguments in canonical form.
 pub(super) fn arguments(action: &Action) -> Value {
     let mut args = action.args.clone().unwrap_or_default();
     match action.name.as_str() {
@@ -48,10 +49,11 @@ pub(super) fn arguments(action: &Action) -> Value {
     args
 }
 
-/// Returns the decisions of a proposal, by their [`key`]s. Two proposals have the same effect if these keys are the same.
+/// Returns a proposal's effective actions, indexed by [`key`]. Two proposals have the same effect if they have the same
+/// keys.
 ///
-/// The order of policy actions matters, because a replacement discards the actions before it. So all policy actions of a
-/// contract are merged into one. If any of them removes claims or has a date, they are left as they are.
+/// The order of policy actions matters, because a replacement discards the actions before it, so each contract's policy
+/// actions are merged into one. They are left unmerged if any of them removes claims or is scheduled for a later date.
 pub(super) fn effect(actions: &[Action]) -> BTreeMap<String, Action> {
     let mut policies: BTreeMap<&str, Vec<&Action>> = BTreeMap::new();
     let mut decisions = Vec::new();
@@ -76,8 +78,9 @@ pub(super) fn keys(actions: &[Action]) -> BTreeSet<String> {
     effect(actions).into_keys().collect()
 }
 
-/// Merges additions and immediate replacements of one policy. The result is for comparison only: it has no evidence kind,
-/// because each claim belongs to exactly one kind.
+/// Merges the additions and immediate replacements for one contract's policy into a single action.
+///
+/// The result is only for comparison. It omits the evidence kind, because each claim belongs to exactly one kind.
 fn merged_policy(contract: &str, parts: &[&Action]) -> Option<Action> {
     let mut claims = Map::new();
     let mut merged_operation = "add";
@@ -98,7 +101,7 @@ fn merged_policy(contract: &str, parts: &[&Action]) -> Option<Action> {
     Some(Action::new(SET_POLICY, args))
 }
 
-/// Returns whether two actions set the same thing, perhaps to different values.
+/// Returns whether two actions set the same item, possibly to different values.
 pub(super) fn is_about_same(one: &Action, other: &Action) -> bool {
     let subject = |action: &Action| {
         let args = arguments(action);
@@ -107,14 +110,14 @@ pub(super) fn is_about_same(one: &Action, other: &Action) -> bool {
     one.name == other.name && subject(one) == subject(other)
 }
 
-/// Returns JSON with sorted members, and with numbers as the service writes them.
+/// Serialises JSON canonically, with sorted object keys and with numbers formatted as the service formats them.
 pub(super) fn text(value: &Value) -> String {
     let mut value = value.clone();
     value.sort_all_objects();
     handler::to_js_text(&value)
 }
 
-/// Returns the text of a contract or document with the line ends of Unix, since programs change them.
+/// Normalises a contract or document text to Unix line endings, since editors and other tools may change them.
 pub(super) fn data(value: &Value) -> Value {
     match value {
         Value::String(text) => text.replace("\r\n", "\n").into(),
@@ -122,13 +125,14 @@ pub(super) fn data(value: &Value) -> Value {
     }
 }
 
-/// Returns terms in one form: all their lists are sets, and what is not given is left out.
+/// Returns contract terms in canonical form, with lists sorted and unset fields omitted.
 pub(super) fn terms(terms: &Value) -> Value {
     let known = TermsDocument::read(terms);
     in_order(known.map_or_else(|| terms.clone(), |document| document.normalize().into()))
 }
 
-/// Returns the claims of a policy with sorted lists of values. One value is a list of one.
+/// Returns a policy's claims in canonical form, with each claim's values as a sorted list. A single value becomes a
+/// one-element list.
 pub(super) fn claims(claims: &Value) -> Value {
     let mut claims = claims.clone();
     for values in claims
@@ -143,7 +147,7 @@ pub(super) fn claims(claims: &Value) -> Value {
     in_order(claims)
 }
 
-/// Returns the ids of the certificates in a bundle. A text without any stays as it is.
+/// Returns the sorted IDs of the certificates in a PEM bundle. A value without certificates is returned unchanged.
 pub(super) fn certificates(bundle: &Value) -> Value {
     let found = certificates_from_pem(bundle.as_str().unwrap_or_default()).unwrap_or_default();
     if found.is_empty() {
@@ -152,11 +156,12 @@ pub(super) fn certificates(bundle: &Value) -> Value {
     json!(found.iter().map(Certificate::id).collect::<BTreeSet<_>>())
 }
 
-/// Returns the public key of a JSON Web Key, as SubjectPublicKeyInfo in hex; `None` if its members contradict each other.
+/// Returns a JSON Web Key's public key as a hex SubjectPublicKeyInfo, or `None` if its fields are inconsistent.
 pub(super) fn public_key(key: &Value) -> Option<String> {
     let parts = KeyParts::from_jwk(key).ok().and_then(|parts| parts.to_spki_der().ok());
     let parts = parts.map(hex::encode);
-    // A certificate is made to carry an RSA key, another one each time.
+    // An RSA key may be wrapped in a freshly generated `x5c` certificate, which differs every time, so compare the key
+    // inside it.
     let carried = match key.get("x5c").and_then(Value::as_array).map(Vec::as_slice) {
         None => return parts,
         Some([carrier]) => key_in_certificate(carrier)?,
@@ -191,7 +196,7 @@ fn draft(draft: &mut Value) {
     }
 }
 
-/// Sorts all lists.
+/// Recursively sorts every array in a JSON value.
 fn in_order(mut value: Value) -> Value {
     match &mut value {
         Value::Array(items) => {

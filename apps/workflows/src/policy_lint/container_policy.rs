@@ -1,5 +1,5 @@
-//! Reads container policies (CCE policies of Azure) in their usual forms. Host data is the SHA-256 of the policy text, not of its
-//! base64 or of the template around it.
+//! Reads Azure container (CCE) policies in their common forms. Host data is the SHA-256 digest of the policy text, not
+//! of its base64 encoding or the enclosing template.
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
@@ -11,18 +11,19 @@ use regex::Regex;
 use serde_json::Value;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
-/// Beginning and end of the policies that `az confcom` generates.
+/// The prefix and suffix of every policy that `az confcom` generates.
 const GENERATED: (&str, &str) = ("package policy\n", "reason := {\"errors\": data.framework.errors}");
-/// Line breaks that `az confcom` prints after a policy. They are no part of it.
+/// Number of line breaks that `az confcom` prints after a policy. They are not part of the policy.
 const PRINTED_AFTER: usize = 3;
 
-/// Base64 with or without padding.
+/// A base64 decoder that accepts input with or without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// Finds the policy in templates that are not plain JSON: Bicep, Terraform, Kubernetes pods, and JSON with comments.
+/// Matches the policy in templates that are not plain JSON: Bicep, Terraform, Kubernetes pod specs and JSON with
+/// comments.
 static IN_TEMPLATE: LazyLock<Option<Regex>> = LazyLock::new(|| {
     let names = r"(?:cce_?policy|agent\.policy|lcow\.securitypolicy)";
     Regex::new(&format!(
@@ -31,25 +32,26 @@ static IN_TEMPLATE: LazyLock<Option<Regex>> = LazyLock::new(|| {
     .ok()
 });
 
-/// A container policy.
+/// A container policy found in a file.
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ContainerPolicy {
-    /// SHA-256, the host data in evidence.
+    /// The policy's hex SHA-256 digest, which appears as host data in attestation evidence.
     pub host_data: String,
-    /// A description of the form that the file has.
+    /// A description of the form in which the file contained the policy.
     pub form: &'static str,
-    /// Whether it allows every container.
+    /// Whether the policy allows every container.
     pub is_open: bool,
-    /// SHA-256 of the file itself if the policy is not all of it: the host data of a machine that gets the file as it is.
+    /// The SHA-256 digest of the whole file, if the file is not exactly the policy. A machine that is given the file
+    /// unmodified reports this as its host data.
     pub of_file: Option<String>,
 }
 
 impl ContainerPolicy {
-    /// Finds the policy in the content of a file: as text, in base64, or in a template.
+    /// Finds the container policy in a file, whether it is plain text, base64 or embedded in a template.
     ///
     /// # Errors
-    /// A sentence for files without a policy, or with several.
+    /// Returns a message if the file contains no policy or several policies.
     pub fn find(bytes: &[u8]) -> Result<Self, String> {
         let (text, form) = text(bytes)?;
         if is_policy(&text) {
@@ -97,7 +99,7 @@ impl ContainerPolicy {
     }
 }
 
-/// Error text for several policies, with the options that select one.
+/// Builds the error message for a file with several policies, listing the `--host-data` option that selects each.
 fn choice(policies: impl IntoIterator<Item = ContainerPolicy>) -> String {
     let digests: Vec<_> = policies
         .into_iter()
@@ -109,9 +111,11 @@ fn choice(policies: impl IntoIterator<Item = ContainerPolicy>) -> String {
     )
 }
 
-/// Restores the policies that machines get from a text that `az confcom` has printed: without the line breaks after each, with
-/// the line ends of Linux, and with the containers on one line, which `--outraw-pretty-print` spreads over many. Empty if the
-/// text is of another origin, or is such a policy already.
+/// Converts the printed output of `az confcom` back into the policies that machines receive.
+///
+/// This removes the line breaks after each policy, converts to Unix line endings, and puts the container list back on
+/// one line, which `--outraw-pretty-print` spreads over many. Returns an empty list if the text did not come from
+/// `az confcom` or is already in its exact form.
 #[must_use]
 pub fn printed(text: &str) -> Vec<String> {
     let lines = text.replace("\r\n", "\n");
@@ -135,7 +139,7 @@ pub fn printed(text: &str) -> Vec<String> {
     }
 }
 
-/// Removes the blanks between the values of the list of containers, which is JSON.
+/// Removes the whitespace from a policy's container list, which is a JSON array.
 fn with_containers_on_one_line(policy: &str) -> String {
     const LIST: &str = "\ncontainers := ";
     let Some((before, rest)) = policy.split_once(LIST).filter(|(_, rest)| rest.starts_with("[\n")) else {
@@ -168,7 +172,7 @@ fn with_containers_on_one_line(policy: &str) -> String {
     policy.to_owned()
 }
 
-/// Explains why a file has no policy.
+/// Explains why no policy was found in a file. `found` holds any `ccePolicy` values in it.
 fn reason(found: &[String]) -> String {
     match found.first().map(|value| value.trim()) {
         None => {
@@ -184,8 +188,8 @@ fn reason(found: &[String]) -> String {
     }
 }
 
-/// Decodes a text file. Only text that an editor or a shell converted to another encoding is converted back, since the digest
-/// depends on every byte.
+/// Decodes a text file and describes its form. The digest depends on every byte, so the text is altered only to undo an
+/// encoding change made by an editor or shell.
 fn text(bytes: &[u8]) -> Result<(String, &'static str), String> {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.starts_with(BYTE_ORDER_MARK) && !text.contains('\0') => {
@@ -203,7 +207,7 @@ fn text(bytes: &[u8]) -> Result<(String, &'static str), String> {
     }
 }
 
-/// Whether a text is a policy: a Rego module, or the earlier JSON format.
+/// Returns whether `text` is a container policy, either a Rego module or the older JSON format.
 fn is_policy(text: &str) -> bool {
     let is_rego = text
         .trim_start_matches(BYTE_ORDER_MARK)
@@ -213,7 +217,7 @@ fn is_policy(text: &str) -> bool {
     is_rego || (text.contains("allow_all") && is_json())
 }
 
-/// Decodes a policy in base64, with or without line breaks and quotation marks.
+/// Decodes a base64-encoded policy, ignoring line breaks and surrounding quotation marks.
 #[must_use]
 pub fn in_base64(text: &str) -> Option<Vec<u8>> {
     let digits: String = text.trim().trim_matches(['"', '\'']).split_ascii_whitespace().collect();
@@ -221,7 +225,7 @@ pub fn in_base64(text: &str) -> Option<Vec<u8>> {
     std::str::from_utf8(&policy).is_ok_and(is_policy).then_some(policy)
 }
 
-/// Finds all values that a template names as its container policy.
+/// Returns every container policy value in a deployment template.
 fn in_template(text: &str) -> Vec<String> {
     if let Ok(template) = serde_json::from_str::<Value>(text) {
         let mut found = Vec::new();
@@ -240,7 +244,8 @@ fn in_template(text: &str) -> Vec<String> {
     pattern.captures_iter(text).filter_map(value).collect()
 }
 
-/// Collects the members with this name. Parameters have the value one level below.
+/// Recursively collects the values of all `ccePolicy` fields. For a template parameter, the value is nested under
+/// `value` or `defaultValue`.
 fn collect(value: &Value, found: &mut Vec<String>) {
     match value {
         Value::Object(members) => {
@@ -338,7 +343,7 @@ mod tests {
         }
     }
 
-    /// A policy as `az confcom` generates it, with the containers on one line or spread over many.
+    /// Builds a policy in the form that `az confcom` generates, with the given container list.
     fn generated(containers: &str) -> String {
         let (start, end) = GENERATED;
         format!(

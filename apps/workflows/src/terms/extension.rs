@@ -36,7 +36,7 @@ impl ContractExtension<'_> {
     }
 }
 
-/// An extension raises the amount of a budget, and nothing else.
+/// A budget increase in a contract extension. Only the amount can change.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LargerBudget {
@@ -59,7 +59,7 @@ impl From<&Budget> for LargerBudget {
     }
 }
 
-/// A party that goes on as another member.
+/// Replaces a party's member ID with the ID of its successor.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NewPartyId {

@@ -1,4 +1,4 @@
-//! The part of a plan about contracts and what belongs to them.
+//! Plans contracts, together with their options and documents.
 
 use client::{Action, ContractState};
 use protocol::terms::{Limit, Terms, TermsDocument};
@@ -82,7 +82,7 @@ impl DraftBelow {
     }
 }
 
-/// Plans a contract that is not accepted: its draft is written, and proposed with its policy.
+/// Plans a contract that has not been accepted yet. Its draft is written and then proposed together with its policy.
 fn of_draft(
     entry: &mut PlannedEntry,
     wanted: &WantedContract,
@@ -94,7 +94,7 @@ fn of_draft(
     let contract = json!({ "data": wanted.data, "terms": terms });
     let arguments = json!({ "contractId": wanted.id, "contract": contract });
     entry.actions.push(Action::new("set_contract", arguments));
-    // Without terms, the rules have a policy wait until the contract is accepted.
+    // For a contract without terms, the constitution allows a policy only after the contract has been accepted.
     if terms != json!({}) {
         entry.actions.extend(policy_actions(wanted, Operation::Add));
         if !wanted.policy.is_empty() {
@@ -139,7 +139,7 @@ fn of_draft(
     }
 }
 
-/// Plans a contract that is accepted: its terms can be extended, and its policy replaced.
+/// Plans changes to an accepted contract. Its terms can be extended and its policy replaced.
 fn of_accepted(entry: &mut PlannedEntry, wanted: &WantedContract, known: &PresentContract) {
     if same::data(&known.text.data) != same::data(&wanted.data) {
         entry.differ("text", same::data(&known.text.data), same::data(&wanted.data));
@@ -176,13 +176,14 @@ fn of_accepted(entry: &mut PlannedEntry, wanted: &WantedContract, known: &Presen
     }
 }
 
-/// Returns the claims of all parts of the wanted policy.
+/// Merges the claims from all parts of the desired policy.
 fn whole_policy(wanted: &WantedContract) -> Map<String, Value> {
     let parts = wanted.policy.iter();
     parts.fold(Map::new(), |policy, part| with(part, Operation::Add).applied(policy))
 }
 
-/// Returns the actions that set the wanted policy. `first` is the operation of the first one: a replacement ends all earlier parts.
+/// Returns the actions that set the desired policy. Only the first action uses the operation `first`, and the rest are
+/// additions, because a replacement discards all previous parts.
 fn policy_actions(wanted: &WantedContract, first: Operation) -> impl Iterator<Item = Action> {
     wanted.policy.iter().enumerate().map(move |(at, part)| {
         let operation = if at == 0 { first } else { Operation::Add };
@@ -197,8 +198,8 @@ fn with(part: &PolicyChange, operation: Operation) -> PolicyChange {
     }
 }
 
-/// Returns the extension that leads from the terms in force to the wanted ones: a later end, more releases, larger budgets. `None` if
-/// there is none.
+/// Returns the action that extends the current terms to the desired terms, through a later expiry, higher release
+/// limits or larger budgets. Returns `None` if no extension can do so.
 fn extension(contract: &str, in_force: &TermsDocument, wanted: &TermsDocument) -> Option<Action> {
     let Terms {
         valid_until,

@@ -1,4 +1,5 @@
-//! A service that accepts proposals at once, as far as plans can tell, and random texts for it.
+//! Tests plans against a mock service that accepts proposals immediately, including with randomly generated consortium
+//! files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ fn record<T: serde::de::DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).unwrap()
 }
 
-/// A service without members.
+/// Returns the state of a service without members.
 fn empty() -> Present {
     Present {
         members: Vec::new(),
@@ -54,7 +55,7 @@ fn policy(host_data: &[&str]) -> Vec<PolicyChange> {
     vec![PolicyChange::read(Map::from_iter([(HOST_DATA.to_owned(), json!(host_data))]), "snp-caci").unwrap()]
 }
 
-/// A text with members, an issuer, and one contract with all that belongs to it.
+/// Returns a consortium with members, an issuer and one contract, including its policy, option and document.
 fn sample() -> Consortium {
     let terms = json!({"parties": ["birch", "ada"], "validUntil": "2028-01-01T00:00:00Z", "limits": [{"kind": "token", "most": 5}]});
     Consortium {
@@ -81,7 +82,7 @@ fn sample() -> Consortium {
 }
 
 impl Present {
-    /// Carries out what a proposal asks for.
+    /// Applies an action to the mock state, as if it had been accepted.
     fn accept(&mut self, action: &Action) {
         let args = action.args.clone().unwrap();
         let text = |name: &str| args[name].as_str().unwrap_or_default().to_owned();
@@ -132,7 +133,7 @@ impl Present {
         }
     }
 
-    /// Proposes and accepts what can be, until nothing is left.
+    /// Repeatedly plans and accepts every proposable entry until none remains, and returns the final plan.
     fn apply(&mut self, wanted: &Consortium) -> Plan {
         for _ in 0..4 {
             let plan = Plan::new(wanted, &[], self);
@@ -151,7 +152,7 @@ impl Present {
         panic!("there is always something to propose")
     }
 
-    /// Adds a proposal.
+    /// Adds a proposal in the given state to the mock history.
     fn decided(&mut self, state: &str, actions: &[Action], seqno: u64) {
         let proposal = json!({
             "proposalId": format!("{seqno}"), "proposalState": state, "proposerId": "ada", "finalVotes": {"ada": true, "birch": false},
@@ -302,7 +303,7 @@ fn what_members_have_ended_does_not_come_back_by_itself() {
     let again = Plan::new(&wanted, &["pilot".into()], &present);
     assert_eq!(*step(&again, "pilot"), Step::Propose);
     assert_ne!(plan.number(), again.number());
-    // Other words are another proposal.
+    // Changing the contract text makes it a new proposal, which is allowed.
     wanted.contracts[1].data = "pilot of two weeks".into();
     assert_eq!(*step(&Plan::new(&wanted, &[], &present), "pilot"), Step::Propose);
 }
@@ -323,7 +324,7 @@ fn only_proposals_with_the_effect_of_the_entry_count_as_its_own() {
         .unwrap()
         .actions
         .clone();
-    // As the service writes it, with the parties in another order.
+    // The same contract in the service's own form, with the parties in a different order.
     let contract = json!({
         "id": "pilot", "state": "Draft", "version": "2.5", "data": "pilot", "terms": {"parties": ["birch", "ada"]}, "proposalId": "",
     });
@@ -356,7 +357,7 @@ fn entry<'a>(plan: &'a Plan, name: &str) -> &'a PlannedEntry {
     plan.entries.iter().find(|entry| entry.name == name).unwrap()
 }
 
-/// Returns an entry as it is planned while a proposal is open.
+/// Returns the plan entry `name` as planned while a proposal with `actions` is open.
 fn with_open(wanted: &Consortium, present: &Present, name: &str, actions: &[Action]) -> PlannedEntry {
     let mut present = present.clone();
     present.decided("Open", actions, 9);
@@ -376,7 +377,7 @@ fn a_proposal_without_the_audiences_blocks_the_issuer() {
     let mismatch = partial.mismatch.unwrap();
     assert_eq!((mismatch.missing.as_slice(), mismatch.extra.len()), (&own[2..], 0));
 
-    // An action of another entry is not part of this one.
+    // An action that belongs to another entry counts as extra.
     let more = [own, vec![member("ada").admission.unwrap()]].concat();
     assert_eq!(
         with_open(&wanted, &present, name, &more).mismatch.unwrap().extra,
@@ -423,7 +424,7 @@ fn a_policy_in_several_actions_is_compared_by_its_effect() {
             true,
         ),
         (vec![replace.clone()], false),
-        // This would keep the current policy.
+        // An addition without the replacement would keep the current policy, so it does not match.
         (vec![add.clone()], false),
         (vec![add.clone(), replace.clone()], false),
         (vec![replace.clone(), add.clone(), replace.clone()], false),
@@ -485,7 +486,7 @@ fn the_number_covers_every_replaced_value() {
     let findings = &entry(&plan, "trial").findings;
     assert!(findings.iter().any(|one| one.text.contains("cancels")), "{findings:?}");
 
-    // The second member gets the same number after the first has proposed.
+    // A second member gets the same plan number after the first member has submitted the proposals.
     for (entry, id) in reviewed
         .entries
         .iter()
@@ -507,7 +508,7 @@ fn an_error_in_the_actions_blocks_the_entry() {
     );
 }
 
-/// Texts that name all members, and differ in the rest.
+/// Generates consortium files that list all the members and vary in everything else.
 fn texts() -> impl Strategy<Value = Consortium> {
     let terms = (subsequence(NAMES.to_vec(), 1..=3), 2028..2031u16, 1..4u64).prop_map(|(parties, year, most)| {
         json!({"parties": parties, "validUntil": format!("{year}-01-01T00:00:00Z"), "limits": [{"kind": "token", "most": most}]})
