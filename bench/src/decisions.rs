@@ -1,4 +1,4 @@
-//! Processor time of decisions, by the number of members and of open proposals.
+//! Measures the CPU time of governance decisions as the number of members and open proposals grows.
 
 use std::path::Path;
 use std::time::Instant;
@@ -6,26 +6,25 @@ use std::time::Instant;
 use serde_json::{Value, json};
 use suites::{Consortium, KeyFolder, Member, Node, Result, Settings, action};
 
-/// Decisions of which the mean is taken.
+/// Number of decisions over which CPU time is averaged.
 const DECISIONS: usize = 20;
-/// Members of the large consortium.
 const MANY: usize = 50;
-/// Open proposals when one more member activates itself.
+/// Number of proposals that are open while member activation is measured.
 const OPEN: usize = 1000;
 
-/// The figures.
+/// Results of the governance benchmark.
 pub struct Decisions {
-    /// Processor time of a decision of three members, in milliseconds: a proposal and its votes.
+    /// CPU time per decision (a proposal and its votes) with three members, in milliseconds.
     pub of_three: f64,
-    /// The same with [`MANY`] members.
+    /// CPU time per decision with [`MANY`] members, in milliseconds.
     pub of_many: f64,
-    /// Seconds until the activation of a member is answered while [`OPEN`] proposals are open.
+    /// Response time of a member activation while [`OPEN`] proposals are open, in seconds.
     pub activation: f64,
-    /// Processor time of a vote on a contract while they are open, in milliseconds.
+    /// CPU time per contract vote while [`OPEN`] proposals are open, in milliseconds.
     pub vote: f64,
 }
 
-/// Takes the figures from one service.
+/// Runs all governance measurements against a single service.
 pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Decisions> {
     let mut consortium = Consortium::of(keys)?;
     let mut node = Node::prepare(&directory.join("decisions"), keys.path(), Settings::on_free_port()?)?;
@@ -75,7 +74,7 @@ fn contract(id: &str) -> Value {
     action("set_contract", &json!({"contractId": id, "contract": contract}))
 }
 
-/// Returns the processor time of a decision about a contract, in milliseconds.
+/// Returns the mean CPU time needed to propose and accept a contract, in milliseconds.
 async fn decide(consortium: &Consortium, node: &Node, process: u32, name: &str) -> Result<f64> {
     let api = node.api(None)?;
     consortium.pass(&api, &[contract(&format!("{name}-first"))]).await?;
@@ -110,7 +109,7 @@ fn mean(milliseconds: f64) -> f64 {
     milliseconds / DECISIONS as f64
 }
 
-/// Returns the processor time of a process and its script processes so far, in milliseconds (proc(5), `stat`).
+/// Returns the total CPU time used by `process` and its script subprocesses, in milliseconds. See `stat` in proc(5).
 fn processor_time(process: u32) -> Result<f64> {
     let mut ticks = 0;
     for entry in std::fs::read_dir("/proc")? {
@@ -120,7 +119,7 @@ fn processor_time(process: u32) -> Result<f64> {
         let Some((id, rest)) = stat.split_once(" (") else {
             continue;
         };
-        // The name of a program may contain anything.
+        // The executable name can contain any character, so split at the last closing parenthesis.
         let fields: Vec<&str> = rest.rsplit(") ").next().unwrap_or_default().split(' ').collect();
         let number = |at: usize| {
             fields
@@ -129,12 +128,12 @@ fn processor_time(process: u32) -> Result<f64> {
                 .unwrap_or_default()
         };
         if id.parse() == Ok(process) {
-            // Its own, and that of children that have ended.
+            // Count the process's own CPU time and the time used by its exited children.
             ticks += (11..15).map(number).sum::<u64>();
         } else if number(1) == u64::from(process) {
             ticks += number(11) + number(12);
         }
     }
-    // Linux counts in hundredths of a second.
+    // Linux reports CPU time in ticks of 10 ms.
     Ok(ticks as f64 * 10.0)
 }

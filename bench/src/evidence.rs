@@ -1,4 +1,4 @@
-//! How many pieces of evidence are verified in a second, on one processor.
+//! Measures single-core throughput of attestation evidence verification.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -7,20 +7,20 @@ use attestation::{Document, EvidenceKind, ParsedEvidence, Trail, Verifier, Verif
 use serde_json::json;
 use suites::{Result, repository};
 
-/// How long each case is measured.
 const TIME: Duration = Duration::from_secs(2);
 
-/// One kind of evidence.
+/// Verification throughput for one kind of evidence.
 pub struct Evidence {
-    /// The kind of evidence.
     pub name: &'static str,
-    /// Verifications a second without caches.
+    /// Verifications per second without caches.
     pub anew: f64,
-    /// Verifications a second with cached chain and endorsement; `None` for kinds that have none.
+    /// Verifications per second with the certificate chain and endorsement cached, or `None` if this kind has nothing
+    /// to cache.
     pub remembered: Option<f64>,
 }
 
-/// Verifies evidence of each kind, over and over: genuine evidence of AMD's processors, and that of simulated machines.
+/// Repeatedly verifies each kind of evidence, using genuine evidence for AMD CPUs and simulated evidence for other
+/// platforms.
 pub fn measure() -> Result<Vec<Evidence>> {
     let container = read("caci/encryption/attestation.json")?;
     let mut alone = container.clone();
@@ -51,7 +51,7 @@ pub fn measure() -> Result<Vec<Evidence>> {
     genuine.chain(simulated).collect()
 }
 
-/// Returns evidence of simulated machines, which has the signatures and the sizes of genuine evidence.
+/// Generates simulated evidence with the same signatures and sizes as genuine evidence.
 fn simulated() -> Result<Vec<(&'static str, Box<dyn ParsedEvidence>)>> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
     let now = i64::try_from(now.as_secs())?;
@@ -87,7 +87,7 @@ fn read(name: &str) -> Result<Document> {
     Ok(Document::from_json(&std::fs::read(file)?)?)
 }
 
-/// Verifications a second with a memory of so many chains and endorsements.
+/// Returns the verifications per second with a cache that holds `capacity` certificate chains and endorsements.
 fn rate(capacity: usize, evidence: &dyn ParsedEvidence) -> Result<f64> {
     let mut verifier = Verifier::new(capacity);
     evidence.verify(&mut verifier, &mut Trail::new())?;

@@ -1,4 +1,4 @@
-//! The floor server as a process.
+//! Runs the baseline server, against which the node's performance is compared, as a child process.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -6,17 +6,16 @@ use std::process::{Child, Command, Stdio};
 
 use suites::{Result, run};
 
-/// A running floor, with a durable file beside it. Killed when dropped.
+/// A running baseline server that appends durable writes to a file. The process is killed on drop.
 pub struct Floor {
     child: Child,
-    /// Where it listens.
     pub url: String,
-    /// The certificate to trust.
+    /// The TLS certificate that clients must trust.
     pub certificate: PathBuf,
 }
 
 impl Floor {
-    /// Starts one that answers as many bytes as the node does.
+    /// Starts a baseline server whose response bodies are `answer` bytes long, to match the node's responses.
     pub fn start(directory: &Path, answer: usize) -> Result<Self> {
         std::fs::create_dir_all(directory)?;
         make_certificate(directory)?;

@@ -1,4 +1,4 @@
-//! Durations of the first start, of a restart, and of `cgs demo`.
+//! Measures how long the first start, a restart and `cgs demo` take.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,19 +12,21 @@ use crate::load::{Case, Target, median};
 const TIMES: usize = 5;
 const TRANSACTIONS: u32 = 10_000;
 
-/// Medians, in seconds.
+/// Median startup times, in seconds.
 pub struct Lives {
-    /// From the start of the process until `/node/network` answers.
+    /// Time from process start until `/node/network` responds.
     pub answering: f64,
-    /// From there on until the service is open and the application ready: three acks, a proposal, three votes.
+    /// Time from the first response until the service is open and the application is ready. Includes three
+    /// acknowledgements, a proposal and three votes.
     pub open: f64,
-    /// From the start of the process until a contract is read, 10,000 transactions on disk, after SIGKILL.
+    /// Time from process start until a contract can be read, when restarting after SIGKILL with 10,000 transactions on
+    /// disk.
     pub back: f64,
-    /// `cgs demo`, from start to end.
+    /// Total run time of `cgs demo`.
     pub demo: f64,
 }
 
-/// Measures each several times.
+/// Measures each startup time over several rounds.
 pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Lives> {
     let mut answering = Vec::new();
     let mut open = Vec::new();

@@ -1,4 +1,4 @@
-//! One case against one server, by the load generator.
+//! Runs a benchmark case against a server with the load generator.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -8,43 +8,40 @@ use suites::{Member, Node, Result, run};
 
 use crate::floor::Floor;
 
-/// The kind of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// A read of one contract.
+    /// Reads one contract.
     Read,
-    /// The same, each on a connection of its own, with a full handshake.
+    /// Reads one contract over a new connection, with a full TLS handshake for each request.
     FreshRead,
-    /// A PUT of a new contract.
+    /// Creates a new contract with PUT.
     Write,
 }
 
-/// The goal of a node, relative to the floor.
+/// The node's performance target, relative to the baseline server.
 #[derive(Clone, Copy)]
 pub enum Goal {
-    /// At least this share of the floor's rate.
+    /// Minimum throughput, as a fraction of the baseline's throughput.
     Rate(f64),
-    /// At most so many times the floor's median latency.
+    /// Maximum median latency, as a multiple of the baseline's median latency.
     P50(f64),
-    /// None: preparation, not a measurement.
+    /// No target, as for load that only prepares a measurement.
     None,
 }
 
-/// A measured case.
+/// A benchmark scenario: the request type, the concurrency and the performance target.
 #[derive(Clone, Copy)]
 pub struct Case {
-    /// The name in the table.
+    /// The label in the results table.
     pub name: &'static str,
-    /// The kind of its requests.
     pub kind: Kind,
-    /// One request in flight on each.
+    /// Number of connections, each with one request in flight.
     pub connections: u32,
-    /// The goal.
     pub goal: Goal,
 }
 
 impl Case {
-    /// Writes that are not measured.
+    /// Returns a case that fills the service with writes and is not measured.
     pub fn fill(connections: u32) -> Self {
         Self {
             name: "fill",
@@ -55,26 +52,24 @@ impl Case {
     }
 }
 
-/// One measurement.
+/// Throughput and latency of one load run.
 #[derive(Clone, Copy)]
 pub struct Measured {
-    /// Answers per second.
+    /// Responses per second.
     pub rate: f64,
     /// Median latency in milliseconds.
     pub p50: f64,
-    /// 99th percentile in milliseconds.
+    /// 99th percentile latency in milliseconds.
     pub p99: f64,
 }
 
-/// The rounds of one case.
+/// The node and baseline measurements from every round of one benchmark case.
 pub struct Figure {
-    /// The case.
     pub case: Case,
     rounds: Vec<(Measured, Measured)>,
 }
 
 impl Figure {
-    /// No round yet.
     pub fn of(case: Case) -> Self {
         Self {
             case,
@@ -82,30 +77,30 @@ impl Figure {
         }
     }
 
-    /// A round: the node, then the floor.
+    /// Records the measurements of one round.
     pub fn add(&mut self, node: Measured, floor: Measured) {
         self.rounds.push((node, floor));
     }
 
-    /// The median of `pick` over all rounds.
+    /// Returns the median of the value that `pick` extracts from each round.
     pub fn median(&self, pick: impl Fn(&(Measured, Measured)) -> f64) -> f64 {
         median(self.rounds.iter().map(pick).collect())
     }
 
-    /// The median ratio of the rates, and that of the median latencies.
+    /// Returns the median node-to-baseline ratios for throughput and for p50 latency.
     pub fn ratios(&self) -> (f64, f64) {
         let rate = self.median(|(node, floor)| node.rate / floor.rate);
         (rate, self.median(|(node, floor)| node.p50 / floor.p50))
     }
 
-    /// The lowest and the highest ratio of the rates in a round.
+    /// Returns the lowest and highest node-to-baseline throughput ratio across all rounds.
     pub fn range(&self) -> (f64, f64) {
         let ratios = || self.rounds.iter().map(|(node, floor)| node.rate / floor.rate);
         (ratios().fold(f64::INFINITY, f64::min), ratios().fold(0.0, f64::max))
     }
 }
 
-/// The median; of an even number, the mean of the middle two.
+/// Returns the median. For an even number of values, this is the mean of the middle two.
 pub fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;
@@ -116,27 +111,27 @@ pub fn median(mut values: Vec<f64>) -> f64 {
     }
 }
 
-/// A repeated request. `{n}` is a new number each time, `{r}` an identifier of the run.
+/// A request template for the load generator. `{n}` expands to a new number for each request, and `{r}` to the run's
+/// ID.
 pub struct Request<'a> {
-    /// The method.
     pub method: &'a str,
-    /// The path, with its query.
+    /// The URL path, including the query string.
     pub path: &'a str,
-    /// JSON, or nothing.
+    /// A JSON body, or an empty string for no body.
     pub body: &'a str,
 }
 
-/// A server, and the caller's identity.
+/// A server to put under load, and the client identity used to call it.
 pub struct Target {
     url: String,
     authority: PathBuf,
-    /// Certificate and key; none for a clean room, which presents evidence.
+    /// The client certificate and key. `None` for a clean room, which authenticates with evidence.
     identity: Option<(PathBuf, PathBuf)>,
     read_path: &'static str,
 }
 
 impl Target {
-    /// The node under test.
+    /// Targets the node under test, authenticating as `member`.
     pub fn node(node: &Node, member: &Member) -> Self {
         let identity = Some((member.certificate_file.clone(), member.key_file.clone()));
         Self {
@@ -147,7 +142,7 @@ impl Target {
         }
     }
 
-    /// The floor beside it, asked by the same member.
+    /// Targets the baseline server, authenticating as `member`.
     pub fn floor(floor: &Floor, member: &Member) -> Self {
         let identity = Some((member.certificate_file.clone(), member.key_file.clone()));
         Self {
@@ -158,18 +153,19 @@ impl Target {
         }
     }
 
-    /// The same server, without a client certificate.
+    /// Removes the client certificate from this target.
     pub fn anonymous(self) -> Self {
         Self { identity: None, ..self }
     }
 
-    /// Runs a case for some seconds. Any answer but 2xx is an error: a refusal is cheap and would look fast.
+    /// Runs `case` for the given number of seconds. Any non-2xx response is an error, because rejections are cheap and
+    /// would inflate the result.
     pub fn load(&self, case: Case, seconds: u64, body: &str) -> Result<Measured> {
         let request = self.usual(case, body);
         self.ask(case, seconds, &request)
     }
 
-    /// The same with a request of its own.
+    /// Like [`Self::load`], but sends `request` instead of the case's default request.
     pub fn ask(&self, case: Case, seconds: u64, request: &Request<'_>) -> Result<Measured> {
         let result = self.generate(case, request, &["--seconds", &seconds.to_string(), "--warmup", "1"])?;
         let number = |path: &str| {
@@ -185,12 +181,12 @@ impl Target {
         })
     }
 
-    /// Writes exactly this many new contracts.
+    /// Creates exactly `count` new contracts.
     pub fn write_many(&self, case: Case, count: u32, body: &str) -> Result<()> {
         self.ask_many(case, count, &self.usual(case, body))
     }
 
-    /// Sends a request exactly this many times.
+    /// Sends `request` exactly `count` times.
     pub fn ask_many(&self, case: Case, count: u32, request: &Request<'_>) -> Result<()> {
         let result = self.generate(
             case,

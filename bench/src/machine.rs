@@ -1,4 +1,4 @@
-//! The state of the machine during the measurement, which the reader of a figure needs.
+//! Records the machine's load and disk latency, which are needed to interpret benchmark results.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -7,21 +7,21 @@ use std::time::Instant;
 
 use suites::Result;
 
-/// Appends of the probe, each with its sync.
+/// Number of synced appends in the disk probe.
 const APPENDS: u64 = 300;
-/// Bytes of one append: a transaction of about 1 KiB with its signature.
+/// Size of each append in bytes, matching a transaction of about 1 KiB plus its signature.
 const APPENDED: usize = 1536;
 
-/// The machine at one moment.
+/// A snapshot of the machine's load and disk latency.
 pub struct Moment {
-    /// Load average of the last minute.
+    /// The one-minute load average.
     load: String,
-    /// Milliseconds of an append with fdatasync to an allocated file: the median, and nine out of ten.
+    /// The p50 and p90 latency of an append with `fdatasync` to a preallocated file, in milliseconds.
     sync: (f64, f64),
 }
 
 impl Moment {
-    /// Asks the machine, and probes the disk that the measured services write to.
+    /// Reads the load average and probes the disk that the benchmarked services write to.
     pub fn now(directory: &Path) -> Result<Self> {
         let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
         let load = load.split(' ').next().unwrap_or("?").to_owned();
@@ -31,7 +31,7 @@ impl Moment {
         })
     }
 
-    /// A line for the table.
+    /// Formats the conditions as one line for the benchmark report.
     pub fn describe(&self) -> String {
         let (median, most) = self.sync;
         format!(
@@ -44,7 +44,7 @@ impl Moment {
 fn probe(path: &Path) -> Result<(f64, f64)> {
     let file = File::create(path)?;
     let bytes = [7_u8; APPENDED];
-    // Allocated and written before, as the segments of the raft log are.
+    // Preallocate the file by writing to it, to match Raft log segments.
     file.write_all_at(&vec![0; APPENDED * usize::try_from(APPENDS)?], 0)?;
     file.sync_all()?;
     let mut times = Vec::new();
@@ -60,7 +60,7 @@ fn probe(path: &Path) -> Result<(f64, f64)> {
     Ok((times[times.len() / 2], times[times.len() * 9 / 10]))
 }
 
-/// Processors, and their name.
+/// Returns the CPU count and model name for the benchmark report.
 pub fn processors() -> String {
     let processor = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let name = processor

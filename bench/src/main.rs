@@ -1,5 +1,5 @@
-//! Measures a release build against the floor of the same run. Started by `cargo xtask bench`, which builds the programs and
-//! passes their paths (`CGS_BIN`, `CGS_LOADGEN`).
+//! Benchmarks a release build against a baseline server measured in the same run. Start it with `cargo xtask bench`,
+//! which builds the binaries and passes their paths in `CGS_BIN` and `CGS_LOADGEN`.
 
 mod decisions;
 mod evidence;
@@ -26,7 +26,7 @@ use options::Options;
 use suites::{KeyFolder, Result, scratch};
 use table::Figures;
 
-/// A contract of about 1 KiB.
+/// Text length that results in a contract of about 1 KiB.
 const TEXT: usize = 960;
 
 #[tokio::main(flavor = "current_thread")]
@@ -85,7 +85,7 @@ async fn main() -> Result<()> {
     Ok(())
 }
 
-/// The path of the load generator or the floor.
+/// Returns the path to the load generator or baseline server binary.
 fn tool(name: &str) -> Result<PathBuf> {
     let folder = std::env::var_os("CGS_LOADGEN").ok_or("run the benchmarks with `cargo xtask bench`")?;
     Ok(PathBuf::from(folder).join(name))

@@ -1,4 +1,4 @@
-//! How much memory a node has in use after a day's work.
+//! Measures a node's memory use after a day's worth of writes.
 
 use std::path::Path;
 
@@ -7,20 +7,20 @@ use suites::{Consortium, KeyFolder, Node, Result, Settings};
 
 use crate::load::{Case, Target};
 
-/// Contracts that are written, one after the other, each of about 1 KiB.
+/// Number of contracts to write, each about 1 KiB.
 const WRITES: u32 = 50_000;
 
-/// Memory of the node's process as the operating system reports it, in MiB.
+/// Memory use of the node process as reported by the operating system, in MiB.
 pub struct Memory {
-    /// Writes before it was asked.
+    /// Number of writes before the measurement.
     pub writes: u32,
-    /// Resident.
+    /// Current resident set size.
     pub resident: f64,
-    /// The most that was ever resident.
+    /// Peak resident set size.
     pub peak: f64,
 }
 
-/// Writes to a fresh node, then asks.
+/// Writes contracts to a new node, then measures its memory use.
 pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Memory> {
     let consortium = Consortium::of(keys)?;
     let mut node = Node::prepare(&directory.join("memory"), keys.path(), Settings::on_free_port()?)?;
@@ -43,7 +43,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Memory> {
     Ok(memory)
 }
 
-/// A line of `/proc/PID/status`.
+/// Reads the field `name` from `/proc/PID/status` and converts it to MiB.
 pub fn mebibytes(pid: u32, name: &str) -> Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let line = status

@@ -1,4 +1,5 @@
-//! Three nodes beside one: writes, a new leader after a kill, the way back after a power cut, and a join with much state.
+//! Benchmarks a three-node cluster: write throughput compared with a single node, leader failover, resuming after a
+//! power cut, and joining a service with a large state.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -10,7 +11,6 @@ use crate::load::{Case, Goal, Kind, Target, median};
 use crate::options::Options;
 use crate::{memory, recovery};
 
-/// Nodes of the larger service.
 const NODES: usize = 3;
 const WRITES: Case = Case {
     name: "Durable write",
@@ -18,32 +18,32 @@ const WRITES: Case = Case {
     connections: 64,
     goal: Goal::None,
 };
-/// Transactions that a kill of the leader stands for, so that `--quick` has fewer.
+/// The leader is killed once per this many `--transactions`, so that `--quick` runs fewer failovers.
 const TRANSACTIONS_PER_KILL: u32 = 10_000;
-/// The same for power cuts of all nodes.
+/// One cluster-wide power cut is simulated per this many `--transactions`.
 const TRANSACTIONS_PER_POWER_CUT: u32 = 20_000;
-/// Gives 1024 MiB for a million transactions.
+/// Scales the state size so that one million transactions correspond to 1024 MiB.
 const TRANSACTIONS_PER_MEBIBYTE: u32 = 977;
-/// Time limit of one write after a kill; another one follows.
+/// Timeout for each write attempt after a node is killed. A write that times out is retried.
 const ATTEMPT: Duration = Duration::from_millis(500);
-/// Time limit of the first answered write after a kill.
+/// Maximum time to wait for the first successful write after a node is killed.
 const OUTAGE_LIMIT: Duration = Duration::from_secs(60);
 
-/// The figures of a service with three nodes.
+/// Results of the three-node cluster benchmark.
 pub struct Nodes {
-    /// Writes a second with one and with three nodes, in each round.
+    /// Writes per second with one node and with three nodes, for each round.
     writes: Vec<(f64, f64)>,
-    /// Seconds from the kill of a leader until a write is answered.
+    /// Seconds from killing the leader until a write succeeds.
     pub failovers: Outages,
-    /// MiB of state that a node has joined with.
+    /// Size of the service state when the new node joined, in MiB.
     pub mebibytes: u32,
-    /// Seconds from the last vote for it until it answers.
+    /// Seconds from the last vote to admit the new node until that node responds.
     pub join: f64,
-    /// The most memory that it had in use, in MiB.
+    /// Peak memory use of the joining node, in MiB.
     pub peak: f64,
 }
 
-/// Durations in seconds, sorted.
+/// Outage durations in seconds, in ascending order.
 pub struct Outages(Vec<f64>);
 
 impl Outages {
@@ -52,7 +52,7 @@ impl Outages {
         Self(seconds)
     }
 
-    /// Returns their number, their median and their 99th percentile.
+    /// Returns the number of outages, their median duration and their 99th percentile duration.
     pub fn spread(&self) -> (usize, f64, f64) {
         let count = self.0.len();
         let last = self.0.get((count * 99 / 100).min(count.saturating_sub(1)));
@@ -61,20 +61,20 @@ impl Outages {
 }
 
 impl Nodes {
-    /// Returns the median rates with one and with three nodes.
+    /// Returns the median write throughput with one node and with three nodes.
     pub fn rates(&self) -> (f64, f64) {
         let rate = |pick: fn(&(f64, f64)) -> f64| median(self.writes.iter().map(pick).collect());
         (rate(|round| round.0), rate(|round| round.1))
     }
 
-    /// Returns the median ratio of the rates.
+    /// Returns the median ratio of three-node to single-node write throughput.
     pub fn ratio(&self) -> f64 {
         median(self.writes.iter().map(|(one, three)| three / one).collect())
     }
 }
 
-/// Measures the way back after power cuts: seconds from the start of all nodes, which were killed together, until a
-/// write is answered.
+/// Simulates power cuts by killing all nodes together, and measures the seconds from restarting them until a write
+/// succeeds.
 pub async fn power_cuts(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Outages> {
     let mut group = of_three(&directory.join("nodes-cut"), keys).await?;
     let mut seconds = Vec::new();
@@ -94,7 +94,7 @@ async fn of_three(directory: &Path, keys: &KeyFolder) -> Result<Group> {
     Ok(group)
 }
 
-/// Measures all the rest.
+/// Measures the cluster's write throughput, failover time and join time.
 pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Nodes> {
     let single = Group::create(&directory.join("nodes-1"), keys).await?;
     let mut group = of_three(&directory.join("nodes-3"), keys).await?;
@@ -125,7 +125,7 @@ pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> R
     })
 }
 
-/// Loads both services in turn, so that both see the same minutes of the machine.
+/// Alternates write load between the single node and the cluster, so that both run under similar machine conditions.
 async fn writes(options: &Options, single: &Group, group: &Group) -> Result<Vec<(f64, f64)>> {
     let body = json!({"data": {"text": "x".repeat(crate::TEXT)}}).to_string();
     let leader = group.primary().await?;
@@ -143,7 +143,8 @@ async fn writes(options: &Options, single: &Group, group: &Group) -> Result<Vec<
     Ok(rounds)
 }
 
-/// Kills the leader, and returns the seconds until another node has answered a write. Then a new node joins.
+/// Kills the leader and returns the seconds until a write to another node succeeds. A new node then joins to replace
+/// the leader.
 async fn failover(group: &mut Group) -> Result<f64> {
     group.wait_until_voting().await?;
     let leader = group.primary().await?;
@@ -155,7 +156,7 @@ async fn failover(group: &mut Group) -> Result<f64> {
     Ok(seconds)
 }
 
-/// Kills all nodes, starts them again, and returns the seconds from there until one has answered a write.
+/// Kills and restarts all nodes, and returns the seconds from the restart until a write succeeds.
 async fn power_cut(group: &mut Group, cut: u32) -> Result<f64> {
     group.wait_until_voting().await?;
     for (_, node) in &mut group.nodes {
@@ -172,7 +173,7 @@ async fn power_cut(group: &mut Group, cut: u32) -> Result<f64> {
     Ok(seconds)
 }
 
-/// Sends one write after the other, to these nodes in turn, and returns the seconds from `since` until one is answered.
+/// Sends writes to `nodes` in round-robin order, and returns the seconds from `since` until the first write succeeds.
 async fn first_write(group: &Group, nodes: &[(String, Node)], since: Instant, name: &str) -> Result<f64> {
     let apis: Vec<_> = nodes
         .iter()

@@ -1,8 +1,8 @@
-//! The command line.
+//! Command-line options for the benchmarks.
 
 use suites::Result;
 
-/// All steps, in the order in which they are taken.
+/// All benchmark steps, in execution order.
 const STEPS: [&str; 13] = [
     "load",
     "rooms",
@@ -18,27 +18,27 @@ const STEPS: [&str; 13] = [
     "evidence",
     STEADY,
 ];
-/// The step that is taken only if it is named, since it takes an hour.
+/// The sustained-load step. It takes an hour, so it runs only when selected explicitly.
 pub const STEADY: &str = "steady";
 const USAGE: &str = "--rounds N, --seconds S, --transactions N, --minutes N, --quick, --only load,rooms,lives,memory,restart,recovery,nodes,cuts,decisions,pages,proofs,evidence,steady, --write";
 
-/// How much is measured.
+/// Selects which benchmarks run, and for how long.
 pub struct Options {
-    /// Rounds of load; every figure of it is a median of so many.
+    /// Number of load rounds. Each load result is the median across rounds.
     pub rounds: usize,
-    /// Seconds of each load.
+    /// Duration of each load run, in seconds.
     pub seconds: u64,
-    /// Transactions of the services that are restarted and recovered.
+    /// Number of transactions in the services used for the restart and recovery benchmarks.
     pub transactions: u32,
-    /// Minutes of the step [`STEADY`].
+    /// Duration of the [`STEADY`] step, in minutes.
     pub minutes: u64,
-    /// Whether the tables go into the page.
+    /// Whether to write the result tables to `docs/internals/performance.md`.
     pub write: bool,
     only: Vec<String>,
 }
 
 impl Options {
-    /// Reads the command line of this process.
+    /// Parses the process's command-line arguments.
     pub fn parse() -> Result<Self> {
         Self::from_words(std::env::args().skip(1))
     }
@@ -71,12 +71,12 @@ impl Options {
         Ok(options)
     }
 
-    /// Whether a step is taken.
+    /// Returns whether the benchmark step should run.
     pub fn wants(&self, step: &str) -> bool {
         (self.only.is_empty() && step != STEADY) || self.only.iter().any(|one| one == step)
     }
 
-    /// The conditions, for the table.
+    /// Describes the number and length of rounds for the benchmark report.
     pub fn describe(&self) -> String {
         format!(
             "median of {} alternating rounds of {} s, each after a 1 s warm-up",

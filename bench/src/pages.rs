@@ -1,4 +1,4 @@
-//! How long a page of old events takes, out of a short history and out of a long one.
+//! Measures how long it takes to read a page of past events from a short and a long history.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -6,15 +6,16 @@ use std::process::Command;
 use serde_json::Value;
 use suites::{Result, run};
 
-/// The figures.
+/// Results of the history pagination benchmark.
 pub struct Pages {
-    /// States in the short history and in the long one.
+    /// Number of states in the short history and in the long history.
     pub states: (u64, u64),
-    /// Milliseconds of a page of 100 out of each, medians.
+    /// Median time to read a page of 100 states from each history, in milliseconds.
     pub milliseconds: (f64, f64),
 }
 
-/// Runs the example of the replication crate that writes histories and asks for pages; the long one has so many states.
+/// Runs the replication crate's `pages` example, which writes two histories and reads pages from them. The long history
+/// contains `states` states.
 pub fn measure(states: u32) -> Result<Option<Pages>> {
     let Some(program) = std::env::var_os("CGS_PAGES")
         .map(PathBuf::from)

@@ -1,4 +1,4 @@
-//! How long it takes to verify a ledger, beside CCF's Python package on the same files.
+//! Compares ledger verification time with CCF's Python package on the same files.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,35 +9,36 @@ use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs_binary, python, 
 
 use crate::load::{Case, Target, median};
 
-/// Ledgers of two shapes: batches that many clients share, and a signature after every single write.
+/// The ledgers to verify, as (writes, connections). With many connections, writes share a signature per batch. With one
+/// connection, every write is followed by a signature.
 const SHAPES: [(u32, u32); 2] = [(20_000, 64), (3_000, 1)];
-/// They take turns, so that both see the same minutes of the machine.
+/// Number of rounds. The two verifiers alternate, so that both run under similar machine conditions.
 const TIMES: usize = 3;
 
-/// The figures of one ledger.
+/// Verification times for one ledger.
 pub struct Proof {
-    /// All transactions, those of the signatures included.
+    /// Total number of transactions, including signature transactions.
     pub transactions: u64,
-    /// Signatures of nodes, and as many of the service.
+    /// Number of node signatures. The ledger contains the same number of service signatures.
     pub signatures: u64,
-    /// Seconds of `cgs ledger verify`, process included, in each round.
+    /// Run time of `cgs ledger verify` in each round, in seconds, including process startup.
     ours: Vec<f64>,
-    /// Seconds of the Python package.
+    /// Run time of CCF's Python package in each round, in seconds.
     theirs: Vec<f64>,
 }
 
 impl Proof {
-    /// The median of our times, in seconds.
+    /// Returns the median run time of `cgs ledger verify`, in seconds.
     pub fn seconds(&self) -> f64 {
         median(self.ours.clone())
     }
 
-    /// The median of the Python package's times, in seconds.
+    /// Returns the median run time of CCF's Python package, in seconds.
     pub fn python_seconds(&self) -> f64 {
         median(self.theirs.clone())
     }
 
-    /// How many times as fast, in the median round.
+    /// Returns the median speed-up of `cgs ledger verify` over CCF's Python package.
     pub fn ratio(&self) -> f64 {
         median(
             self.theirs
@@ -49,7 +50,7 @@ impl Proof {
     }
 }
 
-/// Writes a ledger of each shape and verifies it in turn.
+/// Writes a ledger for each entry in `SHAPES` and times both verifiers on it.
 pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Vec<Proof>> {
     let mut proofs = Vec::new();
     for (writes, connections) in SHAPES {
@@ -60,7 +61,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder) -> Result<Vec<Proof>> {
     Ok(proofs)
 }
 
-/// The node has stopped when this returns.
+/// Writes a ledger, stops the node and returns the ledger's path.
 async fn write(directory: &Path, keys: &KeyFolder, writes: u32, connections: u32) -> Result<std::path::PathBuf> {
     let consortium = Consortium::of(keys)?;
     let mut node = Node::prepare(directory, keys.path(), Settings::on_free_port()?)?;

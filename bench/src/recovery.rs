@@ -1,4 +1,4 @@
-//! How long the recovery of a service takes, beside the verification of the same ledger.
+//! Compares disaster recovery time with the time needed to verify the same ledger.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,38 +10,41 @@ use suites::{Consortium, KeyFolder, Node, Result, Settings, cgs_binary, run};
 use crate::load::{Case, Request, Target, median};
 use crate::{memory, restart};
 
-/// Verification and recovery take turns, so that both see the same minutes of the machine.
+/// Number of rounds. Verification and recovery alternate, so that both run under similar machine conditions.
 const TIMES: usize = 3;
-/// Time limit for each of the two phases of a recovery.
+/// Timeout for each of the two recovery phases.
 const PHASE_LIMIT: Duration = Duration::from_secs(600);
-/// Gives 1024 MiB for a million transactions.
+/// Scales the state size so that one million transactions correspond to 1024 MiB.
 const TRANSACTIONS_PER_MEBIBYTE: u32 = 977;
-/// Bytes of a contract in the ledger with much state; its tables are public.
+/// Size in bytes of each contract in the large-state ledger. Contracts are stored in public tables.
 const CONTRACT: u32 = 60_000;
-/// Bytes of a secret there; its tables are private.
+/// Size in bytes of each secret in the large-state ledger. Secrets are stored in private tables.
 const SECRET: u32 = 20_000;
 const CONNECTIONS: u32 = 16;
 
-/// The figures of one ledger.
+/// Recovery benchmark results for one ledger.
 pub struct Recovery {
-    /// The content of the ledger.
+    /// A label that describes the ledger's content.
     pub name: String,
-    /// Its size.
+    /// Ledger size in MiB.
     pub mebibytes: u64,
-    /// The most memory that a recovering node had in use, in MiB.
+    /// Peak memory use of the recovering node, in MiB.
     pub peak: f64,
-    /// Seconds of the verification and of both phases, in each round.
+    /// Seconds spent on verification, the public recovery phase and the private recovery phase, for each round.
     rounds: Vec<[f64; 3]>,
 }
 
 impl Recovery {
-    /// Medians: `cgs ledger verify`; from the start of the process until members can vote; from the last share until the
-    /// application answers.
+    /// Returns the median duration of each of the following, in seconds:
+    ///
+    /// - `cgs ledger verify`.
+    /// - The public phase, from process start until members can vote.
+    /// - The private phase, from the last recovery share until the application responds.
     pub fn seconds(&self) -> [f64; 3] {
         [0, 1, 2].map(|part| median(self.rounds.iter().map(|round| round[part]).collect()))
     }
 
-    /// The time of both phases as a multiple of the verification, in the median round.
+    /// Returns the median ratio of total recovery time (both phases) to verification time.
     pub fn ratio(&self) -> f64 {
         median(
             self.rounds
@@ -52,7 +55,8 @@ impl Recovery {
     }
 }
 
-/// Recovers a ledger with this many transactions, and one with a GiB of state for a million of them.
+/// Benchmarks the recovery of two ledgers: one with `transactions` transactions, and one with a large state (1 GiB per
+/// million `transactions`).
 pub async fn measure(directory: &Path, keys: &KeyFolder, transactions: u32) -> Result<Vec<Recovery>> {
     let many = directory.join("recovery-many");
     let fill = async |node: &Node, consortium: &Consortium| {
@@ -70,7 +74,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder, transactions: u32) -> R
     Ok(vec![first, second])
 }
 
-/// Writes a ledger; the node has stopped when this returns.
+/// Starts a node, populates its ledger with `fill` and returns the stopped node.
 async fn write(
     directory: &Path,
     keys: &KeyFolder,
@@ -85,7 +89,7 @@ async fn write(
     Ok(node)
 }
 
-/// Writes as many KiB: one half as contracts, the other one as secrets.
+/// Writes `kibibytes` KiB of state, half as contracts and half as secrets.
 pub async fn fill_state(node: &Node, consortium: &Consortium, kibibytes: u32) -> Result<()> {
     let half = kibibytes / 2;
     let body = |bytes: u32| "x".repeat(bytes as usize);
@@ -130,7 +134,7 @@ async fn recover(keys: &KeyFolder, lost: &Node, name: String) -> Result<Recovery
     })
 }
 
-/// Measures the two phases in which a node reads the ledger. Between them, members decide.
+/// Times the two recovery phases in which the node reads the ledger. The members' vote between the phases is not timed.
 async fn phases(node: &mut Node, keys: &KeyFolder, earlier: &str) -> Result<(f64, f64)> {
     let consortium = Consortium::of(keys)?;
     let started = Instant::now();
@@ -152,7 +156,7 @@ async fn wait_for(node: &mut Node, path: &str, status: u16) -> Result<()> {
         if node.has_ended()? {
             return Err(format!("the node exited:\n{}", node.log_end()).into());
         }
-        // The node has written no certificate yet, or does not listen.
+        // Errors are expected until the node has written its certificate and is listening.
         if let Ok(api) = node.api(None)
             && api.get(path).await.is_ok_and(|answer| answer.status == status)
         {

@@ -1,4 +1,4 @@
-//! Duration of a restart with a long history.
+//! Measures restart time for a service with a long history.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -8,28 +8,28 @@ use suites::{Consortium, KeyFolder, Member, Node, Result, Settings, action};
 
 use crate::load::{Case, Request, Target, median};
 
-/// Starts in a row; the figure is their median.
+/// Number of consecutive restarts. The median is reported.
 const TIMES: usize = 3;
-/// Of so many writes one is a new contract; the others are new values of one secret.
+/// One in this many writes creates a contract. The other writes overwrite a single secret.
 const WRITES_PER_CONTRACT: u32 = 10;
-/// Connections that fill the ledger. Nothing is measured then.
+/// Number of connections used to fill the ledger before the measurement.
 const CONNECTIONS: u32 = 128;
-/// How long a snapshot may take to get its final name.
+/// Maximum time to wait for a snapshot file to be renamed as committed.
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(60);
 
-/// The figures of one service.
+/// Results of the restart benchmark.
 pub struct Restart {
-    /// Writes of about 1 KiB.
+    /// Number of writes, each about 1 KiB.
     pub transactions: u32,
-    /// How many of them were new contracts.
+    /// Number of writes that created a contract.
     pub contracts: u32,
-    /// Seconds from the start of the process until a contract is read; `None` without snapshots.
+    /// Seconds from process start until a contract can be read, or `None` if there was no snapshot.
     pub with_snapshot: Option<f64>,
-    /// Bytes of all complete snapshots.
+    /// Total size of all committed snapshots.
     pub snapshot_bytes: u64,
 }
 
-/// Fills a service, asks for a snapshot, kills and starts it.
+/// Fills a service, triggers a snapshot, then repeatedly kills and restarts the node.
 pub async fn measure(directory: &Path, keys: &KeyFolder, transactions: u32) -> Result<Restart> {
     let consortium = Consortium::of(keys)?;
     let mut node = Node::prepare(&directory.join("restart"), keys.path(), Settings::on_free_port()?)?;
@@ -56,7 +56,7 @@ pub async fn measure(directory: &Path, keys: &KeyFolder, transactions: u32) -> R
     })
 }
 
-/// Writes contracts and values of a secret; returns the number of contracts.
+/// Fills the ledger with new contracts and secret updates, and returns the number of contracts.
 pub async fn fill(node: &Node, member: &Member, transactions: u32) -> Result<u32> {
     let body = json!({"data": {"text": "x".repeat(crate::TEXT)}});
     let api = node.api(Some(member))?;
@@ -93,7 +93,7 @@ async fn come_back(node: &mut Node, member: &Member) -> Result<f64> {
     }
 }
 
-/// Waits until there is a complete snapshot more than `before`, and says how large all are.
+/// Waits until there are more than `before` committed snapshots and returns their total size in bytes, or 0 on timeout.
 async fn snapshot_behind(node: &Node, before: usize) -> Result<u64> {
     let asked = Instant::now();
     while asked.elapsed() < SNAPSHOT_LIMIT {
@@ -107,7 +107,7 @@ async fn snapshot_behind(node: &Node, before: usize) -> Result<u64> {
     Ok(0)
 }
 
-/// How many complete snapshots there are, and their bytes.
+/// Returns the number of committed snapshots and their total size in bytes.
 fn snapshots(node: &Node) -> (usize, u64) {
     let Ok(names) = std::fs::read_dir(node.directory().join("snapshots")) else {
         return (0, 0);

@@ -1,4 +1,4 @@
-//! Requests of clean rooms, with evidence in each, against the floor.
+//! Benchmarks clean room requests, each carrying attestation evidence, against the baseline server.
 
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -12,24 +12,24 @@ use crate::options::Options;
 
 const CONTRACT: &str = "joint";
 const SECRET: &str = "the key to the data";
-/// Writes of `--transactions` for each event that pages are read out of.
+/// The history for the pagination benchmark contains one event per this many `--transactions`.
 const WRITES_PER_EVENT: u32 = 20;
 
-/// One thing that is asked for.
+/// A request to benchmark, with its performance target.
 struct Question {
     name: &'static str,
-    /// The floor's counterpart: a durable write of the same body, or a read.
+    /// The equivalent request to the baseline server: either a durable write of the same body or a read.
     kind: Kind,
     method: &'static str,
     path: String,
     body: String,
-    /// Whether a member asks, and no clean room.
+    /// Whether the request is sent by a member rather than a clean room.
     is_member: bool,
-    /// For 64 connections.
+    /// The performance target at 64 connections.
     goal: Goal,
 }
 
-/// Node and floor in turn, for each question on many connections and on one.
+/// Benchmarks each request with many connections and with one, alternating between the node and the baseline server.
 pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Vec<Figure>> {
     let consortium = Consortium::of(keys)?;
     let settings = Settings {
@@ -83,7 +83,7 @@ fn in_turn(options: &Options, case: Case, question: &Question, server: &Target, 
     Ok(figure)
 }
 
-/// Bytes of an answer, so that the floor answers as many.
+/// Returns the size of the node's response in bytes, so that the baseline server can match it.
 async fn answer(node: &Node, consortium: &Consortium, question: &Question) -> Result<usize> {
     let api = node.api(question.is_member.then(|| consortium.first()))?;
     let body = question.body.clone().into_bytes();
@@ -96,7 +96,8 @@ async fn answer(node: &Node, consortium: &Consortium, question: &Question) -> Re
     Ok(answer.body.len().max(16))
 }
 
-/// A contract with all that clean rooms can ask for, and a history of events.
+/// Sets up a contract with everything that clean rooms can request, plus an event history. Returns the requests to
+/// benchmark.
 async fn prepare(node: &Node, consortium: &Consortium, events: u32) -> Result<Vec<Question>> {
     consortium.bring_to_life(node).await?;
     let room = CleanRoom::genuine()?;
@@ -131,7 +132,7 @@ async fn prepare(node: &Node, consortium: &Consortium, events: u32) -> Result<Ve
     Ok(questions)
 }
 
-/// The questions of clean rooms; the last one records an event.
+/// Builds the requests that clean rooms send. The last request records an event.
 fn of_rooms(room: &CleanRoom, secret: &str) -> Result<Vec<Question>> {
     let asks = room.request().to_string();
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
@@ -190,7 +191,7 @@ fn of_rooms(room: &CleanRoom, secret: &str) -> Result<Vec<Question>> {
     ])
 }
 
-/// A page of 100 events out of the middle of so many.
+/// Builds a request for a page of 100 events from the middle of a history of `events` events.
 async fn page(api: &suites::Api, events: u32) -> Result<Question> {
     let path = format!("/app/contracts/{CONTRACT}/events");
     let last = api.get(&path).await?.expect_status(200)?.json()?;

@@ -1,4 +1,4 @@
-//! Memory of three nodes under hours of load.
+//! Measures the memory use of a three-node cluster under sustained load.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -9,28 +9,26 @@ use suites::{Group, KeyFolder, Result};
 use crate::load::{Case, Request, Target};
 use crate::memory::mebibytes;
 
-/// Nodes of the service.
 const NODES: usize = 3;
-/// Writes of a burst. The same value is replaced, so the state does not grow.
+/// Number of writes per burst. Every write overwrites the same value, so the state does not grow.
 const BURST: u32 = 2000;
-/// Time from one burst to the next.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// Bursts between two lines of the log.
+/// Number of bursts between progress messages.
 const BURSTS_PER_LINE: usize = 30;
 
-/// Resident memory of the nodes, in MiB.
+/// Results of the sustained-load benchmark. Memory values are resident set sizes in MiB.
 pub struct Steady {
     /// Time under load, in minutes.
     pub minutes: u64,
-    /// Writes in that time.
+    /// Total number of writes.
     pub writes: u64,
-    /// Median of each node over the second tenth of the time, when caches and arenas are filled.
+    /// Each node's median memory use during the second tenth of the run, once caches and allocator arenas have filled.
     pub early: Vec<f64>,
-    /// The same over the last tenth.
+    /// Each node's median memory use during the last tenth of the run.
     pub late: Vec<f64>,
 }
 
-/// Writes in bursts, and notes the memory after each.
+/// Writes in bursts and samples each node's memory use after every burst.
 pub async fn measure(minutes: u64, directory: &Path, keys: &KeyFolder) -> Result<Steady> {
     let mut group = Group::create(&directory.join("steady"), keys).await?;
     while group.nodes.len() < NODES {
@@ -81,7 +79,6 @@ pub async fn measure(minutes: u64, directory: &Path, keys: &KeyFolder) -> Result
     })
 }
 
-/// The median of each node.
 fn middle(samples: &[Vec<f64>]) -> Vec<f64> {
     (0..NODES)
         .map(|node| crate::load::median(samples.iter().map(|sample| sample[node]).collect()))

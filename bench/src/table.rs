@@ -1,4 +1,4 @@
-//! The tables of `docs/internals/performance.md`.
+//! Renders the result tables for `docs/internals/performance.md`.
 
 use suites::{Result, repository};
 
@@ -19,7 +19,7 @@ use crate::steady::Steady;
 const BEGIN: &str = "<!-- figures: written by `cargo xtask bench --write` -->";
 const END: &str = "<!-- end of figures -->";
 
-// The column headings of the tables.
+// Column headings for each result table.
 const RESULTS: [&str; 3] = ["Measurement", "Result", "Goal"];
 const REQUESTS: [&str; 9] = [
     "Request",
@@ -52,36 +52,35 @@ const PROOFS: [&str; 6] = [
 ];
 const EVIDENCE: [&str; 3] = ["Evidence", "Without caches", "With cached chain and endorsement"];
 
-/// All measurements.
+/// Results from all benchmark steps.
 #[derive(Default)]
 pub struct Figures {
-    /// Under load, beside the floor.
+    /// Throughput and latency compared with the baseline server.
     pub load: Vec<Figure>,
-    /// Starts.
+    /// Startup times.
     pub lives: Option<Lives>,
-    /// Memory.
     pub memory: Option<Memory>,
-    /// The start with a long history.
+    /// Restart time with a long history.
     pub restart: Option<Restart>,
-    /// Recoveries of services from their ledger.
+    /// Disaster recovery times.
     pub recoveries: Vec<Recovery>,
-    /// Three nodes.
+    /// Results for a three-node cluster.
     pub nodes: Option<Nodes>,
-    /// Power cuts of three nodes.
+    /// Time for a three-node cluster to resume after a power cut.
     pub power_cuts: Option<Outages>,
-    /// Three nodes under hours of load.
+    /// Memory use of a three-node cluster under sustained load.
     pub steady: Option<Steady>,
-    /// Decisions of the members.
+    /// CPU cost of governance decisions.
     pub decisions: Option<Decisions>,
-    /// Pages of old events.
+    /// Time to read a page of past events.
     pub pages: Option<Pages>,
-    /// Verification of ledgers.
+    /// Ledger verification times.
     pub proofs: Vec<Proof>,
-    /// Verification of evidence.
+    /// Evidence verification throughput.
     pub evidence: Vec<Evidence>,
 }
 
-/// The conditions of the measurement.
+/// Formats the machine and run conditions as a Markdown list.
 pub fn conditions(options: &Options, before: &Moment, after: &Moment) -> String {
     format!(
         "- **Machine:** {}.\n- **Rounds:** {}.\n- **Before the run:** {}.\n- **After the run:** {}.\n",
@@ -93,7 +92,7 @@ pub fn conditions(options: &Options, before: &Moment, after: &Moment) -> String 
 }
 
 impl Figures {
-    /// Formats the figures as Markdown. Each figure appears once, next to its goal.
+    /// Formats the results as Markdown. Each result appears once, next to its goal.
     pub fn render(&self) -> String {
         let cluster = self
             .nodes
@@ -129,7 +128,7 @@ impl Figures {
     }
 }
 
-/// Returns a section with one table, or nothing if there are no rows.
+/// Renders a Markdown section containing one table, or an empty string if there are no rows.
 fn table(title: &str, columns: &[&str], rows: impl Iterator<Item = String>) -> String {
     let rows: Vec<String> = rows.collect();
     if rows.is_empty() {
@@ -332,7 +331,7 @@ fn evidence_row(Evidence { name, anew, remembered }: &Evidence) -> String {
     format!("| {name} | {anew:.0}/s | {remembered} |")
 }
 
-/// Writes the figures between the marks of `docs/internals/performance.md`.
+/// Replaces the content between the markers in `docs/internals/performance.md` with `text`.
 pub fn write(text: &str) -> Result<()> {
     let file = repository().join("docs/internals/performance.md");
     let page = std::fs::read_to_string(&file)?;

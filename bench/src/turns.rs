@@ -1,4 +1,4 @@
-//! Node and floor under the same load, in turn.
+//! Benchmarks member requests by applying the same load alternately to the node and the baseline server.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::floor::Floor;
 use crate::load::{Case, Figure, Goal, Kind, Target};
 use crate::options::Options;
 
-/// The cases with goals: the most frequent reads and writes of a member.
+/// The most frequent member reads and writes, with their performance targets.
 const CASES: [Case; 5] = [
     Case {
         name: "Contract read",
@@ -43,7 +43,8 @@ const CASES: [Case; 5] = [
     },
 ];
 
-/// Node and floor alternate, so that both see the same minutes of the machine.
+/// Runs every case, alternating between the node and the baseline server so that both run under similar machine
+/// conditions.
 pub async fn measure(options: &Options, directory: &Path, keys: &KeyFolder) -> Result<Vec<Figure>> {
     let consortium = Consortium::of(keys)?;
     let mut node = Node::prepare(&directory.join("node"), keys.path(), Settings::on_free_port()?)?;

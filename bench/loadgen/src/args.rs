@@ -1,4 +1,4 @@
-//! Command line of the load generator.
+//! Command-line parsing for the load generator.
 
 use std::time::Duration;
 
@@ -143,7 +143,7 @@ impl Args {
         Ok(args)
     }
 
-    /// Replaces the placeholders in a template.
+    /// Replaces `{n}` with the request counter and `{r}` with the run ID.
     pub fn fill(&self, template: &str, n: u64) -> String {
         if !template.contains('{') {
             return template.to_owned();

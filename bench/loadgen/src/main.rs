@@ -1,17 +1,15 @@
 //! A small closed-loop HTTPS load generator.
 //!
-//! It opens a fixed number of connections (optionally presenting a TLS client
-//! certificate), keeps exactly one request in flight on each of them for a
-//! fixed time, and prints the rate, the latency percentiles and the number of
-//! answers outside 2xx. `{n}` in the URL, the headers or the body is replaced
-//! by a counter that is unique across the run; `{r}` by a run identifier, so
-//! that successive runs do not collide.
+//! It opens a fixed number of connections, optionally with a TLS client certificate, and keeps exactly one request in
+//! flight on each for a fixed time. It then prints the request rate, the latency percentiles and the number of non-2xx
+//! responses.
 //!
-//! With `--commit-path '/node/tx?transaction_id={tx}'` every request is followed
-//! by polling that path on the same connection until the body contains
-//! `--commit-marker`; the time from sending the request until then is reported
-//! as a second latency distribution. `{tx}` is taken from the response header
-//! named by `--commit-header`.
+//! In the URL, headers and body, `{n}` is replaced by a counter that is unique within the run, and `{r}` by a run ID,
+//! so that successive runs do not collide.
+//!
+//! With `--commit-path '/node/tx?transaction_id={tx}'`, each request is followed by polling that path on the same
+//! connection until the body contains `--commit-marker`. The time from sending the request until then is reported as a
+//! second latency distribution. `{tx}` is taken from the response header given by `--commit-header`.
 
 mod args;
 mod report;
@@ -66,7 +64,7 @@ async fn run(args: Arc<Args>) -> Result<(), BoxError> {
     };
     let counter = Arc::new(AtomicU64::new(args.first));
 
-    // All connections are up before the clock starts.
+    // Establish all connections before starting the clock.
     let mut connections = Vec::with_capacity(args.connections);
     let mut handshakes = Vec::with_capacity(args.connections);
     for _ in 0..args.connections {
@@ -91,7 +89,7 @@ async fn run(args: Arc<Args>) -> Result<(), BoxError> {
     for worker in workers {
         total.merge(worker.await?);
     }
-    // Shorter than asked for when a request limit ended the run.
+    // The measured time is shorter than requested if the request limit ended the run early.
     let measured = Instant::now().min(deadline).saturating_duration_since(measure_from);
     report::print(&args, measured, total, &mut handshakes);
     Ok(())
@@ -111,7 +109,7 @@ where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
 {
     let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The connection future ends by itself when the sender is dropped.
+    // The connection task exits when the sender is dropped.
     tokio::spawn(async move {
         let _ = connection.await;
     });
@@ -169,8 +167,8 @@ async fn worker(
     }
 }
 
-/// Sends request number `n`, reads the whole answer and, if asked to, waits
-/// until the transaction it reports is committed.
+/// Sends request number `n` and reads the full response. If commit polling is enabled, also waits until the reported
+/// transaction is committed.
 async fn exchange(args: &Args, connection: &mut Sender, n: u64, sent: Instant) -> Result<Sample, BoxError> {
     let path = args.fill(&args.target.path, n);
     let body = Bytes::from(args.fill(&args.body, n));

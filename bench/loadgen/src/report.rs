@@ -1,4 +1,4 @@
-//! Collecting samples and printing what they amount to.
+//! Collects request samples and prints summary statistics.
 
 use crate::args::Args;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ pub struct Sample {
     pub latency: Duration,
     pub commit: Option<Duration>,
     pub bytes: u64,
-    /// Start of the body of an answer outside 2xx.
+    /// The start of the response body, for a non-2xx response.
     pub excerpt: Option<String>,
 }
 
@@ -20,7 +20,7 @@ pub struct Totals {
     statuses: BTreeMap<u16, u64>,
     errors: BTreeMap<String, u64>,
     bytes: u64,
-    /// Answers that arrived before the deadline: what the rate is made of.
+    /// Number of responses that arrived before the deadline, from which the request rate is computed.
     in_time: u64,
     pub reconnects: u64,
     first_failure: Option<String>,
@@ -66,7 +66,7 @@ impl Totals {
     }
 }
 
-/// The value below which `percent` of the sorted samples lie (nearest rank).
+/// Returns the given percentile of the sorted samples, using the nearest-rank method.
 fn percentile(sorted: &[Duration], percent: f64) -> Duration {
     if sorted.is_empty() {
         return Duration::ZERO;
@@ -164,7 +164,7 @@ pub fn print(args: &Args, measured: Duration, mut totals: Totals, handshakes: &m
     }
 }
 
-/// A JSON string.
+/// Encodes `text` as a JSON string literal.
 fn quote(text: &str) -> String {
     let mut out = String::from("\"");
     for c in text.chars() {

@@ -49,7 +49,7 @@ pub fn connector(args: &Args) -> Result<Connector, BoxError> {
         _ => builder.with_no_client_auth(),
     };
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    // A resumed session would spare the server the signatures of a handshake.
+    // Disable session resumption, which would let the server skip the handshake signatures.
     config.resumption = Resumption::disabled();
     Ok(Connector {
         tls: TlsConnector::from(Arc::new(config)),

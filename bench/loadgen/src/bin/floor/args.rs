@@ -1,4 +1,4 @@
-//! Command line of the floor.
+//! Command-line parsing for `floor`, the baseline benchmark server.
 
 use bytes::Bytes;
 use std::fmt;
@@ -32,7 +32,7 @@ To create a certificate like a node's, run:
     -addext basicConstraints=critical,CA:FALSE -keyout key.pem -out cert.pem
 Clients can trust this certificate directly (loadgen --ca cert.pem).";
 
-/// `{"text":""}` and a little.
+/// Minimum response size in bytes, slightly more than `{"text":""}`.
 const LEAST_ANSWER: usize = 16;
 const MOST_ANSWER: usize = 16 * 1024 * 1024;
 
@@ -81,7 +81,7 @@ impl Args {
         Ok(args)
     }
 
-    /// The JSON that is answered, `body_bytes` long.
+    /// Builds the JSON response body, which is exactly `body_bytes` long.
     pub fn answer(&self) -> Bytes {
         let head = "{\"text\":\"";
         let tail = "\"}";
@@ -90,7 +90,7 @@ impl Args {
     }
 }
 
-/// The settings that a figure depends on.
+/// Shows the settings that affect benchmark results.
 impl fmt::Display for Args {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "threads {} body {} ", self.threads, self.body_bytes)?;

@@ -1,12 +1,11 @@
-//! The floor: the smallest honest server on the stack that the service is built on.
+//! `floor`, a minimal baseline server built on the same stack as cgs.
 //!
-//! It does what a request costs anyway, and nothing else: TLS with an optional
-//! client certificate, HTTP, a fixed JSON answer, and for a `PUT` one group
-//! commit to a file. A service on the same stack cannot be faster, so its
-//! figures are best given as a share of the floor's, taken in the same run.
+//! It does only the unavoidable work for a request: TLS with an optional client certificate, HTTP, a fixed JSON
+//! response and, for `PUT`, one group commit to a file. A service on the same stack cannot be faster, so benchmark
+//! results are best reported as a fraction of this baseline, measured in the same run.
 //!
-//! `GET` and `POST` on any path answer the JSON, `PUT` on any path takes a
-//! body; anything else is 405.
+//! `GET` and `POST` on any path return the JSON response, and `PUT` on any path accepts a body. Other methods receive
+//! 405.
 
 mod args;
 mod durable;
@@ -29,9 +28,9 @@ use tokio::signal::unix::{signal, SignalKind};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Largest body of a `PUT`, in bytes; a longer one is answered with 413.
+/// Maximum size of a `PUT` body, in bytes. Larger bodies are rejected with 413.
 const BODY_LIMIT: usize = 1024 * 1024;
-/// How long a stop waits for requests that are being answered.
+/// Time allowed for in-flight requests to finish at shutdown.
 const STOP_WAIT: Duration = Duration::from_secs(1);
 
 fn main() {
@@ -53,7 +52,7 @@ fn main() {
 }
 
 fn run(args: &Args) -> Result<(), BoxError> {
-    // What can be refused is refused before the log file is made.
+    // Validate the TLS settings and bind the port first, so that a failure leaves no log file behind.
     let tls = tls::config(&args.cert, &args.key)?;
     let listener = TcpListener::bind(args.address).map_err(|e| format!("{}: {e}", args.address))?;
     let (log, writer) = match &args.durable {
@@ -70,7 +69,7 @@ fn run(args: &Args) -> Result<(), BoxError> {
     println!("floor: https://{} {args}", listener.local_addr()?);
     let app = router(args.answer(), log);
     let served = runtime.block_on(serve(listener, RustlsConfig::from_config(tls), app));
-    // Ends the connections; with the last of them the queue of the writer closes.
+    // Dropping the runtime closes all connections, which in turn closes the writer thread's queue.
     drop(runtime);
     if let Some(writer) = writer {
         writer.join().map_err(|_| "the writer thread panicked")?;
@@ -78,7 +77,7 @@ fn run(args: &Args) -> Result<(), BoxError> {
     Ok(served?)
 }
 
-/// Serves until Ctrl-C or SIGTERM.
+/// Serves requests until the process receives Ctrl-C or SIGTERM.
 async fn serve(listener: TcpListener, tls: RustlsConfig, app: Router) -> std::io::Result<()> {
     let handle = axum_server::Handle::new();
     let stopped = stop_signal()?;
@@ -94,7 +93,8 @@ async fn serve(listener: TcpListener, tls: RustlsConfig, app: Router) -> std::io
         .await
 }
 
-/// The signals are caught from the call on, not only once the future is polled.
+/// Returns a future that completes on SIGINT or SIGTERM. The handlers are installed immediately, not when the future is
+/// first polled.
 fn stop_signal() -> std::io::Result<impl Future<Output = ()>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -119,7 +119,7 @@ fn router(answer: Bytes, log: Option<Log>) -> Router {
         .with_state(Floor { answer, log })
 }
 
-/// Takes the body like a service that would look at it.
+/// Handles `GET` and `POST`. The request body is read in full, as a real service would read it.
 async fn read(State(floor): State<Floor>, _body: Bytes) -> impl IntoResponse {
     ([(CONTENT_TYPE, "application/json")], floor.answer)
 }
