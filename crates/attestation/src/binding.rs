@@ -1,42 +1,42 @@
-//! Binding of keys to evidence: the attested machine requested the evidence for exactly this key.
+//! Key binding, which proves that the attested machine requested its evidence for one specific key.
 
 use crypto::sha256;
 
-/// The data that evidence binds.
+/// The guest-chosen data that evidence binds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Bound {
-    /// Report data of a processor's report, in hexadecimal digits.
+    /// The hex-encoded report data from a CPU attestation report.
     ReportData(String),
-    /// Data that the guest of a virtual machine passed to its paravisor.
+    /// Data that a confidential VM's guest passed to its paravisor.
     UserData {
-        /// Hexadecimal digits, if any.
+        /// The hex-encoded user data, if present.
         digits: Option<String>,
-        /// Whether the quote of the registers is over this data, too: [`quote_nonce_of`]. The paravisor's report alone
-        /// does not prove that the registers are from the same boot.
+        /// Whether the TPM quote also covers this data (see [`quote_nonce_of`]). The paravisor's report alone does not
+        /// prove that the PCR values come from the same boot.
         is_quoted: bool,
     },
 }
 
-/// Evidence that does not bind a key. The texts are those of Azure's clean room governance service.
+/// The reason why evidence does not bind a key. The messages match Azure CGS.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BindingError {
     /// The report data is not 64 bytes long.
     #[error("Unexpected string length of attestation.report_data: {0}")]
     ReportDataLength(usize),
-    /// The report data is for another key.
+    /// The report data is for a different key.
     #[error("Attestation report_data value did not match calculated value.")]
     ReportData,
-    /// The paravisor says nothing of the guest's.
+    /// The paravisor's runtime claims contain no user data.
     #[error("CVM SNP attestation result is missing runtimeClaims 'user-data'.")]
     UserDataMissing,
-    /// The guest's data is not 64 bytes.
+    /// The user data is not 64 bytes long.
     #[error("Unexpected string length of runtimeClaims user-data: {0}")]
     UserDataLength(usize),
-    /// The guest's data is for another key.
+    /// The user data is for a different key.
     #[error("Attestation runtimeClaims user-data value did not match calculated value.")]
     UserData,
-    /// The registers may be from another boot.
+    /// The TPM quote does not cover the nonce, so the PCR values may come from a different boot.
     #[error(
         "The quote does not bind the nonce. When a nonce is used, the quote's own nonce must be the SHA-256 hash of \
          the runtimeClaims user-data."
@@ -44,8 +44,8 @@ pub enum BindingError {
     Quote,
 }
 
-/// Returns the 64 bytes that evidence binds for a public key: SHA-256 of its PEM, exactly as sent, and a nonce (D28) or
-/// 32 zero bytes.
+/// Returns the 64 bytes that evidence must bind for a public key: the SHA-256 hash of its PEM exactly as sent, followed
+/// by a nonce (D28) or 32 zero bytes.
 #[must_use]
 pub fn report_data_of(pem: &[u8], nonce: Option<&[u8; 32]>) -> [u8; 64] {
     let mut bytes = [0; 64];
@@ -55,18 +55,18 @@ pub fn report_data_of(pem: &[u8], nonce: Option<&[u8; 32]>) -> [u8; 64] {
     bytes
 }
 
-/// Returns the nonce that the quote of a virtual machine must contain if its evidence binds a nonce (D28): SHA-256 of
-/// the user data. Otherwise, a fresh report could be combined with the registers of an earlier boot.
+/// Returns the nonce that a confidential VM's TPM quote must contain if its evidence binds a nonce (D28). This is the
+/// SHA-256 hash of the user data. Without it, a fresh report could be combined with PCR values from a previous boot.
 #[must_use]
 pub fn quote_nonce_of(user_data: &[u8; 64]) -> [u8; 32] {
     sha256(user_data)
 }
 
 impl Bound {
-    /// Creates the binding of a virtual machine whose quote is over `nonce`.
+    /// Creates the binding for a confidential VM whose TPM quote contains `nonce`.
     pub(crate) fn of_machine(user_data: Option<&str>, nonce: &[u8]) -> Self {
         let bytes = user_data.and_then(|digits| <[u8; 64]>::try_from(hex::decode(digits).ok()?).ok());
-        // Guest components of Confidential Containers have the quote over the data itself.
+        // The Confidential Containers guest components quote the user data itself rather than its hash.
         let is_quoted = bytes.is_some_and(|bytes| quote_nonce_of(&bytes) == nonce || bytes == nonce);
         Self::UserData {
             digits: user_data.map(str::to_owned),
@@ -74,7 +74,7 @@ impl Bound {
         }
     }
 
-    /// Checks that a public key, given as its PEM bytes, is bound.
+    /// Checks that the evidence binds a public key, given as its PEM bytes.
     ///
     /// # Errors
     /// [`BindingError`]
@@ -82,7 +82,7 @@ impl Bound {
         self.check_key_and_nonce(pem, None)
     }
 
-    /// Checks that a public key is bound, followed by a nonce (D28) instead of zeros.
+    /// Checks that the evidence binds a public key followed by a nonce (D28), or by zeros if `nonce` is `None`.
     ///
     /// # Errors
     /// [`BindingError`]
@@ -91,7 +91,7 @@ impl Bound {
         if nonce.is_some() { self.check_quote() } else { Ok(()) }
     }
 
-    /// Checks that a nonce is bound, with any key.
+    /// Checks that the evidence binds a nonce, regardless of the key.
     ///
     /// # Errors
     /// [`BindingError`]
@@ -108,8 +108,9 @@ impl Bound {
         self.check_quote()
     }
 
-    /// Returns the nonces with which devices of the machine, such as GPUs, can be bound to it: SHA-256 of the 64 bytes that it
-    /// binds ([`quote_nonce_of`]), which have its key, or the nonce in their second half.
+    /// Returns the nonces that can bind an attached device, such as a GPU, to this machine. These are the SHA-256 hash
+    /// of the 64 bound bytes, which include the machine's key ([`quote_nonce_of`]), and the nonce in the second half of
+    /// those bytes, if any.
     pub(crate) fn device_nonces(&self) -> Vec<[u8; 32]> {
         let (Self::ReportData(digits)
         | Self::UserData {
@@ -183,7 +184,7 @@ mod tests {
         let old = bound(&sha256(b"azure-cleanroom"));
         assert_eq!(old.check_key_and_nonce(pem, Some(nonce)), Err(BindingError::Quote));
         assert_eq!(old.check_nonce(nonce), Err(BindingError::Quote));
-        // Without a nonce, the quotes are those of the reference.
+        // Without a nonce, a quote with Azure CGS's fixed nonce is accepted.
         let plain = Bound::of_machine(
             Some(&hex::encode(report_data_of(pem, None))),
             &sha256(b"azure-cleanroom"),

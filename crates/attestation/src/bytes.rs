@@ -1,4 +1,4 @@
-//! Reads at fixed offsets, and dates as numbers.
+//! Helpers for reading bytes at fixed offsets and for representing dates as numbers.
 
 use time::{Date, Month, OffsetDateTime};
 
@@ -7,25 +7,25 @@ pub(crate) fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     bytes.get(at..).and_then(<[u8]>::first_chunk).copied().unwrap_or([0; N])
 }
 
-/// Returns a little-endian integer of four bytes.
+/// Reads a little-endian `u32` at offset `at`.
 pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes(array(bytes, at))
 }
 
-/// Returns a little-endian integer of eight bytes.
+/// Reads a little-endian `u64` at offset `at`.
 pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(array(bytes, at))
 }
 
-/// Returns whether all bytes of a range are zero; `false` if it is out of bounds.
+/// Returns whether every byte in `range` is zero. Returns `false` if the range is out of bounds.
 pub(crate) fn is_zero(bytes: &[u8], range: std::ops::Range<usize>) -> bool {
     bytes
         .get(range)
         .is_some_and(|bytes| bytes.iter().all(|byte| *byte == 0))
 }
 
-/// Returns the date of a time in seconds since 1970 as a number that people can read and policies can compare, such as
-/// 20260128.
+/// Converts Unix time in seconds to a `YYYYMMDD` number, such as 20260128, which is both human-readable and comparable
+/// in policies.
 pub(crate) fn day(seconds: i64) -> u64 {
     OffsetDateTime::from_unix_timestamp(seconds).map_or(0, |time| {
         let year = u64::try_from(time.year()).unwrap_or_default();
@@ -33,8 +33,8 @@ pub(crate) fn day(seconds: i64) -> u64 {
     })
 }
 
-/// Returns the number of days from a date, as in [`day`], to a time in seconds since 1970; 0 for later dates. `None` if there is no
-/// such date or time.
+/// Returns the number of days from `date`, in the format of [`day`], to the Unix time `seconds`. Returns 0 if the date
+/// is later, and `None` if either value is invalid.
 pub(crate) fn days_since(date: u64, seconds: i64) -> Option<u64> {
     let year = i32::try_from(date / 10_000).ok()?;
     let month = Month::try_from(u8::try_from(date / 100 % 100).ok()?).ok()?;

@@ -1,4 +1,4 @@
-//! A cache of what many pieces of evidence have in common.
+//! A cache for verified data that many pieces of evidence share.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -6,7 +6,7 @@ use crypto::Digest;
 
 use crate::{Check, Result, Trail};
 
-/// A cache of verified values by the digest of their source. It has a fixed capacity and evicts the oldest entry.
+/// A fixed-capacity cache of verified values, keyed by the digest of their source. The oldest entry is evicted first.
 #[derive(Debug)]
 pub(crate) struct FifoCache<V> {
     capacity: usize,
@@ -15,7 +15,7 @@ pub(crate) struct FifoCache<V> {
 }
 
 impl<V: Clone> FifoCache<V> {
-    /// Creates a cache of at most `capacity` entries; 0 disables it.
+    /// Creates a cache that holds at most `capacity` entries. A capacity of 0 disables caching.
     pub(crate) fn new(capacity: usize) -> Self {
         Self {
             capacity,
@@ -28,8 +28,8 @@ impl<V: Clone> FifoCache<V> {
         self.found.len()
     }
 
-    /// Returns the cached value, or verifies and caches it; `checks` are those that `verify` makes. Failures are not
-    /// cached.
+    /// Returns the cached value, or runs `verify` and caches its result. `checks` lists the checks that `verify`
+    /// performs, so that a cache hit can add them to the trail. Failures are not cached.
     pub(crate) fn verified(
         &mut self,
         digest: Digest,

@@ -1,11 +1,11 @@
-//! The checks that verification makes, and the error that names a failed one.
+//! The checks performed during verification, and the error that reports a failed check.
 
 use std::fmt;
 
-/// Declares [`Check`] with the name and the meaning of each check.
+/// Declares the [`Check`] enum, with a name and description for each check.
 macro_rules! checks {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
-        /// A check that verification makes.
+        /// A check performed during evidence verification.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Check {
@@ -16,7 +16,7 @@ macro_rules! checks {
             /// All checks, in declaration order.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
-            /// Returns the name of the check, such as `report.signature`.
+            /// Returns the check's name, such as `report.signature`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
@@ -24,7 +24,7 @@ macro_rules! checks {
                 }
             }
 
-            /// Returns the verified property, in a sentence.
+            /// Returns a sentence describing the property that the check verifies.
             #[must_use]
             pub fn meaning(self) -> &'static str {
                 match self {
@@ -35,7 +35,7 @@ macro_rules! checks {
     };
 }
 
-// Kinds of evidence share checks, and programs match on them, so they stand in one list and not with their kinds.
+// All checks are declared in one list, because evidence kinds share checks and callers match on them.
 checks! {
     /// The evidence is JSON in a known format, with valid base64 and PEM.
     DocumentFormat = "document.format",
@@ -196,7 +196,7 @@ impl fmt::Display for Check {
     }
 }
 
-/// The checks that evidence has passed, in order, for display beside the result.
+/// The checks that evidence has passed, in order, for display alongside the result.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Trail {
     passed: Vec<Check>,
@@ -215,7 +215,7 @@ impl Trail {
         &self.passed
     }
 
-    /// Records a check if its result is a success.
+    /// Records `check` as passed if `result` is `Ok`, and returns `result` unchanged.
     pub(crate) fn note<T>(&mut self, check: Check, result: Result<T>) -> Result<T> {
         if result.is_ok() {
             self.passed.push(check);
@@ -223,7 +223,7 @@ impl Trail {
         result
     }
 
-    /// Records a check if it holds, and returns an error otherwise.
+    /// Records `check` as passed if `holds` is true, and returns a rejection otherwise.
     pub(crate) fn require(
         &mut self,
         check: Check,
@@ -243,9 +243,9 @@ impl Trail {
 /// The result of verification.
 pub type Result<T, E = Rejection> = std::result::Result<T, E>;
 
-/// Why evidence was rejected. It contains only data from the evidence itself.
+/// The reason why evidence was rejected. It contains only data from the evidence itself.
 ///
-/// `Display` uses CCF's texts for the checks that CCF has, too.
+/// For checks that CCF also performs, `Display` uses CCF's error messages.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct Rejection {
     /// The failed check.
@@ -256,7 +256,7 @@ pub struct Rejection {
     pub found: String,
 }
 
-/// Maximum number of characters of a value in a message, since evidence is untrusted input.
+/// Maximum number of characters of a value to include in a message, since evidence is untrusted input.
 const MAX_SHOWN: usize = 200;
 
 impl Rejection {
@@ -268,7 +268,7 @@ impl Rejection {
         }
     }
 
-    /// Returns an error unless `holds`.
+    /// Returns a rejection for `check` unless `holds` is true.
     pub(crate) fn unless(
         holds: bool,
         check: Check,

@@ -1,4 +1,4 @@
-//! Claims of verified evidence, under the names that clean room policies use.
+//! Claims from verified evidence, named as in clean room policies.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,11 @@ pub use crate::kinds::{
 };
 use crate::snp;
 
-/// Claims by name. Values have the JSON types that policies compare.
+/// Claims by name. The values have the JSON types that policies compare against.
 pub type Claims = BTreeMap<String, Value>;
 
-/// Returns the firmware versions below a guest, by the names of Microsoft's attestation service, in their order.
+/// Returns the platform firmware versions, sorted by name. The names are the ones that Microsoft Azure Attestation
+/// uses.
 pub(crate) fn firmware(verified: &snp::Verified) -> [(&'static str, u8); 4] {
     let tcb = verified.tcb();
     [

@@ -1,16 +1,17 @@
-//! Azure confidential virtual machines: a paravisor (*HCL*) below the guest provides a virtual TPM. The processor's
-//! report attests the paravisor and binds the *runtime claims*, which contain the virtual TPM's attestation key. A
-//! quote signed with that key binds the registers (PCRs), into which the guest's boot was measured.
+//! Evidence from Azure confidential VMs.
 //!
-//! The chain of trust is: AMD's root, the report, the runtime claims, the quote, the registers. The certificate of the
-//! attestation key is only checked to be for that key: its issuers are not part of the evidence, and nothing depends on
-//! it.
+//! A paravisor (*HCL*) runs below the guest and provides a virtual TPM. The CPU's report attests the paravisor and
+//! binds the *runtime claims*, which contain the virtual TPM's attestation key. A quote signed with that key binds the
+//! platform configuration registers (PCRs), which hold the measurements of the guest's boot.
 //!
-//! The registers do not prove *which* paravisor runs: the owner of a machine with SEV-SNP can launch a modified one,
-//! which reports arbitrary registers. Therefore the claims include the paravisor (`paravisor-…`,
-//! [`crate::claims::PARAVISOR`]). A policy that does not trust the owners of machines requires one of them: the key of
-//! the paravisor's vendor (`paravisor-idkeydigest`), with a minimum version, or the launch measurement of a reviewed
-//! paravisor.
+//! The chain of trust therefore runs from AMD's root through the report, the runtime claims and the quote to the PCRs.
+//! The attestation key's certificate is only checked to match that key. Its issuers are not part of the evidence, and
+//! nothing depends on it.
+//!
+//! The PCRs do not prove *which* paravisor is running, because the owner of an SEV-SNP machine can launch a modified
+//! paravisor that reports arbitrary values. The claims therefore also identify the paravisor (`paravisor-…`,
+//! [`crate::claims::PARAVISOR`]). A policy that does not trust the machine's owner must require either the paravisor
+//! vendor's key (`paravisor-idkeydigest`) with a minimum version, or the launch measurement of a reviewed paravisor.
 
 mod hcl;
 
@@ -25,45 +26,45 @@ use crate::{
 pub(crate) use hcl::check_binding;
 pub use hcl::{RuntimeClaims, parts};
 
-/// Number of registers in a bank.
+/// Number of PCRs in a bank.
 const REGISTERS: u8 = 24;
 
-/// Maximum size of each part in bytes.
+/// Maximum size of each part of the evidence, in bytes.
 const MAX_BYTES: usize = 64 * 1024;
 
-/// The evidence of a machine, decoded from base64.
+/// The evidence from a confidential VM, decoded from base64.
 #[derive(Debug, Clone)]
 pub struct Evidence<'a> {
-    /// TPM2B_ATTEST followed by TPMT_SIGNATURE.
+    /// The TPM quote: a TPM2B_ATTEST followed by a TPMT_SIGNATURE.
     pub quote: &'a [u8],
-    /// The paravisor's report, which contains the processor's report and the runtime claims.
+    /// The paravisor's report, which contains the CPU's report and the runtime claims.
     pub hcl_report: &'a [u8],
-    /// A second copy of the processor's report, sent separately. If present, it must equal the one in the HCL report.
+    /// A second copy of the CPU's report, sent separately. If present, it must equal the copy in the HCL report.
     pub snp_report: Option<&'a [u8]>,
-    /// Certificate of the attestation key as stored in the TPM: DER with trailing zeros. Optional.
+    /// The optional attestation key certificate as stored in the TPM: DER with trailing zeros.
     pub aik_certificate: Option<&'a [u8]>,
-    /// Registers of the SHA-256 bank by number.
+    /// PCR values from the SHA-256 bank, by index.
     pub pcrs: &'a BTreeMap<u8, [u8; 32]>,
-    /// Expected nonce of the quote.
+    /// The nonce that the quote must contain.
     pub nonce: &'a [u8],
-    /// Certificate chain of the processor, PEM.
+    /// The CPU's PEM-encoded certificate chain.
     pub chain: &'a str,
 }
 
-/// Verified evidence of a virtual machine.
+/// Verified evidence from a confidential VM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified {
-    /// The processor's report, which attests the paravisor.
+    /// The CPU's report, which attests the paravisor.
     pub snp: snp::Verified,
-    /// Runtime claims of the paravisor.
+    /// The paravisor's runtime claims.
     pub runtime_claims: RuntimeClaims,
-    /// Registers by number.
+    /// PCR values by index.
     pub pcrs: BTreeMap<u8, [u8; 32]>,
-    /// SHA-256 over the signed bytes of the quote.
+    /// SHA-256 hash of the quote's signed bytes.
     pub statement: Digest,
 }
 
-/// Verifies evidence. `trail` receives the passed checks, even if a later one fails.
+/// Verifies confidential VM evidence. `trail` records the checks that passed, even if a later check fails.
 ///
 /// # Errors
 /// The first check that fails.
@@ -79,7 +80,7 @@ pub fn verify(evidence: &Evidence<'_>, cache: &mut ChainCache, trail: &mut Trail
     conclude(evidence, claims, snp, trail)
 }
 
-/// Verifies everything that depends on the processor's report.
+/// Verifies the rest of the evidence, given an already verified CPU report.
 pub(crate) fn conclude(
     evidence: &Evidence<'_>,
     claims: &[u8],
@@ -97,14 +98,15 @@ pub(crate) fn conclude(
     })
 }
 
-/// What the runtime claims prove about the guest above the paravisor.
+/// The facts about the guest that are proven through the paravisor's runtime claims.
 pub(crate) struct Guest {
     pub(crate) runtime_claims: RuntimeClaims,
-    /// SHA-256 over the signed bytes of the virtual TPM's quote.
+    /// SHA-256 hash of the signed bytes in the virtual TPM's quote.
     pub(crate) statement: Digest,
 }
 
-/// Verifies the virtual TPM's quote with the key in runtime claims, which a processor has bound.
+/// Verifies the virtual TPM's quote with the key in the runtime claims. The claims must already be bound by a verified
+/// CPU report.
 pub(crate) fn verify_guest(evidence: &Evidence<'_>, claims: &[u8], trail: &mut Trail) -> Result<Guest> {
     let runtime_claims = trail.note(Check::HclClaims, RuntimeClaims::parse(claims))?;
     if let Some(certificate) = evidence.aik_certificate {
@@ -118,14 +120,14 @@ pub(crate) fn verify_guest(evidence: &Evidence<'_>, claims: &[u8], trail: &mut T
     })
 }
 
-/// Returns the runtime claims in the report of a paravisor on Intel TDX, which prove nothing yet.
+/// Extracts the runtime claims from a paravisor's report on Intel TDX. The claims are not verified yet.
 pub(crate) fn runtime_claims_on_tdx<'a>(evidence: &Evidence<'a>, trail: &mut Trail) -> Result<&'a [u8]> {
     trail.note(Check::CvmFormat, check_format(evidence))?;
     let (_, claims) = trail.note(Check::HclReport, hcl::split(evidence.hcl_report, hcl::TDX))?;
     Ok(claims)
 }
 
-/// Returns the checks that [`verify`] makes, in order.
+/// Returns the checks that [`verify`] performs, in order.
 pub(crate) fn checks(has_aik_certificate: bool) -> impl Iterator<Item = Check> {
     let head = [Check::CvmFormat, Check::HclReport].into_iter();
     let paravisor = [Check::HclPrivilege, Check::HclBinding];
@@ -134,7 +136,7 @@ pub(crate) fn checks(has_aik_certificate: bool) -> impl Iterator<Item = Check> {
         .chain(guest_checks(has_aik_certificate))
 }
 
-/// Returns the checks that [`verify_guest`] makes, in order.
+/// Returns the checks that [`verify_guest`] performs, in order.
 pub(crate) fn guest_checks(has_aik_certificate: bool) -> impl Iterator<Item = Check> {
     use Check::{AikCertificate, HclClaims, QuoteDigest, QuoteFormat, QuoteNonce, QuoteSelection, QuoteSignature};
     let aik = [AikCertificate].into_iter().filter(move |_| has_aik_certificate);
@@ -196,7 +198,7 @@ fn check_quote<'a>(evidence: &Evidence<'a>, claims: &RuntimeClaims, trail: &mut 
     Ok(quote)
 }
 
-/// `TPM_GENERATED_VALUE`: a TPM generated the structure.
+/// `TPM_GENERATED_VALUE`, which marks a structure as generated by a TPM.
 const MAGIC: u32 = 0xff54_4347;
 
 /// `TPM_ST_ATTEST_QUOTE`
@@ -208,21 +210,22 @@ const SHA256: u16 = 0x000b;
 /// `TPM_ALG_RSASSA`
 const RSASSA: u16 = 0x0014;
 
-/// Length of clock, reset count, restart count and `safe` flag, and of the firmware version.
+/// Combined length of the clock information (clock, reset count, restart count and `safe` flag) and the firmware
+/// version.
 const CLOCK_AND_FIRMWARE: usize = 17 + 8;
 
-/// Maximum number of selections in a quote.
+/// Maximum number of PCR selections in a quote.
 const MAX_SELECTIONS: u32 = 16;
 
-/// A quote: TPMS_ATTEST and its signature (TPM 2.0 Library, part 2).
+/// A TPM quote: a TPMS_ATTEST structure and its signature (TPM 2.0 Library, part 2).
 ///
-/// Parsing proves nothing.
+/// Parsing a quote does not verify it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quote<'a> {
     /// The signed bytes.
     attest: &'a [u8],
     extra_data: &'a [u8],
-    /// Bank and bitmap of each selection.
+    /// The bank and bitmap of each PCR selection.
     selections: Vec<(u16, &'a [u8])>,
     digest: &'a [u8],
     signature: &'a [u8],
@@ -235,7 +238,7 @@ impl<'a> Quote<'a> {
         self.attest
     }
 
-    /// Returns the nonce that the quote is over.
+    /// Returns the nonce contained in the quote.
     pub(crate) fn nonce(&self) -> &'a [u8] {
         self.extra_data
     }
@@ -256,7 +259,7 @@ impl<'a> Quote<'a> {
         })
     }
 
-    /// Verifies the signature.
+    /// Verifies the quote's signature with the virtual TPM's attestation key.
     ///
     /// # Errors
     /// [`Check::QuoteSignature`]
@@ -266,7 +269,7 @@ impl<'a> Quote<'a> {
             .map_err(|why| Rejection::new(Check::QuoteSignature, expected, why))
     }
 
-    /// Checks the nonce.
+    /// Checks that the quote contains `nonce`.
     ///
     /// # Errors
     /// [`Check::QuoteNonce`]
@@ -276,7 +279,7 @@ impl<'a> Quote<'a> {
         Rejection::unless(self.extra_data == nonce, Check::QuoteNonce, wanted, found)
     }
 
-    /// Checks that the quote selects exactly these registers (in ascending order) from one SHA-256 bank.
+    /// Checks that the quote selects exactly these PCRs, given in ascending order, from a single SHA-256 bank.
     ///
     /// # Errors
     /// [`Check::QuoteSelection`]
@@ -294,7 +297,7 @@ impl<'a> Quote<'a> {
         Rejection::unless(fits, Check::QuoteSelection, format!("{wanted:?}"), shown)
     }
 
-    /// Checks that the digest is that of the registers with these values, in ascending order.
+    /// Checks that the quote's PCR digest matches these values, given in ascending order of PCR index.
     ///
     /// # Errors
     /// [`Check::QuoteDigest`]
@@ -306,7 +309,7 @@ impl<'a> Quote<'a> {
     }
 }
 
-/// Returns the numbers of the set bits, starting with the least significant bit of the first byte.
+/// Returns the indices of the set bits, counting from the least significant bit of the first byte.
 fn selected(map: &[u8]) -> Vec<u8> {
     let bits = (0_u8..)
         .zip(map)
@@ -314,7 +317,7 @@ fn selected(map: &[u8]) -> Vec<u8> {
     bits.filter(|(_, set)| *set == 1).map(|(number, _)| number).collect()
 }
 
-/// The unread bytes. All integers are big-endian.
+/// A cursor over the unread bytes of a TPM structure. All integers are big-endian.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -356,7 +359,7 @@ impl<'a> Reader<'a> {
         Some((bank, self.take(usize::from(size))?))
     }
 
-    /// Reads a length and that many bytes (a TPM2B structure).
+    /// Reads a length-prefixed byte string (a TPM2B structure).
     fn sized(&mut self) -> Option<&'a [u8]> {
         let length = self.u16()?;
         self.take(usize::from(length))

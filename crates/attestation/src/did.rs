@@ -1,9 +1,9 @@
-//! did:x509 identifiers, which name the holder of a certificate by properties that a certificate authority asserts.
+//! did:x509 identifiers, which identify a certificate holder by properties that a certificate authority has asserted.
 //!
-//! A chain of certificates resolves `did:x509:0:sha256:<fingerprint>::<policy>:<value>[::<policy>:<value>…]` if one of
-//! its authorities has that fingerprint (base64url of SHA-256 over its DER) and its first certificate satisfies every
-//! policy. Source: the did:x509 method specification, version 0. The fingerprint can also be SHA-384 or SHA-512, and Microsoft's
-//! signing tool writes several usages of a key in one policy, `eku:<oid>:<oid>`.
+//! A certificate chain resolves `did:x509:0:sha256:<fingerprint>::<policy>:<value>[::<policy>:<value>…]` if one of its
+//! CA certificates has that fingerprint (the base64url-encoded SHA-256 hash of its DER) and its leaf certificate
+//! satisfies every policy. See the did:x509 method specification, version 0. The fingerprint can also use SHA-384 or
+//! SHA-512. Microsoft's signing tool puts several extended key usages in one policy, as `eku:<oid>:<oid>`.
 
 use base64::prelude::*;
 use crypto::{Certificate, Hash, sha256};
@@ -11,22 +11,23 @@ use x509_parser::{asn1_rs::Oid, certificate::X509Certificate, extensions::Genera
 
 use crate::{Check, Rejection, Result, path_validation};
 
-/// Maximum length of an identifier in bytes.
+/// Maximum length of a did:x509 identifier, in bytes.
 const MAX_BYTES: usize = 2048;
-/// Maximum number of policies, and of attributes in a subject; real identifiers have one and five.
+/// Maximum number of policies in an identifier, and of attributes in a subject. Real identifiers have one policy and
+/// five attributes.
 const MAX_POLICIES: usize = 8;
 const MAX_ATTRIBUTES: usize = 32;
-/// Hash functions of fingerprints, by their names.
+/// Supported fingerprint hash functions, by name.
 const HASHES: [(&str, Hash); 3] = [
     ("sha256", Hash::Sha256),
     ("sha384", Hash::Sha384),
     ("sha512", Hash::Sha512),
 ];
-/// The issuer of the identity token for which a Fulcio certificate was issued.
+/// OID of the Fulcio extension that holds the issuer of the identity token for which a certificate was issued.
 const FULCIO_ISSUER: &str = "1.3.6.1.4.1.57264.1.1";
 
-/// Checks that `chain`, the first certificate of which is the subject's, resolves `did`. The signatures and issuing
-/// rights in the chain are checked elsewhere, validity dates are not checked.
+/// Checks that `chain`, ordered leaf first, resolves `did`. The chain's signatures and CA constraints are checked
+/// elsewhere. Validity periods are not checked.
 ///
 /// # Errors
 /// [`Check::UvmIssuer`]
@@ -59,8 +60,8 @@ pub fn resolve(did: &str, chain: &[Certificate]) -> Result<()> {
     })
 }
 
-/// Returns an identifier with its fingerprint in base64url without padding, as the specification has it. Some tools write it in
-/// plain base64.
+/// Normalises an identifier's fingerprint to unpadded base64url, as the specification requires. Some tools write
+/// standard base64 instead.
 #[must_use]
 pub fn canonical(did: &str) -> String {
     match did.split_once("::").filter(|_| did.starts_with("did:x509:")) {
@@ -72,8 +73,9 @@ pub fn canonical(did: &str) -> String {
     }
 }
 
-/// Returns the identifier of the signer of a chain: by the common name in its certificate, or else by its organization, certified
-/// by the last one. `None` if it has neither name, or the chain does not resolve it.
+/// Derives the did:x509 identifier of a chain's signer, from the root certificate's fingerprint and the leaf's common
+/// name or, failing that, its organisation. Returns `None` if the leaf has neither name, or the chain does not resolve
+/// the identifier.
 #[must_use]
 pub fn of_signer(chain: &[Certificate]) -> Option<String> {
     let signer = path_validation::parse(chain.first()?).ok()?;
@@ -86,7 +88,7 @@ pub fn of_signer(chain: &[Certificate]) -> Option<String> {
     resolve(&did, chain).is_ok().then_some(did)
 }
 
-/// Splits an identifier into the fingerprint with its hash function, and at least one policy.
+/// Splits an identifier into its hash function, its fingerprint and at least one policy.
 fn parse(did: &str) -> Option<(Hash, &str, Vec<&str>)> {
     let mut parts = did.split("::");
     let (name, authority) = parts.next()?.strip_prefix("did:x509:0:")?.split_once(':')?;
@@ -97,7 +99,7 @@ fn parse(did: &str) -> Option<(Hash, &str, Vec<&str>)> {
         .then_some((*hash, authority, policies))
 }
 
-/// Returns whether a certificate satisfies a policy; `None` for a malformed one.
+/// Returns whether a certificate satisfies a did:x509 policy, or `None` if the policy is malformed.
 fn satisfies(leaf: &X509Certificate<'_>, policy: &str) -> Option<bool> {
     let (name, value) = policy.split_once(':')?;
     match name {
@@ -114,7 +116,8 @@ fn has_extended_key_usage(leaf: &X509Certificate<'_>, oid: &str) -> bool {
         return false;
     };
     let usage = usage.value;
-    // Compares parsed identifiers, so that only one is converted to text, not all those of an untrusted certificate.
+    // Compare parsed OIDs, so that only the expected OID is converted to a string, not every OID in an untrusted
+    // certificate.
     let wanted = oid
         .parse::<Oid<'_>>()
         .ok()
@@ -131,8 +134,8 @@ fn has_extended_key_usage(leaf: &X509Certificate<'_>, oid: &str) -> bool {
     named.iter().any(|(set, name)| *set && *name == oid) || wanted.is_some_and(|wanted| usage.other.contains(&wanted))
 }
 
-/// Checks `key:value` pairs, all of which the subject must have. Keys are short names or object identifiers. Each may
-/// occur once, in the policy and in the certificate.
+/// Checks that the certificate's subject contains every `key:value` pair. Keys are short names or OIDs, and each key
+/// must occur only once in the policy and once in the certificate.
 fn has_subject(leaf: &X509Certificate<'_>, pairs: &str) -> Option<bool> {
     if leaf.subject().iter_attributes().nth(MAX_ATTRIBUTES).is_some() {
         return None;
@@ -158,7 +161,7 @@ fn has_subject(leaf: &X509Certificate<'_>, pairs: &str) -> Option<bool> {
     Some(all)
 }
 
-/// Returns the object identifier of an attribute (RFC 4514 section 3).
+/// Maps an attribute's short name to its OID (RFC 4514 section 3).
 fn attribute(key: &str) -> &str {
     match key {
         "CN" => "2.5.4.3",
@@ -187,7 +190,7 @@ fn has_alternative_name(leaf: &X509Certificate<'_>, san: &str) -> Option<bool> {
     Some(names.value.general_names.iter().any(is_wanted))
 }
 
-/// The value of the extension is the plain text, without an ASN.1 type.
+/// Checks the Fulcio issuer extension, whose value is a raw string with no ASN.1 type.
 fn has_fulcio_issuer(leaf: &X509Certificate<'_>, value: &str) -> Option<bool> {
     let wanted = format!("https://{}", percent_decode(value)?);
     let mut issuers = leaf
@@ -212,7 +215,7 @@ pub(crate) fn percent_decode(text: &str) -> Option<String> {
     String::from_utf8(decoded).ok().filter(|text| !text.is_empty())
 }
 
-/// The reverse of [`percent_decode`].
+/// The inverse of [`percent_decode`].
 fn percent_encode(text: &str) -> String {
     let encode = |byte: u8| match byte {
         b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' => char::from(byte).to_string(),

@@ -1,4 +1,5 @@
-//! Bytes as tools write them into files and JSON: hexadecimal digits, base64 of either alphabet, PEM, and lists of numbers.
+//! Decodes the binary encodings that tools use in files and JSON: hex, standard or URL-safe base64, PEM, and arrays of
+//! numbers.
 
 use base64::{
     Engine as _, alphabet,
@@ -6,13 +7,13 @@ use base64::{
 };
 use serde_json::Value;
 
-/// Base64 with padding or without it.
+/// A base64 engine that accepts input with or without padding.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// Decodes hexadecimal digits, or base64 of either alphabet, with line breaks or without.
+/// Decodes hex, standard base64 or URL-safe base64, ignoring whitespace.
 pub(crate) fn decoded(text: &str) -> Option<Vec<u8>> {
     let text: String = text.split_ascii_whitespace().collect();
     if text.is_empty() {
@@ -23,7 +24,7 @@ pub(crate) fn decoded(text: &str) -> Option<Vec<u8>> {
     hex::decode(digits).ok().or_else(|| standard().ok())
 }
 
-/// Returns the bytes in a JSON value: a list of numbers, or text for [`decoded`].
+/// Extracts bytes from a JSON value, which is either an array of numbers or a string that [`decoded`] accepts.
 pub(crate) fn in_json(value: &Value) -> Option<Vec<u8>> {
     let byte = |number: &Value| u8::try_from(number.as_u64()?).ok();
     match value {
@@ -33,8 +34,8 @@ pub(crate) fn in_json(value: &Value) -> Option<Vec<u8>> {
     }
 }
 
-/// Returns the DER in a file or in the value of a member: DER itself, PEM with one block, or either of them for [`decoded`]. Other
-/// bytes stay as they are.
+/// Extracts DER from a file or JSON field. The input can be raw DER, a single PEM block, or either of these in an
+/// encoding that [`decoded`] accepts. Any other input is returned unchanged.
 pub(crate) fn der(bytes: &[u8]) -> Vec<u8> {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return bytes.to_vec();
@@ -45,7 +46,7 @@ pub(crate) fn der(bytes: &[u8]) -> Vec<u8> {
         Some(block.split_once("-----END ")?.0)
     });
     match decoded(block.unwrap_or(text)) {
-        // Some services encode the text of another encoding.
+        // Some services encode the data twice, so try decoding it again.
         Some(inner) if block.is_none() => der(&inner),
         Some(inner) => inner,
         None => bytes.to_vec(),

@@ -1,11 +1,12 @@
-//! Attestation reports of NVIDIA GPUs and switches: SPDM 1.1 measurements (DMTF DSP0274) with the certificates of the device.
+//! Attestation reports from NVIDIA GPUs and switches, which consist of SPDM 1.1 measurements (DMTF DSP0274) and the
+//! device's certificates.
 //!
-//! A GPU proves nothing about the machine that uses it. The nonce in its report is the only link, so it has to be what the
-//! processor's evidence binds.
+//! A GPU report proves nothing about the machine that uses the GPU. The report's nonce is the only link between them,
+//! so the nonce must be a value that the CPU's evidence binds.
 //!
-//! Its measurements are compared with the reference values of NVIDIA ([`References`]), if the clean room sends them.
+//! The measurements are compared with NVIDIA's reference values ([`References`]) if the clean room supplies them.
 //!
-//! Not checked: whether a certificate was revoked, which only NVIDIA's online service knows.
+//! Certificate revocation is not checked, because only NVIDIA's online service has that information.
 
 mod references;
 
@@ -16,38 +17,39 @@ use crate::{Check, Rejection, Result, path_validation, simulated};
 use references::Accepted;
 pub(crate) use references::{MEASUREMENTS, OPAQUE_DATA, References, SIGNATURES, signed_info};
 
-/// Maximum size of a report in bytes; real ones have 4 KiB.
+/// Maximum size of a GPU report, in bytes. Real reports are 4 KiB.
 const MAX_BYTES: usize = 16 * 1024;
 
-/// Maximum number of certificates of a device; real ones have five.
+/// Maximum length of a device's certificate chain. Real chains have five certificates.
 const MAX_CERTIFICATES: usize = 8;
 
-/// SHA-256 of the certificate "NVIDIA Device Identity CA".
+/// SHA-256 fingerprint of the "NVIDIA Device Identity CA" root certificate.
 const ROOT: &str = "102bf659d5419614c9d8e6aecebc80454eb26b1df6a769ac720b9a690b167b48";
 
-/// Head of the request `GET_MEASUREMENTS` and of its response, of version 1.1.
+/// Leading bytes of the SPDM 1.1 `GET_MEASUREMENTS` request and of its response.
 pub(crate) const REQUEST: [u8; 2] = [0x11, 0xe0];
 const RESPONSE: [u8; 2] = [0x11, 0x60];
 
-/// Length of the request: head, parameters, nonce, slot.
+/// Length of the SPDM request, which consists of the header, parameters, nonce and slot.
 const REQUEST_BYTES: usize = 37;
 
-/// Length of a signature: ECDSA on P-384, r ‖ s.
+/// Length of an ECDSA P-384 signature, encoded as r ‖ s.
 const SIGNATURE_BYTES: usize = 96;
 
-/// Length of a measurement, and of the digest of the device's firmware.
+/// Length of a measurement, and of the device's firmware digest.
 const DIGEST_BYTES: usize = 48;
 
-/// Extensions with the digest of the firmware: of Hopper and of Blackwell GPUs.
+/// OIDs of the certificate extensions that hold the firmware digest on Hopper and Blackwell GPUs, respectively.
 const FIRMWARE: [&str; 2] = ["2.23.133.5.4.1", "2.23.133.5.4.1.1"];
 
-/// Beginning of opaque data that tells its version, and the type of each value, as drivers write it since CUDA 13.5.
+/// Magic prefix of the versioned opaque data format, which drivers have used since CUDA 13.5. This format includes a
+/// version number and a type for each value.
 pub(crate) const VERSIONED: &[u8; 6] = b"NVDAOD";
 
-/// Latest major version of such data. Those before it only have fewer entries.
+/// Highest supported major version of the opaque data format. Lower versions differ only in having fewer entries.
 const LATEST: u8 = 2;
 
-/// Types of the entries in opaque data.
+/// Entry type codes in a report's opaque data.
 const DRIVER: u16 = 3;
 const VBIOS: u16 = 6;
 const VIDEO_DECODER: u16 = 11;
@@ -57,30 +59,30 @@ const PROTECTED_PCIE: u16 = 21;
 const CHIP: u16 = 35;
 const FEATURE: u16 = 36;
 
-/// Values of a status that is on or off.
+/// Encodings of the on and off values of a status entry.
 const ON: &[u8] = &[0xaa];
 const OFF: &[u8] = &[0x55];
 
-/// Index of the measurement of the video decoder, which has no reference value if that is off.
+/// Index of the video decoder's measurement, which has no reference value when the decoder is disabled.
 const OF_VIDEO_DECODER: u16 = 35;
 
-/// Index of the first entry of opaque data in reference values: that of type 0.
+/// The reference value index for the opaque data entry of type 0. Other entry types are offsets from this index.
 const OF_OPAQUE_DATA: u16 = 0x1000;
 
-/// A report with its certificates, unverified.
+/// A device's unverified report and certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Device {
-    /// Request and response.
+    /// The SPDM request followed by its response.
     pub(crate) report: Vec<u8>,
-    /// Certificates in PEM, the device's first.
+    /// The PEM-encoded certificate chain, leaf first.
     pub(crate) chain: String,
 }
 
-/// A parsed report.
+/// A parsed, unverified device report.
 #[derive(Debug)]
 pub(crate) struct Report<'a> {
     pub(crate) nonce: &'a [u8],
-    /// Measurements by their index, from 0 as in NVIDIA's reference values.
+    /// Measurements with their indices, numbered from 0 as in NVIDIA's reference values.
     pub(crate) measurements: Vec<(u8, &'a [u8])>,
     opaque: Vec<(u16, &'a [u8])>,
     signed: &'a [u8],
@@ -106,7 +108,8 @@ impl Device {
     }
 }
 
-/// Reads the request, which has the nonce, and the response with a list of measurements, and opaque data.
+/// Parses the SPDM request, which contains the nonce, and the response, which contains the measurements and opaque
+/// data.
 fn read(bytes: &[u8]) -> Option<Report<'_>> {
     let (request, response) = bytes.split_at_checked(REQUEST_BYTES)?;
     let (head, rest) = response.split_at_checked(8)?;
@@ -130,7 +133,7 @@ fn read(bytes: &[u8]) -> Option<Report<'_>> {
     })
 }
 
-/// Reads a length of two bytes, and as many bytes. Returns the rest, too.
+/// Reads a byte string with a two-byte length prefix, and returns it with the remaining input.
 fn sized(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(usize::from(u16::from_le_bytes(*length)))
@@ -152,7 +155,7 @@ fn measurements(mut record: &[u8], count: u8) -> Option<Vec<(u8, &[u8])>> {
     (record.is_empty() && found.len() == usize::from(count)).then_some(found)
 }
 
-/// Reads opaque data: entries with a type, and in newer data also with that of their value.
+/// Parses opaque data as type-length-value entries. In the versioned format, each entry also has a value type.
 fn entries(mut opaque: &[u8]) -> Option<Vec<(u16, &[u8])>> {
     let versioned = opaque.strip_prefix(VERSIONED);
     if let Some(data) = versioned {
@@ -175,7 +178,7 @@ fn entries(mut opaque: &[u8]) -> Option<Vec<(u16, &[u8])>> {
     opaque.is_empty().then_some(found)
 }
 
-/// Checks that certificates lead to a root with this SHA-256.
+/// Checks that the certificates chain to the root whose SHA-256 fingerprint is `root`.
 fn check_chain(certificates: &[Certificate], root: &str) -> Result<(), String> {
     let last = certificates.last().filter(|last| simulated::is_root(last, root));
     let last = last.ok_or("a different root")?;
@@ -184,7 +187,7 @@ fn check_chain(certificates: &[Certificate], root: &str) -> Result<(), String> {
 }
 
 impl Report<'_> {
-    /// Checks that the certificates lead to NVIDIA's root.
+    /// Checks that the device's certificates chain to NVIDIA's root.
     pub(crate) fn check_chain(&self) -> Result<()> {
         check_chain(&self.certificates, ROOT).map_err(|why| {
             Rejection::new(
@@ -195,8 +198,9 @@ impl Report<'_> {
         })
     }
 
-    /// Returns the indexes of the measurements that are not as NVIDIA's references say, in order; `None` unless there are references for
-    /// both driver and firmware. Boards with the same version of the firmware can have different references.
+    /// Returns the sorted indices of the measurements that differ from NVIDIA's reference values. Returns `None` unless
+    /// there are reference values for both the driver and the firmware. Boards with the same firmware version can have
+    /// different reference values, so the closest match is used.
     pub(crate) fn differences(&self, references: &[References]) -> Option<Vec<u16>> {
         let chip = self.chip();
         let is_for = |one: &&References, version: &str| one.chip == chip && one.version.eq_ignore_ascii_case(version);
@@ -209,7 +213,8 @@ impl Report<'_> {
             .min_by_key(Vec::len)
     }
 
-    /// Returns the same for one document each, whatever versions they are for.
+    /// Returns the indices of the measurements that differ from one driver manifest and one firmware manifest,
+    /// regardless of which versions the manifests are for.
     pub(crate) fn differing(&self, driver: &References, firmware: &References) -> Vec<u16> {
         let of_driver = driver.measurements.iter();
         let of_firmware = firmware.measurements.iter();
@@ -219,7 +224,8 @@ impl Report<'_> {
                     .measurements
                     .iter()
                     .filter(|(known, _)| u16::from(*known) == **index);
-                // An index has one reference, so a second one is a mistake.
+                // Each index should have one reference value, so an index that appears in both manifests counts as a
+                // mismatch.
                 let is_single = !(driver.measurements.contains_key(index) && firmware.measurements.contains_key(index));
                 is_single && found.any(|(_, value)| digests.iter().any(|one| one == value))
             }
@@ -238,22 +244,24 @@ impl Report<'_> {
         differing
     }
 
-    /// Returns the names under which NVIDIA publishes the references for driver and firmware of a GPU.
+    /// Returns the names under which NVIDIA publishes the reference values for this GPU's driver and firmware.
     pub(crate) fn reference_names(&self) -> Option<[String; 2]> {
         let chip = self.chip();
-        // Newer GPUs also have references for drivers without confidential computing.
+        // Newer GPUs need the `CC_` prefix, because they also have reference values for drivers without confidential
+        // computing.
         let of_driver = if chip == "GH100" { "DRIVER" } else { "CC_DRIVER" };
         let driver = format!("NV_GPU_{of_driver}_{chip}_{}", self.driver()?);
         let firmware = format!("NV_GPU_VBIOS_{}_{}", self.board()?, self.vbios()?.replace('.', ""));
         Some([driver, firmware].map(|name| name.to_uppercase()))
     }
 
-    /// Returns the key that is the same in all reports of a device. That of the first certificate belongs to its firmware.
+    /// Returns the device's identity key, which is the same in all its reports. This is the second certificate's key,
+    /// because the leaf key is specific to the firmware.
     pub(crate) fn device_key(&self) -> Option<&[u8]> {
         self.certificates.get(1).map(Certificate::spki_der)
     }
 
-    /// Checks the signature over request and response.
+    /// Verifies the signature over the SPDM request and response.
     pub(crate) fn check_signature(&self) -> Result<()> {
         let reject = |found: String| Rejection::new(Check::GpuSignature, "a signature by the certified key", found);
         let device = self
@@ -266,7 +274,8 @@ impl Report<'_> {
             .map_err(|why| reject(why.to_string()))
     }
 
-    /// Checks that the device certifies the firmware that made the report. Old drivers and switches do not report it.
+    /// Checks that the device certificate contains the firmware digest from the report. Old drivers and switches do not
+    /// report a digest, and skip this check.
     pub(crate) fn check_firmware(&self) -> Result<()> {
         let Some(reported) = self.entry(FWID) else {
             return Ok(());
@@ -299,14 +308,15 @@ impl Report<'_> {
         Some(u64::from_le_bytes(bytes))
     }
 
-    /// Returns the chip as NVIDIA's reference values name it. The first reports of Blackwell GPUs do not, and are of `GB100`.
+    /// Returns the chip name used in NVIDIA's reference values. Early Blackwell reports omit the name, and are from
+    /// `GB100` chips.
     fn chip(&self) -> String {
         let model = || Some(self.model()).filter(|model| !model.starts_with("GB"));
         let named = self.text(CHIP).filter(|chip| !chip.is_empty());
         named.or_else(model).unwrap_or_else(|| "GB100".to_owned())
     }
 
-    /// Returns the model, such as `GH100`, which the certificate of the device names first.
+    /// Returns the model, such as `GH100`, which is the first word of the device certificate's common name.
     pub(crate) fn model(&self) -> String {
         let subject = self.certificates.first().map(Certificate::subject).unwrap_or_default();
         let name = subject.split("CN=").nth(1).unwrap_or_default();
@@ -321,25 +331,29 @@ impl Report<'_> {
         self.text(DRIVER)
     }
 
-    /// Returns the version of the firmware, such as `96.00.9F.00.01`: four bytes in reverse, and one more.
+    /// Returns the VBIOS version, such as `96.00.9F.00.01`. It is formatted from the first four bytes in reverse order,
+    /// followed by the fifth.
     pub(crate) fn vbios(&self) -> Option<String> {
         let [a, b, c, d, e, ..] = *self.entry(VBIOS)?.first_chunk::<5>()?;
         Some(format!("{d:02X}.{c:02X}.{b:02X}.{a:02X}.{e:02X}"))
     }
 
-    /// Returns the board as NVIDIA's reference values name it: project, its variant, and that of the chip.
+    /// Returns the board name used in NVIDIA's reference values, which consists of the project, the project SKU and the
+    /// chip SKU.
     pub(crate) fn board(&self) -> Option<String> {
         let parts: Option<Vec<String>> = BOARD.into_iter().map(|kind| self.text(kind)).collect();
         Some(parts?.join("_"))
     }
 
-    /// Returns the number by which NVIDIA's verifier identifies a device (`ueid`): that of its first certificate.
+    /// Returns the ID that NVIDIA's verifier uses for the device (`ueid`), which is the leaf certificate's serial
+    /// number.
     pub(crate) fn identifier(&self) -> Option<String> {
         let certificate = path_validation::parse(self.certificates.first()?).ok()?;
         Some(certificate.serial.to_string())
     }
 
-    /// Returns how the GPU is used: alone, by several guests' worth of GPUs over encrypted links, or with protected PCIe.
+    /// Returns the GPU's confidential computing mode: single-GPU passthrough, multi-GPU passthrough over encrypted
+    /// links, or protected PCIe.
     pub(crate) fn mode(&self) -> Option<&'static str> {
         match (self.entry(FEATURE), self.entry(PROTECTED_PCIE)) {
             (Some([0, ..]), _) => Some("single"),
@@ -349,13 +363,13 @@ impl Report<'_> {
         }
     }
 
-    /// Returns the digest of the signed bytes.
+    /// Returns the SHA-256 hash of the report's signed bytes.
     pub(crate) fn statement(&self) -> Digest {
         sha256(self.signed)
     }
 }
 
-/// Returns whether a certificate has the digest of this firmware.
+/// Returns whether a device certificate contains the given firmware digest.
 fn certifies(device: &X509Certificate<'_>, firmware: &[u8]) -> bool {
     let extensions = device.extensions().iter();
     let mut certified = extensions.filter(|one| FIRMWARE.contains(&one.oid.to_id_string().as_str()));

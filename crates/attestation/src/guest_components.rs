@@ -1,5 +1,5 @@
-//! Evidence in the JSON of the guest components of Confidential Containers. Pods send it to their key broker, and give it to
-//! their programs.
+//! Evidence in the JSON format of the Confidential Containers guest components. Pods send this evidence to their key
+//! broker and provide it to their workloads.
 
 use std::collections::BTreeMap;
 
@@ -14,22 +14,24 @@ use crate::{
     tdx::Collateral,
 };
 
-/// Number of certificates in a complete chain.
+/// Number of certificates in a complete AMD chain.
 const COMPLETE: usize = 3;
 
-/// Returns whether an object is evidence with several parts: the report of a processor field by field, or the quote of a virtual TPM.
+/// Returns whether a JSON object is structured evidence, containing either a CPU report split into fields or a virtual
+/// TPM quote.
 pub(crate) fn is_composed(object: &Map<String, Value>) -> bool {
     let parts = ["attestation_report", "tpm_quote", "quote"];
     parts.iter().any(|name| object.get(*name).is_some_and(Value::is_object))
 }
 
-/// Converts the evidence of any machine with guest components: of SEV-SNP, Intel TDX, Azure's virtual machines on either, and AWS Nitro.
-/// The quote of a virtual TPM must be over `report_data`; without it, any nonce is accepted.
+/// Converts guest components evidence from any supported platform: SEV-SNP, Intel TDX, Azure confidential VMs on either
+/// of these, and AWS Nitro. A virtual TPM quote must cover `report_data`. If `report_data` is `None`, any nonce is
+/// accepted.
 ///
-/// Evidence of Intel TDX has no collateral yet: [`ParsedEvidence::quote_without_collateral`].
+/// Intel TDX evidence is returned without collateral. See [`ParsedEvidence::quote_without_collateral`].
 ///
 /// # Errors
-/// As [`from_guest_components`].
+/// See [`from_guest_components`].
 pub fn any_from_guest_components(evidence: Value, report_data: Option<&[u8]>) -> Result<Box<dyn ParsedEvidence>> {
     let has = |name: &str| evidence.get(name).is_some();
     let is_quoted = |name: &str| evidence.get(name).is_some_and(Value::is_object);
@@ -48,11 +50,12 @@ pub fn any_from_guest_components(evidence: Value, report_data: Option<&[u8]>) ->
     Ok(Box::new(from_guest_components(evidence)?))
 }
 
-/// Converts the evidence of an SEV-SNP guest, whose report comes field by field. AMD's certificates are added where the host
-/// provides that of its processor alone; without any certificate the chain is empty.
+/// Converts evidence from an SEV-SNP guest, whose report is split into JSON fields. If the host provides only the CPU's
+/// certificate, AMD's CA certificates are appended. If it provides no certificates, the chain is empty.
 ///
 /// # Errors
-/// [`Check::DocumentFormat`](crate::Check::DocumentFormat) that names a missing field, or one of another type or size.
+/// [`Check::DocumentFormat`](crate::Check::DocumentFormat), identifying a field that is missing or has the wrong type
+/// or size.
 pub fn from_guest_components(evidence: Value) -> Result<Caci> {
     let evidence: Evidence = typed(evidence)?;
     let report = evidence.attestation_report.to_bytes();
@@ -66,7 +69,7 @@ pub fn from_guest_components(evidence: Value) -> Result<Caci> {
     })
 }
 
-/// Parses a certificate that a host provides to its guest: DER, as specified, or PEM, as some hosts have it.
+/// Parses a certificate that a host provides to its guest. The specification requires DER, but some hosts use PEM.
 ///
 /// # Errors
 /// [`crypto::CryptoError::Certificate`]
@@ -77,7 +80,8 @@ pub fn host_certificate(bytes: &[u8]) -> crypto::Result<Certificate> {
     }
 }
 
-/// Returns certificates in PEM. If there is only that of an AMD processor, with or without its issuer, those above it are added.
+/// Returns the certificates as PEM. If they consist of only an AMD CPU certificate (VCEK), with or without its issuer,
+/// the chain is completed with AMD's ASK and ARK.
 pub(crate) fn completed(certificates: &[Certificate]) -> String {
     if let Some(chip) = certificates.first().filter(|_| certificates.len() < COMPLETE)
         && let Some(above) = authorities::above(chip)
@@ -87,32 +91,33 @@ pub(crate) fn completed(certificates: &[Certificate]) -> String {
     certificates.iter().map(Certificate::to_pem).collect()
 }
 
-/// Evidence of a guest of Intel TDX.
+/// Evidence from an Intel TDX guest.
 #[derive(Deserialize)]
 struct TdxGuest {
     quote: String,
 }
 
-/// Evidence of an enclave of AWS Nitro.
+/// Evidence from an AWS Nitro enclave.
 #[derive(Deserialize)]
 struct Enclave {
     attestation_document: String,
 }
 
-/// Evidence of a virtual machine of Azure. Earlier components have other names, and lists of numbers in place of text.
+/// Evidence from an Azure confidential VM. Older guest components use different field names, and arrays of numbers
+/// instead of strings.
 #[derive(Deserialize)]
 struct Machine {
     #[serde(alias = "quote")]
     tpm_quote: TpmQuote,
     #[serde(alias = "report")]
     hcl_report: Value,
-    /// The quote of the paravisor on Intel TDX.
+    /// The paravisor's TDX quote, on Intel TDX.
     td_quote: Option<Value>,
-    /// The certificate of the processor on SEV-SNP.
+    /// The CPU's certificate (VCEK), on SEV-SNP.
     vcek: Option<String>,
 }
 
-/// The quote of a virtual TPM.
+/// A virtual TPM quote, split into its parts.
 #[derive(Deserialize)]
 struct TpmQuote {
     signature: Value,
@@ -160,7 +165,7 @@ impl Machine {
 }
 
 impl TpmQuote {
-    /// Returns TPM2B_ATTEST with TPMT_SIGNATURE (RSASSA with SHA-256).
+    /// Encodes the quote as a TPM2B_ATTEST followed by a TPMT_SIGNATURE (RSASSA with SHA-256).
     fn to_bytes(&self) -> Result<Vec<u8>> {
         let sized = |name: &str, value: &Value| {
             let bytes = bytes(name, value)?;
@@ -188,7 +193,7 @@ fn bytes(name: &str, value: &Value) -> Result<Vec<u8>> {
     encoding::in_json(value).ok_or_else(|| reject(format!("a value for {name} that is neither hex nor base64")))
 }
 
-/// Evidence of an SEV-SNP guest.
+/// Evidence from an SEV-SNP guest.
 #[derive(Deserialize)]
 struct Evidence {
     attestation_report: Report,
@@ -202,14 +207,14 @@ struct Entry {
     data: Vec<u8>,
 }
 
-/// Returns the certificates in PEM, in the order of a chain.
+/// Returns the certificates as PEM, in chain order.
 fn chain(entries: &[Entry]) -> crypto::Result<String> {
     let named = |names: &[&str]| {
         entries
             .iter()
             .find(|entry| entry.cert_type.as_str().is_some_and(|name| names.contains(&name)))
     };
-    // Without that of the processor, the others are of no use, and all have to be fetched.
+    // Without the VCEK or VLEK, the other certificates are useless and the whole chain has to be fetched.
     if named(&["VCEK", "VLEK"]).is_none() {
         return Ok(String::new());
     }
@@ -222,8 +227,8 @@ fn chain(entries: &[Entry]) -> crypto::Result<String> {
     Ok(completed(&certificates))
 }
 
-/// A report in the JSON of the crate `sev`, field by field. The signature covers the bytes of AMD's structure
-/// `ATTESTATION_REPORT` (AMD publication 56860), so these have to be rebuilt.
+/// An SEV-SNP report in the field-by-field JSON format of the `sev` crate. The signature covers the bytes of AMD's
+/// `ATTESTATION_REPORT` structure (AMD publication 56860), so those bytes have to be reconstructed.
 #[derive(Deserialize)]
 struct Report {
     version: u32,
@@ -257,7 +262,7 @@ struct Report {
     signature: Signature,
 }
 
-/// A TCB version; its layout differs for processors without an FMC.
+/// A TCB version. The binary layout depends on whether the CPU has an FMC.
 #[derive(Deserialize)]
 struct Tcb {
     fmc: Option<u8>,
@@ -303,7 +308,7 @@ impl Firmware {
 }
 
 impl Report {
-    /// Returns the bytes of AMD's structure; `None` if a field has the wrong size.
+    /// Reconstructs AMD's binary report structure. Returns `None` if a field has the wrong size.
     fn to_bytes(&self) -> Option<Vec<u8>> {
         let cpuid = [self.cpuid_fam_id, self.cpuid_mod_id, self.cpuid_step].map(Option::unwrap_or_default);
         let vectors = [self.launch_mit_vector, self.current_mit_vector].map(Option::unwrap_or_default);
@@ -353,7 +358,8 @@ mod tests {
     use super::*;
     use crate::{Bound, Document, Trail, Verifier, tests::samples};
 
-    /// Evidence of a Genoa machine, made for a session of another server, with the certificate of the processor alone.
+    /// Returns evidence recorded on a Genoa machine during a session with another server. Its chain contains only the
+    /// VCEK.
     fn recorded() -> Value {
         serde_json::from_slice(&samples::outside("../key-broker/evidence/snp-genoa.json")).unwrap()
     }

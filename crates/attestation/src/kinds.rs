@@ -1,10 +1,13 @@
-//! The table of the kinds of evidence. Everything that distinguishes a kind stands in its module: how it is parsed and
-//! written, verified and bound, and the words that policies have for it. Other crates ask the table, so a new kind
-//! needs a module here and a row in `kinds!`.
+//! The registry of evidence kinds.
 //!
-//! Tokens are a kind as well: policies admit their holders, though no machine proves anything with them.
+//! Each kind has its own module, which defines how its evidence is parsed, serialised, verified and bound, and which
+//! claims policies can use. Other crates consult the registry, so adding a kind requires only a module here and a row
+//! in `kinds!`.
 //!
-//! [`Document`] has the evidence of the first kinds as a value, and [`Proven`] is what evidence of any kind proves.
+//! Tokens are also a kind, because policies can admit their holders even though no hardware attestation is involved.
+//!
+//! [`Document`] holds evidence of the original kinds as a plain value, and [`Proven`] is the result of verifying
+//! evidence of any kind.
 
 mod claims;
 pub(crate) mod container;
@@ -38,7 +41,7 @@ use process::Virtual;
 use software::Software;
 use workload_claims::WorkloadClaims;
 
-/// Returns names that end with numbers.
+/// Builds an array of claim names by appending each number to a prefix.
 macro_rules! numbered {
     ($prefix:literal; $($number:literal)+) => {
         [$(concat!($prefix, $number)),+]
@@ -49,7 +52,7 @@ macro_rules! numbered {
 }
 use numbered;
 
-/// Declares [`Platform`] and [`KINDS`]. A row has the platform that evidence comes from, and the module of its kind.
+/// Declares [`Platform`] and [`KINDS`]. Each row pairs a platform with the module that implements its evidence kind.
 macro_rules! kinds {
     ($($(#[doc = $doc:literal])+ $platform:ident = $module:ident,)+) => {
         /// The platform that evidence comes from.
@@ -60,7 +63,7 @@ macro_rules! kinds {
         }
 
         impl Platform {
-            /// Returns the kind of its evidence.
+            /// Returns the kind of evidence that the platform produces.
             #[must_use]
             pub fn kind(self) -> &'static EvidenceKind {
                 match self {
@@ -81,29 +84,29 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// An Azure container, or any machine that provides a report and a chain.
+    /// An Azure confidential container, or any machine that provides an SEV-SNP report and certificate chain.
     SnpCaci = container,
-    /// An Azure confidential virtual machine.
+    /// An Azure confidential VM on SEV-SNP.
     SnpCvm = machine,
-    /// An unprotected process.
+    /// A process running without a TEE.
     Virtual = process,
-    /// A guest of Intel TDX.
+    /// An Intel TDX guest.
     Tdx = tdx,
-    /// An Azure confidential virtual machine on Intel TDX.
+    /// An Azure confidential VM on Intel TDX.
     TdxCvm = tdx_machine,
-    /// An enclave of AWS Nitro.
+    /// An AWS Nitro enclave.
     Nitro = nitro,
-    /// GPUs without the evidence of their machine.
+    /// NVIDIA GPUs, without evidence from the machine that hosts them.
     NvidiaGpu = gpu,
-    /// A machine that a verifier vouches for.
+    /// A machine that a third-party verifier vouches for.
     VerifierToken = verifier_token,
 }
 
 impl Platform {
-    /// The platforms of the first release. [`EvidenceKind::all`] has the kinds of all.
+    /// The three original platforms only. Use [`EvidenceKind::all`] for every evidence kind.
     pub const ALL: [Self; 3] = [Self::SnpCaci, Self::SnpCvm, Self::Virtual];
 
-    /// Returns the name in requests.
+    /// Returns the platform's name as used in requests.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.kind().name
@@ -116,143 +119,145 @@ impl fmt::Display for Platform {
     }
 }
 
-/// The form of a claim's values.
+/// The format of a claim's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClaimForm {
-    /// This number of bytes in lower-case hexadecimal digits.
+    /// The given number of bytes, as lower-case hex.
     Hex(usize),
-    /// This number of bytes in base64.
+    /// The given number of bytes, as base64.
     Base64(usize),
     /// A number.
     Number,
-    /// The version of a layer below the guest, as a number or its digits. Policies contain minimums (D27).
+    /// The version of a layer below the guest, as a number or a string of digits. Policy values are minimums (D27).
     Version,
-    /// Days since the date in the claim that this names. Policies contain maximums. No evidence has such a claim:
-    /// [`EvidenceKind::claims_at`] adds it for the time at which evidence is judged.
+    /// The number of days since the date in the named claim. Policy values are maximums. Evidence never contains this
+    /// claim; [`EvidenceKind::claims_at`] computes it when the evidence is evaluated.
     Age(&'static str),
-    /// `true` or `false`.
+    /// A boolean.
     Truth,
-    /// Anything else.
+    /// Any other value.
     Text,
 }
 
 /// A kind of evidence.
 #[derive(Debug)]
 pub struct EvidenceKind {
-    /// Name in requests and proposals.
+    /// The kind's name as used in requests and proposals.
     pub name: &'static str,
-    /// Description for a list of kinds, such as "Confidential containers".
+    /// A short description for lists of kinds, such as "Confidential containers".
     pub summary: &'static str,
-    /// Subject of a sentence about one holder of such evidence, such as "A group of containers".
+    /// A noun phrase for one holder of this evidence, used to start a sentence, such as "A group of containers".
     pub holder: &'static str,
-    /// All holders of such evidence, such as "confidential containers".
+    /// A plural noun phrase for holders of this evidence, such as "confidential containers".
     pub holders: &'static str,
-    /// Claims that policies may contain, by the form of their values. The list is exact (D15), and no other kind has the
-    /// same names. Without claims, no policy can admit this kind.
+    /// The claims that policies can contain, grouped by value format. The list is exhaustive (D15), and no other kind
+    /// uses the same names. If it is empty, no policy can admit this kind.
     claims: &'static [(ClaimForm, &'static [&'static str])],
-    /// Claims about GPUs beside the machine, if there can be any.
+    /// Claims about attached GPUs, if this kind of machine can have any.
     gpu: Option<GpuClaims>,
-    /// Claims about a signed release of the software, if one can stand for the digest in the evidence.
+    /// Claims about a signed software version, if a signed version can substitute for the digest in the evidence.
     software: Option<Software>,
-    /// Claims that identify the software and its protection, for a policy that admits what a machine has proven.
+    /// The claims that identify the software and its protection. Used to generate a policy that admits an attested
+    /// machine.
     identifying: &'static [&'static str],
     /// Claims that a delegate can replace (D55).
     workload: WorkloadClaims,
-    /// Claims without which a policy admits no such evidence: what they say is not checked otherwise.
+    /// Claims that a policy must contain to admit this kind, because nothing else checks the properties that they
+    /// express.
     required: &'static [&'static str],
-    /// Claim that the evidence binds a nonce of this service (D28).
+    /// The claim that indicates that the evidence binds a nonce from this service (D28).
     nonce_claim: &'static str,
-    /// The JSON of the evidence; `None` for tokens.
+    /// The evidence's JSON format. `None` for tokens.
     format: Option<Format>,
 }
 
-/// Claim that the evidence of a container binds a nonce of this service (D28). Kinds that no policy can admit with a nonce name it
-/// without effect.
+/// The claim that indicates that a container's evidence binds a nonce from this service (D28). It is also an inert
+/// default for kinds whose policies cannot require a nonce.
 const NONCE_BOUND: &str = "container-nonce-bound";
 
-/// The JSON encodings of a kind of evidence.
+/// The JSON encodings of an evidence kind.
 #[derive(Debug)]
 struct Format {
-    /// Its origin in error texts, such as "a container".
+    /// The evidence's source as described in error messages, such as "a container".
     origin: &'static str,
-    /// Member of `report` that contains it in canned files.
+    /// The field of `report` that holds this kind of evidence in canned evidence files.
     canned: Option<&'static str>,
-    /// Whether an object that does not name its platform is of this kind.
+    /// Returns whether a JSON object that does not specify its platform is evidence of this kind.
     matches: fn(&Map<String, Value>) -> bool,
-    /// Parses the `attestation` of a request, which has a member `evidence`.
+    /// Parses a request's `attestation` object, which has an `evidence` field.
     parse: fn(Value) -> Result<Box<dyn ParsedEvidence>>,
-    /// The form in which the machine itself or tools of its maker write it, if that is not JSON.
+    /// The native format produced by the hardware or the vendor's tools, if it is not JSON.
     raw: Option<Raw>,
 }
 
-/// Claims about the GPUs of a kind of machines.
+/// The GPU claims for one kind of machine.
 #[derive(Debug)]
 struct GpuClaims {
-    /// The beginning of their names, which is followed by `gpu-`.
+    /// The claim name prefix, which is followed by `gpu-`.
     prefix: &'static str,
     claims: &'static [(ClaimForm, &'static [&'static str])],
 }
 
-/// Evidence as a machine provides it, which is verified with a document beside it.
+/// Evidence in its native binary format, which may need an accompanying document for verification.
 #[derive(Debug)]
 struct Raw {
-    /// Its name in texts, such as "a TDX quote".
+    /// The format's name in messages, such as "a TDX quote".
     name: &'static str,
-    /// Whether bytes are such evidence.
+    /// Returns whether the bytes are evidence in this format.
     matches: fn(&[u8]) -> bool,
-    /// What is beside it, such as "Intel's collateral, JSON"; empty if it needs nothing.
+    /// A description of the accompanying document, such as "Intel's collateral, JSON". Empty if none is needed.
     beside: &'static str,
-    /// Converts it, and what is beside it, to the `attestation` of a request.
+    /// Converts the raw evidence and its accompanying document to a request's `attestation` object.
     to_json: fn(&[u8], &[u8]) -> Result<Value>,
 }
 
 /// Parsed, unverified evidence of one kind.
 pub trait ParsedEvidence: fmt::Debug + Send + Sync {
-    /// Returns the platform.
+    /// Returns the platform that the evidence comes from.
     fn platform(&self) -> Platform;
 
-    /// Returns the `attestation` member of a request, which [`EvidenceKind::parse`] parses.
+    /// Serialises the evidence as a request's `attestation` field, which [`EvidenceKind::parse`] can parse.
     fn to_json(&self) -> Value;
 
-    /// Returns the checks that verification makes, in order.
+    /// Returns the checks that verification performs, in order.
     fn checks(&self) -> Vec<Check>;
 
-    /// Verifies the evidence. `trail` receives the passed checks, even if a later one fails; in total they are
-    /// [`Self::checks`].
+    /// Verifies the evidence. `trail` records the checks that passed, even if a later check fails. On success, these
+    /// are exactly [`Self::checks`].
     ///
     /// # Errors
     /// The first check that fails.
     fn verify(&self, verifier: &mut Verifier, trail: &mut Trail) -> Result<Proven>;
 
-    /// Returns the report of the SEV-SNP processor and its certificate chain in PEM, if the evidence contains a report.
+    /// Returns the SEV-SNP report and its PEM-encoded certificate chain, if the evidence contains such a report.
     fn snp_report(&self) -> Option<(&[u8], &str)> {
         None
     }
 
-    /// Replaces the certificate chain of [`Self::snp_report`].
+    /// Replaces the certificate chain returned by [`Self::snp_report`].
     fn replace_chain(&mut self, _chain: String) {}
 
-    /// Returns what a verification leaves open, each as the end of a sentence that begins with "not checked".
+    /// Returns the properties that verification does not cover, each phrased to follow "not checked".
     fn unchecked(&self) -> Vec<&'static str> {
         Vec::new()
     }
 
-    /// Returns the quote of Intel TDX, if it came without collateral, as pods send it.
+    /// Returns the Intel TDX quote if it arrived without collateral, which is how pods send it.
     fn quote_without_collateral(&self) -> Option<&[u8]> {
         None
     }
 
-    /// Adds Intel's collateral for [`Self::quote_without_collateral`].
+    /// Adds Intel's collateral for the quote from [`Self::quote_without_collateral`].
     fn add_collateral(&mut self, _collateral: Collateral) {}
 
-    /// Converts the evidence to a [`Document`]; `None` for kinds that were added after its variants were released.
+    /// Converts the evidence to a [`Document`]. Returns `None` for newer kinds that have no `Document` variant.
     fn into_document(self: Box<Self>) -> Option<Document> {
         None
     }
 }
 
 impl EvidenceKind {
-    /// A kind without claims and evidence. No policy can demand its nonce.
+    /// A base value with no claims and no evidence format. No policy can require its nonce claim.
     const EMPTY: Self = Self {
         name: "",
         summary: "",
@@ -273,7 +278,7 @@ impl EvidenceKind {
         KINDS.iter().copied()
     }
 
-    /// Returns the kinds that policies can admit.
+    /// Returns the evidence kinds that policies can admit.
     pub fn of_policies() -> impl Iterator<Item = &'static Self> {
         Self::all().filter(|kind| !kind.claims.is_empty())
     }
@@ -283,27 +288,27 @@ impl EvidenceKind {
         Self::of_policies().filter(|kind| kind.format.is_some())
     }
 
-    /// Returns the kind with a name in proposals.
+    /// Looks up an evidence kind by the name used in proposals.
     #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         Self::all().find(|kind| kind.name == name)
     }
 
-    /// Returns the kind in requests and proposals that name none.
+    /// Returns the default evidence kind, for requests and proposals that do not specify one.
     #[must_use]
     pub fn of_unnamed() -> &'static Self {
         &container::KIND
     }
 
-    /// Returns the kind of tokens, by which policies admit their holders.
+    /// Returns the evidence kind through which policies admit token holders.
     pub(crate) fn of_tokens() -> &'static Self {
         &token::KIND
     }
 
-    /// Parses the `attestation` of a request that names this kind.
+    /// Parses the `attestation` field of a request that specifies this kind.
     ///
     /// # Errors
-    /// [`Check::DocumentFormat`], also for evidence of another kind.
+    /// [`Check::DocumentFormat`], including for evidence of another kind.
     pub fn parse(&self, attestation: Value) -> Result<Box<dyn ParsedEvidence>> {
         match (&self.format, attestation) {
             (Some(format), Value::Object(members)) if self.gpu.is_some() => gpu::WithGpus::parse(members, format.parse),
@@ -318,8 +323,8 @@ impl EvidenceKind {
         }
     }
 
-    /// Parses the JSON of a request, of an agent's response, of a canned file, or of an unprotected node. Its members
-    /// determine which of these it is.
+    /// Parses evidence from a request, an attestation agent's response, a canned evidence file or a node without a TEE.
+    /// The format is detected from the JSON fields.
     ///
     /// # Errors
     /// [`Check::DocumentFormat`]
@@ -331,7 +336,7 @@ impl EvidenceKind {
             return Err(reject("nothing"));
         }
         let json: Value = from_unique_json(json).map_err(reject)?;
-        // As the service returns them, or as `nvattest attest` writes them.
+        // Detect NVIDIA verifier tokens, either as NVIDIA's service returns them or as `nvattest attest` writes them.
         let tokens = json.get("detached_eat").unwrap_or(&json);
         if tokens.pointer("/0/0").is_some_and(|first| first == "JWT") {
             let found = "tokens from NVIDIA's verifier, which do not identify the GPU's machine. Use the raw reports \
@@ -344,7 +349,8 @@ impl EvidenceKind {
         if let Some(report) = object.remove("report") {
             return parse_canned(report);
         }
-        // Containers take what no other kind recognizes, and are the first row.
+        // Search in reverse, because the container kind is the first row and accepts anything that no other kind
+        // recognises.
         let matches = |kind: &&&Self| kind.format.as_ref().is_some_and(|format| (format.matches)(&object));
         let kind = KINDS.iter().rev().find(matches);
         kind.copied().unwrap_or(Self::of_unnamed()).parse(object.into())
@@ -359,24 +365,25 @@ impl PartialEq for EvidenceKind {
 
 impl Eq for EvidenceKind {}
 
-// Evidence of the kinds of the first release, as a value that can be compared and taken apart.
+// Evidence of the original kinds, as a plain value that can be compared and destructured.
 
-/// Parsed, unverified evidence.
+/// Parsed, unverified evidence of one of the original kinds.
 ///
-/// Programs match on the variants, so later kinds of evidence get none: they are [`ParsedEvidence`] only.
+/// Callers match exhaustively on the variants, so newer evidence kinds are not added here and are available only as
+/// [`ParsedEvidence`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Document {
-    /// A report with its chain, and the endorsement of the utility VM.
+    /// An SEV-SNP report with its certificate chain and the utility VM endorsement.
     Caci(Caci),
-    /// A virtual machine with a virtual TPM.
+    /// Evidence from a confidential VM with a virtual TPM.
     Cvm(Cvm),
-    /// Self-asserted properties of a process.
+    /// Self-asserted properties of a process without a TEE.
     Virtual(Virtual),
 }
 
 impl Document {
-    /// Parses the JSON of a request, of an agent's response, of a canned file, or of an unprotected node. Its members
-    /// determine which of these it is.
+    /// Parses evidence from a request, an attestation agent's response, a canned evidence file or a node without a TEE.
+    /// The format is detected from the JSON fields.
     ///
     /// # Errors
     /// [`Check::DocumentFormat`]
@@ -384,10 +391,10 @@ impl Document {
         Self::of_evidence(EvidenceKind::parse_any(json)?)
     }
 
-    /// Parses the `attestation` of a request that names its platform.
+    /// Parses the `attestation` field of a request that specifies its platform.
     ///
     /// # Errors
-    /// [`Check::DocumentFormat`], also for evidence of another platform.
+    /// [`Check::DocumentFormat`], including for evidence from another platform.
     pub fn of_platform(platform: Platform, attestation: Value) -> Result<Self> {
         Self::of_evidence(platform.kind().parse(attestation)?)
     }
@@ -398,7 +405,7 @@ impl Document {
         evidence.into_document().ok_or_else(missing)
     }
 
-    /// Returns the evidence without its type.
+    /// Returns the evidence as a trait object.
     #[must_use]
     pub fn evidence(&self) -> &dyn ParsedEvidence {
         match self {
@@ -408,7 +415,7 @@ impl Document {
         }
     }
 
-    /// Converts the evidence to the form that all kinds have.
+    /// Converts the evidence to a boxed trait object, the form shared by all kinds.
     #[must_use]
     pub fn into_evidence(self) -> Box<dyn ParsedEvidence> {
         match self {
@@ -418,7 +425,7 @@ impl Document {
         }
     }
 
-    /// Returns the evidence without its type, to change it.
+    /// Returns the evidence as a mutable trait object.
     pub fn evidence_mut(&mut self) -> &mut dyn ParsedEvidence {
         match self {
             Self::Caci(evidence) => evidence,
@@ -427,51 +434,55 @@ impl Document {
         }
     }
 
-    /// Returns the platform.
+    /// Returns the platform that the evidence comes from.
     #[must_use]
     pub fn platform(&self) -> Platform {
         self.evidence().platform()
     }
 
-    /// Returns the checks that verification makes, in order.
+    /// Returns the checks that verification performs, in order.
     #[must_use]
     pub fn checks(&self) -> Vec<Check> {
         self.evidence().checks()
     }
 
-    /// Returns the `attestation` member of a request, which [`Document::of_platform`] parses.
+    /// Serialises the evidence as a request's `attestation` field, which [`Document::of_platform`] can parse.
     #[must_use]
     pub fn to_json(&self) -> Value {
         self.evidence().to_json()
     }
 }
 
-// What evidence proves.
+// Verification results.
 
 /// The result of a successful verification.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Proven {
-    /// The platform.
+    /// The platform that the evidence comes from.
     pub platform: Platform,
-    /// The report of an SEV-SNP processor and the chain; `None` for other machines.
+    /// The verified SEV-SNP report and certificate chain. `None` on other hardware.
     pub snp: Option<snp::Verified>,
-    /// The endorsement of the utility VM, if any.
+    /// The verified utility VM endorsement, if any.
     pub uvm: Option<uvm::Endorsement>,
-    /// The claims, by the names that policies use.
+    /// The verified claims, named as in policies.
     pub claims: Claims,
-    /// The bound data.
+    /// The guest-chosen data that the evidence binds.
     pub bound: Bound,
-    /// Identity of the evidence, independent of its encoding (D33): SHA-256 over the name of the platform, a zero byte,
-    /// and SHA-256 of each signed statement. The statements are the signed bytes of the processor's report, which are the
-    /// first 672 on SEV-SNP, or of the document or token; for a container with an endorsement, also its `Sig_structure`
-    /// (RFC 9052 section 4.4); for a virtual machine, the TPMS_ATTEST of its quote. With GPUs, they are this identity of the
-    /// machine and the signed bytes of their reports. Unprotected evidence has no signature; measurement, host data and
-    /// report data take the place of signed statements.
+    /// An encoding-independent identity for the evidence (D33). It is the SHA-256 hash of the platform name, a zero
+    /// byte, and the SHA-256 hash of each signed statement. The statements are:
+    ///
+    /// - The signed bytes of the CPU's report (the first 672 bytes on SEV-SNP), or of the attestation document or
+    ///   token.
+    /// - For a container with an endorsement, also the endorsement's `Sig_structure` (RFC 9052 section 4.4).
+    /// - For a confidential VM, also the TPMS_ATTEST from its quote.
+    /// - With GPUs, the machine's own identity followed by the signed bytes of each GPU report.
+    /// - Without a TEE there is no signature, so the measurement, host data and report data are used instead.
     pub identity: Digest,
 }
 
 impl Proven {
-    /// Creates the result for evidence without a report of SEV-SNP. `statements` are the digests for [`Self::identity`].
+    /// Creates the result for evidence that has no SEV-SNP report. `statements` holds the digests from which
+    /// [`Self::identity`] is computed.
     fn new(platform: Platform, claims: Claims, bound: Bound, statements: &[Digest]) -> Self {
         Self {
             platform,
@@ -485,8 +496,8 @@ impl Proven {
 }
 
 impl Verifier {
-    /// Verifies evidence. `trail` receives the passed checks, even if a later one fails; in total they are
-    /// [`Document::checks`].
+    /// Verifies evidence. `trail` records the checks that passed, even if a later check fails. On success, these are
+    /// exactly [`Document::checks`].
     ///
     /// # Errors
     /// The first check that fails.
@@ -495,14 +506,18 @@ impl Verifier {
     }
 }
 
-/// Returns the identity of evidence: SHA-256 over the name of the platform, a zero byte, and SHA-256 of each signed
-/// statement, in order.
+/// Computes the identity of evidence: the SHA-256 hash of the platform name, a zero byte, and the SHA-256 hash of each
+/// signed statement, in order.
 ///
-/// A hash over the bytes would not do, since anybody who relays evidence can re-encode it and it still verifies. The
-/// signature of a report has two valid forms (s, and the order of the curve minus s); unsigned parts are ignored
-/// (headers beside an endorsement, zeros after a paravisor's claims, the signature of the attestation key's
-/// certificate); and PEM can be wrapped differently. The identity therefore covers the *signed* content without its
-/// signatures.
+/// Hashing the raw evidence would not work, because anyone who relays evidence can re-encode it without invalidating
+/// it:
+///
+/// - A report's signature has two valid forms (s, and the curve order minus s).
+/// - Unsigned parts are ignored, such as an endorsement's unprotected headers, the zeros after a paravisor's claims,
+///   and the signature on the attestation key certificate.
+/// - PEM can be wrapped in different ways.
+///
+/// The identity therefore covers only the *signed* content, without the signatures.
 pub(crate) fn identity(platform: Platform, statements: &[Digest]) -> Digest {
     let head = [platform.name().as_bytes(), &[0]];
     sha256_parts(
@@ -513,10 +528,10 @@ pub(crate) fn identity(platform: Platform, statements: &[Digest]) -> Digest {
     )
 }
 
-/// Maximum size of a document in bytes.
+/// Maximum size of an evidence document, in bytes.
 const MAX_BYTES: usize = 256 * 1024;
 
-/// Parses the member `report` of a canned file.
+/// Parses the `report` field of a canned evidence file.
 fn parse_canned(report: Value) -> Result<Box<dyn ParsedEvidence>> {
     let Value::Object(mut parts) = report else {
         return Err(reject("a report that is not an object"));
@@ -533,7 +548,7 @@ fn parse_canned(report: Value) -> Result<Box<dyn ParsedEvidence>> {
     }
 }
 
-/// Creates the error for a malformed document.
+/// Creates the rejection for a malformed evidence document.
 pub(crate) fn reject(found: impl fmt::Display) -> Rejection {
     let origins = KINDS.iter().filter_map(|kind| Some(kind.format.as_ref()?.origin));
     let mut origins: Vec<&str> = origins.collect();
@@ -545,7 +560,7 @@ pub(crate) fn reject(found: impl fmt::Display) -> Rejection {
     Rejection::new(Check::DocumentFormat, expected, found)
 }
 
-/// Reads the members of a document.
+/// Deserialises an evidence document into a typed structure.
 pub(crate) fn typed<T: DeserializeOwned>(json: Value) -> Result<T> {
     serde_json::from_value(json).map_err(reject)
 }
@@ -557,7 +572,7 @@ pub(crate) fn decode(name: &str, text: &str) -> Result<Vec<u8>> {
         .map_err(|why| reject(format!("invalid base64 in {name}: {why}")))
 }
 
-/// Parses a document beside raw evidence.
+/// Parses the JSON document that accompanies raw evidence.
 fn json(document: &[u8]) -> Result<Value> {
     from_unique_json(document).map_err(reject)
 }

@@ -1,26 +1,28 @@
 //! Verification of attestation evidence.
 //!
-//! A *verifier* takes the evidence of a machine, with the certificates and endorsements of its processor and firmware.
-//! It returns the proven claims, or a [`Rejection`] with the failed [`Check`], the expected and the actual value.
+//! A *verifier* takes a machine's evidence, along with the certificates and endorsements for its CPU and firmware. It
+//! returns either the verified claims or a [`Rejection`], which reports the failed [`Check`] with the expected and
+//! actual values.
 //!
-//! | evidence | verifier | source |
+//! | Evidence | Verifier | Specification |
 //! |---|---|---|
 //! | AMD SEV-SNP report with its certificate chain | [`snp`] | AMD 56860, "SEV Secure Nested Paging Firmware ABI" |
 //! | Intel TDX quote with its collateral | [`tdx`] | Intel TDX DCAP Quoting Library API |
-//! | attestation document of AWS Nitro | `nitro` | AWS Nitro Enclaves NSM API, `attestation_process.md` |
-//! | reports of NVIDIA GPUs beside any of these machines | `gpu` | DMTF DSP0274, "SPDM"; NVIDIA's attestation SDK |
-//! | token of a verifier that has seen the evidence | `verifier_token` | JWT (RFC 7519), EAT (RFC 9711) |
-//! | Azure confidential virtual machine on either processor: HCL report, quote of its virtual TPM | [`cvm`] | TPM 2.0 Library, part 2; OpenHCL |
-//! | endorsement of the utility VM of Azure's containers | [`uvm`] | COSE (RFC 9052), [`did`] |
-//! | signed statement about software, registered by a transparency ledger | [`statement`] | SCITT architecture, COSE Receipts |
+//! | AWS Nitro attestation document | `nitro` | AWS Nitro Enclaves NSM API, `attestation_process.md` |
+//! | Reports from NVIDIA GPUs attached to any of these machines | `gpu` | DMTF DSP0274, "SPDM"; NVIDIA's attestation SDK |
+//! | Token from a third-party verifier that has checked the evidence | `verifier_token` | JWT (RFC 7519), EAT (RFC 9711) |
+//! | HCL report and virtual TPM quote from an Azure confidential VM (SEV-SNP or TDX) | [`cvm`] | TPM 2.0 Library, part 2; OpenHCL |
+//! | Utility VM endorsement for Azure confidential containers | [`uvm`] | COSE (RFC 9052), [`did`] |
+//! | Signed software statement, registered in a transparency ledger | [`statement`] | SCITT architecture, COSE Receipts |
 //!
-//! [`EvidenceKind`] is the table of the kinds of evidence, and parses it; [`Document`] is the same evidence as a value.
-//! [`Verifier`] verifies it. [`Proven`] contains the claims, which a [`policy`] compares, the key that is [`Bound`], and
-//! the [identity](Proven::identity) of the evidence.
+//! [`EvidenceKind`] is the registry of evidence kinds and parses evidence, and [`Document`] holds the same evidence as
+//! a plain value. [`Verifier`] verifies evidence and returns [`Proven`]. That result contains the claims to compare
+//! with a [`policy`], the [`Bound`] key, and the evidence's [identity](Proven::identity).
 //!
-//! This crate reads neither clock nor files nor network, and only [`simulated`] machines need randomness. Evidence of Intel and AWS,
-//! and tokens, are judged as of the time at which they were issued. Validity dates of the certificates of AMD and NVIDIA are not
-//! checked (D30): their devices sign for years, and minimum firmware versions take the place of revocation.
+//! This crate does not use the clock, the file system or the network, and only [`simulated`] machines need randomness.
+//! Intel and AWS evidence, and tokens, are evaluated as of the time at which they were issued. The validity periods of
+//! AMD and NVIDIA certificates are not checked (D30), because their devices sign for years and minimum firmware
+//! versions are used instead of revocation.
 
 #![warn(missing_docs)]
 

@@ -1,8 +1,8 @@
-//! Attestation documents of AWS Nitro Enclaves: COSE_Sign1 messages (RFC 9052) of the Nitro hypervisor, with certificates
-//! up to a root of AWS.
+//! AWS Nitro Enclaves attestation documents. These are COSE_Sign1 messages (RFC 9052) signed by the Nitro hypervisor,
+//! with a certificate chain to an AWS root.
 //!
-//! The certificate of the signer lives for three hours. So it is judged at the time in the document. A policy that needs a
-//! recent document demands a nonce.
+//! The signing certificate is valid for only three hours, so it is checked against the document's own timestamp. A
+//! policy that needs a recent document must require a nonce.
 
 use std::collections::BTreeMap;
 
@@ -11,22 +11,22 @@ use crypto::{Certificate, Digest, cose::Sign1, sha256};
 
 use crate::{Check, Rejection, Result, Trail, path_validation, simulated};
 
-/// Maximum size of a document in bytes; real ones have less than 5 KiB.
+/// Maximum size of an attestation document, in bytes. Real documents are smaller than 5 KiB.
 const MAX_BYTES: usize = 64 * 1024;
 
-/// Maximum number of certificates between the signer and the root, with the root.
+/// Maximum number of CA certificates above the signer, including the root.
 const MAX_AUTHORITIES: usize = 8;
 
-/// SHA-256 of the certificate "aws.nitro-enclaves".
+/// SHA-256 fingerprint of the "aws.nitro-enclaves" root certificate.
 const ROOT: &str = "641a0321a3e244efe456463195d606317ed7cdcc3c1756e09893f3c68f79bb5b";
 
-/// CBOR tag of COSE_Sign1, which documents may leave out.
+/// The CBOR tag for COSE_Sign1, which attestation documents may omit.
 const TAG: u8 = 0xd2;
 
-/// Registers that are zero for an enclave in debug mode: its image, its kernel, and its application.
+/// The PCRs for the enclave's image, kernel and application, which are all zero in debug mode.
 const MEASURED: [u8; 3] = [0, 1, 2];
 
-/// The checks that [`verify`] makes, in order.
+/// The checks that [`verify`] performs, in order.
 pub(crate) const CHECKS: [Check; 4] = [
     Check::NitroFormat,
     Check::NitroChain,
@@ -34,25 +34,25 @@ pub(crate) const CHECKS: [Check; 4] = [
     Check::NitroDebug,
 ];
 
-/// A verified document.
+/// A verified Nitro attestation document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Document {
-    /// Instance and enclave.
+    /// Identifies the EC2 instance and the enclave.
     pub(crate) module_id: String,
-    /// Time of the hypervisor in seconds since 1970.
+    /// The hypervisor's timestamp, as Unix time in seconds.
     pub(crate) time: i64,
-    /// Registers by number.
+    /// PCR values by index.
     pub(crate) pcrs: BTreeMap<u8, [u8; 48]>,
     pub(crate) public_key: Option<Vec<u8>>,
     pub(crate) user_data: Option<Vec<u8>>,
     pub(crate) nonce: Option<Vec<u8>>,
-    /// SHA-256 over the signed bytes.
+    /// SHA-256 hash of the signed bytes.
     pub(crate) statement: Digest,
-    /// The signer, and the authorities below it: the root first.
+    /// The signing certificate, and the CA certificates ordered from the root down.
     certificates: (Certificate, Vec<Certificate>),
 }
 
-/// Verifies a document. `trail` receives the passed checks, even if a later one fails.
+/// Verifies a Nitro attestation document. `trail` records the checks that passed, even if a later check fails.
 pub(crate) fn verify(bytes: &[u8], trail: &mut Trail) -> Result<Document> {
     let (message, document) = trail.note(Check::NitroFormat, parse(bytes))?;
     let (signer, authorities) = &document.certificates;
@@ -77,7 +77,8 @@ pub(crate) fn verify(bytes: &[u8], trail: &mut Trail) -> Result<Document> {
     Ok(document)
 }
 
-/// Returns whether bytes begin like a document: a list of four, whose first is the header with the algorithm ES384.
+/// Returns whether the bytes start like a Nitro attestation document: a four-element CBOR array whose first element is
+/// a header specifying ES384.
 pub(crate) fn is_document(bytes: &[u8]) -> bool {
     let bytes = bytes.strip_prefix(&[TAG]).unwrap_or(bytes);
     bytes.starts_with(&[0x84, 0x44, 0xa1, 0x01, 0x38, 0x22])
@@ -112,7 +113,7 @@ fn parse(bytes: &[u8]) -> Result<(Sign1, Document)> {
     Ok((message, document))
 }
 
-/// The members of a document by name.
+/// The fields of an attestation document's payload, by name.
 struct Members(BTreeMap<String, Value>);
 
 impl Members {
@@ -126,7 +127,7 @@ impl Members {
         (members.len() == count).then_some(Self(members))
     }
 
-    /// Returns the document, or the name of an invalid member.
+    /// Builds the attestation document, or returns the name of the first invalid field.
     fn document(&self, statement: Digest) -> Result<Document, &'static str> {
         let is_sha384 = self.0.get("digest").and_then(Value::as_text) == Some("SHA384");
         if !is_sha384 {
@@ -151,7 +152,7 @@ impl Members {
         })
     }
 
-    /// Returns the time in seconds; the document has milliseconds.
+    /// Returns the document's timestamp, converted from milliseconds to seconds.
     fn time(&self) -> Option<i64> {
         let time: i64 = self.0.get("timestamp")?.as_integer()?.try_into().ok()?;
         Some(time / 1000)
@@ -194,7 +195,7 @@ impl Members {
     }
 }
 
-/// Checks the certificates from the root to the signer, as of the time in the document.
+/// Validates the certificate chain from the root to the signer, as of the document's timestamp.
 fn check_chain(signer: &Certificate, authorities: &[Certificate], time: i64) -> Result<()> {
     let reject = |found: String| {
         let expected = "a valid certificate chain from the AWS root to the signer";

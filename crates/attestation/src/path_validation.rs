@@ -1,4 +1,4 @@
-//! Certification path validation (RFC 5280 section 6.1) without validity dates (D30) and revocation.
+//! Certification path validation (RFC 5280 section 6.1), without checking validity periods (D30) or revocation.
 
 mod names;
 mod policies;
@@ -6,11 +6,12 @@ mod policies;
 use crypto::{Certificate, cose::Sign1};
 use x509_parser::{certificate::X509Certificate, prelude::FromDer, x509::X509Version};
 
-/// Why a certificate is invalid.
+/// A description of why a certificate is invalid.
 type Reason = String;
 
-/// Critical extensions that are processed here or in [`crate::did`]: basic constraints, key usage, extended key usage,
-/// subject alternative name; name constraints; certificate policies, their mappings and constraints, and inhibitAnyPolicy.
+/// OIDs of the critical extensions that this module or [`crate::did`] processes: basic constraints, key usage, extended
+/// key usage, subject alternative name, name constraints, certificate policies, policy mappings, policy constraints and
+/// inhibitAnyPolicy.
 const PROCESSED: [&str; 9] = [
     "2.5.29.19",
     "2.5.29.15",
@@ -23,20 +24,20 @@ const PROCESSED: [&str; 9] = [
     "2.5.29.54",
 ];
 
-/// Maximum number of extensions of a certificate; real ones have ten.
+/// Maximum number of extensions in a certificate. Real certificates have ten.
 const MAX_EXTENSIONS: usize = 32;
 
 /// Maximum number of certificates in a chain.
 const MAX_CERTIFICATES: usize = 8;
 
-/// Returns the certificates of a signed message (RFC 9360), the signer's first, after path validation.
+/// Validates and returns a signed message's certificate chain (RFC 9360), signer first.
 pub(crate) fn chain_of(message: &Sign1) -> Result<Vec<Certificate>, Reason> {
     let chain = linked_chain_of(message)?;
     check_constraints(&chain)?;
     Ok(chain)
 }
 
-/// As [`chain_of`], without the constraints on names and policies.
+/// Like [`chain_of`], but does not check name or policy constraints.
 pub(crate) fn linked_chain_of(message: &Sign1) -> Result<Vec<Certificate>, Reason> {
     let chain = message.x5chain().ok_or("no x5chain")?;
     if !(2..=MAX_CERTIFICATES).contains(&chain.len()) {
@@ -54,22 +55,23 @@ pub(crate) fn linked_chain_of(message: &Sign1) -> Result<Vec<Certificate>, Reaso
     Ok(chain)
 }
 
-/// Validates a chain; an error names the invalid certificate.
+/// Validates a chain. An error identifies the invalid certificate.
 fn check_chain(chain: &[Certificate]) -> Result<(), Reason> {
     check_links(&chain.iter().collect::<Vec<_>>())?;
     let (Some(signer), Some(last)) = (chain.first(), chain.last()) else {
         return Ok(());
     };
     check_signer(signer).map_err(|why| format!("{}: {why}", signer.subject()))?;
-    // The chain may end with a trusted intermediate; a root must be correctly self-signed.
+    // The chain can end with a trusted intermediate, but if it ends with a root, the root must be correctly
+    // self-signed.
     if is_self_issued(last) {
         check_issued(last, last, chain.len() - 2)?;
     }
     Ok(())
 }
 
-/// Checks that `issuer` may issue `certificate`, with `between` intermediate authorities below it. The signature is not
-/// verified.
+/// Checks that `issuer` is allowed to issue `certificate`, given `between` intermediate CAs below the issuer. The
+/// signature is not verified.
 pub(crate) fn check_allowed(certificate: &Certificate, issuer: &Certificate, between: usize) -> Result<(), Reason> {
     let certificate = parse(certificate)?;
     let issuer = parse(issuer)?;
@@ -84,8 +86,8 @@ pub(crate) fn check_allowed(certificate: &Certificate, issuer: &Certificate, bet
     check_authority(&issuer, between)
 }
 
-/// Checks a path from a signer to an authority: each certificate is issued by the next one. An error names the certificate that
-/// is not.
+/// Validates a path from a signer up to a CA, in which each certificate must be issued by the next. An error identifies
+/// the offending certificate.
 pub(crate) fn check_path<'a>(path: impl IntoIterator<Item = &'a Certificate>) -> Result<(), Reason> {
     let path: Vec<&Certificate> = path.into_iter().collect();
     check_links(&path)?;
@@ -100,27 +102,27 @@ fn check_links(path: &[&Certificate]) -> Result<(), Reason> {
     Ok(())
 }
 
-/// Checks what the authorities of a path allow for all certificates below them: their names and policies. An error names the
-/// certificate.
+/// Checks the name and policy constraints that each CA in a path imposes on the certificates below it. An error
+/// identifies the offending certificate.
 pub(crate) fn check_constraints<'a>(path: impl IntoIterator<Item = &'a Certificate>) -> Result<(), Reason> {
     let path: Vec<X509Certificate<'_>> = path.into_iter().map(parse).collect::<Result<_, _>>()?;
     names::check(&path)?;
     policies::check(&path)
 }
 
-/// Checks that `issuer` may issue `certificate`, and has signed it; see [`check_allowed`].
+/// Checks that `issuer` signed `certificate` and was allowed to issue it (see [`check_allowed`]).
 pub(crate) fn check_issued(certificate: &Certificate, issuer: &Certificate, between: usize) -> Result<(), Reason> {
     let named = |why: String| format!("{}: {why}", certificate.subject());
     check_allowed(certificate, issuer, between).map_err(named)?;
     certificate.verify_peer(issuer).map_err(|why| named(why.to_string()))
 }
 
-/// Returns whether a certificate is valid at a time in seconds since 1970.
+/// Returns whether a certificate is valid at the given Unix time, in seconds.
 pub(crate) fn is_valid_at(certificate: &Certificate, time: i64) -> bool {
     (certificate.not_before()..=certificate.not_after()).contains(&time)
 }
 
-/// Checks that the key of a certificate may create signatures.
+/// Checks that a certificate's key usage allows digital signatures.
 pub(crate) fn check_signer(certificate: &Certificate) -> Result<(), Reason> {
     let certificate = parse(certificate)?;
     check_extensions(&certificate)?;
@@ -132,17 +134,15 @@ pub(crate) fn check_signer(certificate: &Certificate) -> Result<(), Reason> {
     }
 }
 
-/// Returns whether a certificate is marked as a CA.
 pub(crate) fn is_authority(certificate: &Certificate) -> bool {
     parse(certificate).is_ok_and(|parsed| parsed.is_ca())
 }
 
-/// Returns whether a certificate is self-issued.
 pub(crate) fn is_self_issued(certificate: &Certificate) -> bool {
     parse(certificate).is_ok_and(|parsed| parsed.issuer().as_raw() == parsed.subject().as_raw())
 }
 
-/// Parses a certificate. [`Certificate`] used the same parser, so there are no trailing bytes.
+/// Parses a certificate. [`Certificate`] has already run the same parser, so there are no trailing bytes.
 pub(crate) fn parse(certificate: &Certificate) -> Result<X509Certificate<'_>, Reason> {
     X509Certificate::from_der(certificate.der())
         .map(|(_, parsed)| parsed)

@@ -1,4 +1,4 @@
-//! Clean room policies: required claims of evidence, and explanations of mismatches.
+//! Attestation policies for clean rooms: the claims that evidence must contain, and explanations of mismatches.
 
 use std::collections::BTreeMap;
 
@@ -8,23 +8,24 @@ use serde_json::{Map, Value};
 pub use crate::kinds::{container::with_defaults, delegation::DelegationError};
 use crate::{ClaimForm, Claims, EvidenceKind, Platform, kinds::software::is_admitted};
 
-/// Accepted values by claim. Evidence must match every claim; an empty policy matches none.
+/// An attestation policy, which maps each claim to its accepted values. Evidence must match every claim. An empty
+/// policy matches no evidence.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Policy {
     claims: BTreeMap<String, Vec<Value>>,
 }
 
-/// A policy that is not an object of arrays.
+/// Error returned when a policy maps a claim to something other than an array.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} must be an array, because a policy maps each claim to an array of accepted values")]
 pub struct Malformed(String);
 
 impl Policy {
-    /// Parses a policy from an object whose values are arrays. The claims are taken as written: to evaluate a clean room policy
-    /// as the service does, pass it through [`with_defaults`] first.
+    /// Parses a policy from a JSON object whose values are arrays. No defaults are added: to evaluate a clean room
+    /// policy as the service does, pass the object through [`with_defaults`] first.
     ///
     /// # Errors
-    /// [`Malformed`] names the claim.
+    /// Returns [`Malformed`] with the name of the claim whose value is not an array.
     pub fn from_json(object: &Map<String, Value>) -> Result<Self, Malformed> {
         let list = |(name, values): (&String, &Value)| {
             let values = values.as_array().cloned().ok_or_else(|| Malformed(name.clone()))?;
@@ -35,14 +36,14 @@ impl Policy {
         })
     }
 
-    /// Returns whether the policy has no claims. A missing policy is stored like this.
+    /// Returns whether the policy has no claims. A missing policy is stored as an empty policy.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.claims.is_empty()
     }
 
-    /// Returns whether evidence with these claims meets the policy. Claims that a kind of evidence requires must be in the
-    /// policy, too ([`EvidenceKind::required_claims`]).
+    /// Returns whether evidence with these claims satisfies the policy. The policy must also list every claim that is
+    /// mandatory for its evidence kinds ([`EvidenceKind::required_claims`]).
     #[must_use]
     pub fn is_met(&self, claims: &Claims) -> bool {
         !self.is_empty()
@@ -53,7 +54,8 @@ impl Policy {
                 .all(|(name, accepted)| is_accepted(name, accepted, claims.get(name)))
     }
 
-    /// Returns whether claims about a signed release are what the policy demands of it; `true` if that is nothing.
+    /// Returns whether the claims about a signed software version satisfy the policy. Returns `true` if the policy has
+    /// no requirements on signed versions.
     #[must_use]
     pub fn admits_release(&self, kind: &EvidenceKind, claims: &Claims) -> bool {
         let parts = ["issuer", "feed", "svn", "ledgers"];
@@ -62,7 +64,7 @@ impl Policy {
         demanded.all(|(accepted, name)| is_accepted(&name, accepted, claims.get(&name)))
     }
 
-    /// Returns the claims without which nothing meets the policy.
+    /// Returns the mandatory claims that the policy omits. No evidence can satisfy the policy until they are added.
     #[must_use]
     pub fn missing_claims(&self) -> Vec<&'static str> {
         let mut kinds: Vec<&EvidenceKind> = Vec::new();
@@ -99,51 +101,52 @@ impl Policy {
     }
 }
 
-/// Why evidence meets a policy or not: all alternatives, claim by claim.
+/// A claim-by-claim comparison of evidence with each alternative policy.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// Whether an alternative is met.
+    /// Whether the evidence satisfies at least one alternative.
     pub met: bool,
-    /// The alternative that is met, or else the closest one, with the fewest mismatches. `None` if all are empty.
+    /// Name of the satisfied alternative or, failing that, the alternative with the fewest mismatches. `None` if every
+    /// alternative is empty.
     pub closest: Option<String>,
-    /// All alternatives, in the order of evaluation.
+    /// All alternatives, in evaluation order.
     pub alternatives: Vec<Alternative>,
 }
 
-/// An alternative: one policy.
+/// The result of comparing evidence with one of several alternative policies.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Alternative {
-    /// The caller's name for it.
+    /// The name that the caller gave this policy.
     pub name: String,
-    /// Whether it is met.
+    /// Whether the evidence satisfies this policy.
     pub met: bool,
-    /// Its claims.
+    /// The comparison result for each claim in this policy.
     pub claims: Vec<Explained>,
 }
 
-/// A claim of a policy.
+/// The result of comparing one policy claim with the evidence.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Explained {
-    /// The name.
+    /// The claim name.
     pub claim: String,
-    /// The accepted values.
+    /// The values that the policy accepts.
     pub wanted: Vec<Value>,
     /// The value in the evidence, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub found: Option<Value>,
-    /// Whether it is accepted.
+    /// Whether the policy accepts the value in the evidence.
     pub met: bool,
 }
 
-/// Returns the claims that a delegate must meet under a voted policy ([`EvidenceKind::delegated_policy`]), for all kinds of evidence
-/// that it can admit.
+/// Returns the claims that a delegate must satisfy under the policy that members voted for
+/// ([`EvidenceKind::delegated_policy`]), covering every evidence kind that the policy can admit.
 #[must_use]
 pub fn delegated(voted: &Map<String, Value>, delegate: &Map<String, Value>) -> Map<String, Value> {
     let parts = EvidenceKind::of_policies().filter_map(|kind| kind.delegated_policy(voted, delegate).ok());
     parts.flatten().collect()
 }
 
-/// Compares claims with policies, which the caller names.
+/// Compares `claims` with each named policy and reports which claims match.
 #[must_use]
 pub fn explain(policies: &[(&str, &Policy)], claims: &Claims) -> Explanation {
     let alternatives: Vec<_> = policies
@@ -165,7 +168,7 @@ pub fn explain(policies: &[(&str, &Policy)], claims: &Claims) -> Explanation {
 
 fn is_accepted(name: &str, accepted: &[Value], found: Option<&Value>) -> bool {
     let Some(found) = found else { return false };
-    // All limits must be met, so that adding a stricter one takes effect.
+    // Every listed version or age limit must hold, so that adding a stricter limit takes effect.
     match ClaimForm::of(name) {
         Some(ClaimForm::Version) => !accepted.is_empty() && accepted.iter().all(|least| is_at_least(found, least)),
         Some(ClaimForm::Age(_)) => !accepted.is_empty() && accepted.iter().all(|most| is_at_least(most, found)),
@@ -175,7 +178,7 @@ fn is_accepted(name: &str, accepted: &[Value], found: Option<&Value>) -> bool {
     }
 }
 
-/// Compares like JavaScript's `===`, which the reference uses: objects and arrays equal nothing.
+/// Compares values like JavaScript's `===`, as Azure CGS does. Objects and arrays are never equal to anything.
 pub(crate) fn is_identical(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Number(one), Value::Number(other)) => one.as_f64() == other.as_f64(),
@@ -192,9 +195,10 @@ fn is_at_least(found: &Value, minimum: &Value) -> bool {
     matches!((number(found), number(minimum)), (Some(found), Some(minimum)) if found >= minimum)
 }
 
-/// The kinds of evidence that policies of the first release support.
+/// The evidence kinds that policies support in the first published version of cgs.
 ///
-/// Programs match on the variants, so later kinds get none. [`EvidenceKind`] has all kinds, with the same methods.
+/// Downstream code matches on these variants, so newer kinds are not added here. [`EvidenceKind`] covers every kind and
+/// offers the same methods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Confidential containers.
@@ -209,7 +213,7 @@ impl Kind {
     /// All variants.
     pub const ALL: [Self; 3] = [Self::Caci, Self::Cvm, Self::Jwt];
 
-    /// Returns the kind of a platform's evidence; `None` for the unprotected platform.
+    /// Returns the evidence kind for a platform, or `None` for the virtual platform, which has no TEE.
     #[must_use]
     pub fn of(platform: Platform) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.name() == platform.name())
@@ -219,31 +223,33 @@ impl Kind {
         self.into()
     }
 
-    /// Returns the name in requests and proposals.
+    /// Returns the name used for this kind in requests and proposals.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.row().name
     }
 
-    /// Returns whether a policy may contain a claim. The lists are exact (D15).
+    /// Returns whether a policy for this kind may contain `claim`. Each kind has an exact list of allowed claims (D15).
     #[must_use]
     pub fn has(self, claim: &str) -> bool {
         self.row().has(claim)
     }
 
-    /// Returns the claims of evidence with these proven claims, depending on whether it binds a nonce of this service.
+    /// Returns the claims to evaluate against a policy, given the verified claims and whether the evidence is bound to
+    /// a nonce from this service.
     #[must_use]
     pub fn claims(self, proven: &Claims, is_fresh: bool) -> Claims {
         self.row().claims(proven, is_fresh)
     }
 
-    /// Returns the claims of evidence that binds a nonce of this service.
+    /// Returns the claims for evidence that is bound to a nonce from this service.
     #[must_use]
     pub fn with_nonce(self, claims: &Claims) -> Claims {
         self.row().with_nonce(claims)
     }
 
-    /// Returns the part of a policy that applies to this kind of evidence; empty if it has no such claims.
+    /// Returns the part of a policy that applies to this evidence kind. The result is empty if the policy has no claims
+    /// for this kind.
     #[must_use]
     pub fn part(self, policy: &Map<String, Value>) -> Map<String, Value> {
         self.row().part(policy)

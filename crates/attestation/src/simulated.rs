@@ -1,6 +1,6 @@
-//! Simulated machines, for demonstrations and tests. Each has a root of its own in place of its maker's, so its evidence
-//! is refused, except by a process that was told that root. Also makers of software that sign their releases, and transparency
-//! ledgers, whose keys are trusted like all others.
+//! Simulated TEEs for demonstrations and tests. Each uses its own root certificate instead of the hardware vendor's, so
+//! its evidence is rejected unless the process has explicitly accepted that root. This module also simulates software
+//! publishers and transparency ledgers, whose keys are trusted in the same way as real ones.
 
 mod authority;
 mod gpu;
@@ -22,11 +22,11 @@ pub use tdx::TdxMachine;
 pub use transparency::{Ledger, Publisher, Release};
 pub use verifier::TokenIssuer;
 
-/// SHA-256 of the accepted root certificates, in hexadecimal digits.
+/// Hex-encoded SHA-256 fingerprints of the simulated root certificates that this process accepts.
 #[cfg(feature = "simulated-roots")]
 static ACCEPTED: RwLock<Vec<String>> = RwLock::new(Vec::new());
 
-/// An error in the simulation of a machine.
+/// Error returned when a simulated machine cannot be created or cannot produce evidence.
 #[derive(Debug, thiserror::Error)]
 #[error("the machine cannot be simulated: {0}")]
 pub struct SimulationError(pub(crate) String);
@@ -42,13 +42,14 @@ pub fn accept_root(fingerprint: &str) {
     accepted.push(fingerprint.to_owned());
 }
 
-/// Returns whether this process accepts simulated machines. A protected service refuses to start then.
+/// Returns whether this process accepts evidence from simulated machines. If it does, a TEE-protected service refuses
+/// to start.
 #[must_use]
 pub fn are_accepted() -> bool {
     any_accepted_root(|_| true)
 }
 
-/// Returns whether a certificate is the root with this SHA-256, or that of a simulated machine that this process accepts.
+/// Returns whether `certificate` has this SHA-256 fingerprint, or is a simulated root that this process accepts.
 pub(crate) fn is_root(certificate: &Certificate, fingerprint: &str) -> bool {
     let found = hex::encode(sha256(certificate.der()));
     found == fingerprint || any_accepted_root(|root| root == found)

@@ -1,8 +1,8 @@
-//! AMD SEV-SNP: a report about a guest, signed by its processor, and the certificate chain up to AMD's root.
+//! AMD SEV-SNP attestation: a guest report signed by the CPU, and the certificate chain to AMD's root.
 //!
 //! Sources: AMD 56860, "SEV Secure Nested Paging Firmware ABI Specification" (the report), and AMD 57230, "VCEK
-//! Certificate and KDS Interface Specification" (the certificates). Like CCF, this module also requires that debugging
-//! and migration agents are disabled.
+//! Certificate and KDS Interface Specification" (the certificates). Like CCF, this module also requires debugging and
+//! migration agents to be disabled.
 
 pub(crate) mod authorities;
 mod chain;

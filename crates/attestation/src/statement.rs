@@ -1,22 +1,22 @@
-//! Signed statements about software, and the receipts of the transparency ledgers that have registered them.
+//! Signed statements about software, and the receipts of the transparency ledgers that registered them.
 //!
-//! A *transparent statement* is a COSE_Sign1 message (RFC 9052) in which the maker of a piece of software signs its digest, with
-//! the receipts of ledgers in the unprotected header:
+//! A *transparent statement* is a COSE_Sign1 message (RFC 9052) in which a publisher signs the digest of its software.
+//! Ledger receipts are carried in the unprotected header.
 //!
-//! | part | where |
+//! | Part | Location |
 //! |---|---|
 //! | issuer, a did:x509 | CWT claim `iss` (RFC 9597) |
-//! | feed, the name of the product line | CWT claim `sub` |
-//! | security version, which only increases | CWT claim `svn`, a number or its digits |
-//! | certificates | `x5chain` in the protected header; or in the unprotected one, with `x5t` in the protected one |
-//! | digest of the software | payload: the digest itself, with header 258 for its hash function (COSE Hash Envelope) or without; or the older list of hash function, digest and place, with a content type that ends with `+cose-hash-v` |
-//! | receipts | unprotected header 394, each a COSE_Sign1 message (COSE Receipts, profile of CCF) |
+//! | feed, which names the product line | CWT claim `sub` |
+//! | security version, which only increases | CWT claim `svn`, as a number or a string of digits |
+//! | certificates | `x5chain` in the protected header, or `x5chain` in the unprotected header with `x5t` in the protected header |
+//! | software digest | The payload. It is either the raw digest, optionally with its hash function in header 258 (COSE Hash Envelope), or the legacy list of hash function, digest and location, with a content type ending in `+cose-hash-v` |
+//! | receipts | Unprotected header 394, each a COSE_Sign1 message (COSE Receipts, CCF profile) |
 //!
-//! A receipt proves that a ledger has registered the statement. It does not prove that there is no newer one: the smallest version,
-//! and versions that are withdrawn, have to come from the party that relies on it.
+//! A receipt proves that a ledger registered the statement. It does not prove that the statement is the latest, so the
+//! relying party must supply the minimum version and any withdrawn versions.
 //!
-//! [`verify`] works offline, with keys that the caller trusts for each ledger ([`Ledgers`]). The certificates of the issuer live for
-//! a year, and are judged at the time in the receipt.
+//! [`verify`] works offline, using the keys that the caller trusts for each ledger ([`Ledgers`]). Issuer certificates
+//! last for a year, and their validity is checked at the time stated in the receipt.
 
 mod keys;
 
@@ -32,25 +32,25 @@ use crypto::{
 use crate::{Check, Rejection, Result, Trail, did, path_validation};
 pub use keys::{InvalidKeys, LedgerKey};
 
-/// Maximum size of a statement with its receipts, in bytes; real ones have up to 20 KiB.
+/// Maximum size of a statement including its receipts, in bytes. Real statements are up to 20 KiB.
 pub const MAX_BYTES: usize = 64 * 1024;
-/// Maximum number of statements about its software that a clean room sends with a request.
+/// Maximum number of software statements that a clean room can send with a request.
 pub const MAX_STATEMENTS: usize = 4;
-/// Maximum number of receipts that are looked at.
+/// Maximum number of receipts examined per statement.
 const MAX_RECEIPTS: usize = 16;
-/// Maximum length of issuer, feed and the name of a ledger, in bytes.
+/// Maximum length of an issuer, feed or ledger name, in bytes.
 const MAX_NAME_BYTES: usize = 2048;
-/// Largest security version: larger numbers are not kept by every program that reads JSON.
+/// Maximum security version. Some JSON parsers lose precision on larger integers.
 pub const MAX_VERSION: u64 = (1 << 53) - 1;
-/// CWT claim with the security version.
+/// Name of the CWT claim that holds the security version.
 const VERSION: &str = "svn";
-/// End of the content type of the older form of a hash envelope.
+/// Content type suffix that identifies the legacy hash envelope format.
 const HASH_LIST: &str = "+cose-hash-v";
-/// Issuers whose key is bound by the evidence of a signing service, and not by certificates.
+/// DID prefix of issuers whose key is bound by a signing service's attestation evidence instead of by certificates.
 const ATTESTED_SERVICE: &str = "did:attestedsvc:";
-/// What the certificates of a statement have to be.
+/// The "expected" text of the rejection for a statement with an invalid certificate chain.
 const VALID_CHAIN: &str = "a valid certificate chain that leads to its CA";
-/// Checks of a receipt, in order.
+/// The checks run on each receipt, in order.
 const OF_RECEIPT: [Check; 4] = [
     Check::ReceiptFormat,
     Check::ReceiptKey,
@@ -58,7 +58,7 @@ const OF_RECEIPT: [Check; 4] = [
     Check::ReceiptSignature,
 ];
 
-/// The checks that [`verify`] makes, in order.
+/// The checks that [`verify`] runs, in order.
 pub const CHECKS: [Check; 8] = [
     Check::StatementFormat,
     Check::StatementSignature,
@@ -70,63 +70,64 @@ pub const CHECKS: [Check; 8] = [
     Check::StatementIssuer,
 ];
 
-/// The trusted keys of ledgers, by the name with which a ledger issues its receipts.
+/// Trusted ledger keys, indexed by the issuer name that each ledger uses in its receipts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ledgers(BTreeMap<String, Vec<LedgerKey>>);
 
-/// A parsed statement, of which nothing is verified.
+/// A parsed but unverified statement.
 #[derive(Debug, Clone)]
 pub struct Statement {
     message: Sign1,
     issuer: String,
     feed: Option<String>,
-    /// SHA-256 of the statement as ledgers register it.
+    /// SHA-256 of the statement in the form that ledgers register.
     registered: Digest,
 }
 
-/// What a verified statement says.
+/// The contents of a verified statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VerifiedStatement {
-    /// The maker: a did:x509 that the certificates of the statement resolve.
+    /// The publisher's did:x509, resolved against the statement's certificates.
     pub issuer: String,
     /// The product line.
     pub feed: Option<String>,
     /// The security version.
     pub svn: Option<u64>,
-    /// The digest of the software, unless the statement is about something else.
+    /// The software digest, or `None` if the statement's payload is not a digest.
     pub digest: Option<Vec<u8>>,
-    /// The trusted ledgers that have registered the statement while its certificates were valid, in the order of their names.
+    /// The trusted ledgers that registered the statement while its certificates were valid, sorted by ledger name.
     pub registrations: Vec<Registration>,
 }
 
-/// The name of [`VerifiedStatement`] in earlier releases.
+/// Backwards-compatible alias for [`VerifiedStatement`].
 pub type Verified = VerifiedStatement;
 
-/// The registration of a statement by a ledger.
+/// A record that a ledger registered a statement.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Registration {
     /// Name of the ledger.
     pub ledger: String,
-    /// Time of the receipt, in seconds since 1970.
+    /// Time at which the receipt was issued, in Unix seconds.
     pub time: i64,
-    /// Transaction with the statement, such as `458.12440`.
+    /// ID of the ledger transaction that contains the statement, such as `458.12440`.
     pub transaction: String,
 }
 
-/// A receipt of a statement, of which nothing is verified.
+/// A parsed but unverified ledger receipt for a statement.
 #[derive(Debug, Clone)]
 pub struct Receipt {
     message: Sign1,
     proofs: Vec<InclusionProof>,
 }
 
-/// Verifies a statement and its receipts. It is enough that one receipt holds: those of other ledgers and of unknown kinds are
-/// skipped. `trail` receives the passed checks.
+/// Verifies a statement and its receipts. One valid receipt is enough: receipts from untrusted ledgers or in unknown
+/// formats are skipped. The checks that pass are recorded in `trail`.
 ///
 /// # Errors
-/// The first of [`CHECKS`] that fails; of several receipts, the one that came farthest.
+/// Returns the first of [`CHECKS`] that fails. If several receipts fail, the error comes from the receipt that passed
+/// the most checks.
 pub fn verify(message: &[u8], ledgers: &Ledgers, trail: &mut Trail) -> Result<VerifiedStatement> {
     let statement = trail.note(Check::StatementFormat, Statement::from_bytes(message))?;
     trail.note(Check::StatementSignature, statement.check_signature())?;
@@ -143,7 +144,7 @@ pub fn verify(message: &[u8], ledgers: &Ledgers, trail: &mut Trail) -> Result<Ve
 }
 
 impl Ledgers {
-    /// Trusts keys of a ledger, besides those that it has already.
+    /// Adds `keys` to the trusted keys of the ledger called `name`.
     pub fn trust(&mut self, name: &str, keys: impl IntoIterator<Item = LedgerKey>) {
         let trusted = self.0.entry(name.to_owned()).or_default();
         for key in keys {
@@ -153,7 +154,7 @@ impl Ledgers {
         }
     }
 
-    /// Returns the names of the ledgers, in order.
+    /// Returns the names of the trusted ledgers, in sorted order.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
@@ -190,7 +191,8 @@ impl Statement {
                 "a security version (svn) that is not an integer from 0 to {MAX_VERSION}"
             )));
         }
-        // The header of a signing service is read here; its issuers are refused later.
+        // Allow critical headers from signing services so that their statements can be parsed. Verification rejects
+        // these issuers later.
         if message.has_critical_headers() && !issuer.starts_with(ATTESTED_SERVICE) {
             return Err(reject("critical headers, which are not supported".into()));
         }
@@ -221,13 +223,13 @@ impl Statement {
         version_in(&self.message)
     }
 
-    /// Returns the time at which the issuer says to have signed, in seconds since 1970.
+    /// Returns the signing time claimed by the issuer, in Unix seconds.
     #[must_use]
     pub fn issued_at(&self) -> Option<i64> {
         self.message.issued_at()
     }
 
-    /// Returns the digest of the software that the statement is about; `None` if its payload is something else.
+    /// Returns the digest of the software that the statement describes, or `None` if the payload is not a digest.
     #[must_use]
     pub fn digest(&self) -> Option<Vec<u8>> {
         let payload = self.message.payload()?;
@@ -242,7 +244,7 @@ impl Statement {
         is_digest.then_some(digest)
     }
 
-    /// Checks the signature with the key in the statement itself, which can be anybody's.
+    /// Checks the signature against the key embedded in the statement. This does not establish who owns that key.
     ///
     /// # Errors
     /// [`Check::StatementSignature`]
@@ -265,7 +267,8 @@ impl Statement {
         verified.map_err(|why| reject(why.to_string()))
     }
 
-    /// Returns the key of a signing service, which is in a header with its name, or with that of this kind of issuers.
+    /// Returns a signing service's public key, taken from the `attestedsvc` header or from the header named after the
+    /// service.
     fn service_key(&self) -> Option<PublicKey> {
         let name = self.issuer.strip_prefix(ATTESTED_SERVICE)?.split(':').next()?;
         let header = self
@@ -279,8 +282,8 @@ impl Statement {
         cose::ec_key(&key?.1).ok()
     }
 
-    /// Checks what a ledger registers: the signature, by certificates that resolve the issuer, and are valid at a time. Without a
-    /// time, their dates are not judged.
+    /// Checks that a statement is fit for registration: the signature must be valid, and the certificates must resolve
+    /// the issuer's DID and be valid at `time`. If `time` is `None`, validity periods are not checked.
     ///
     /// # Errors
     /// [`Check::StatementSignature`], [`Check::StatementChain`] or [`Check::StatementIssuer`]
@@ -295,11 +298,11 @@ impl Statement {
         self.check_issuer(&chain)
     }
 
-    /// Checks a statement that is in a ledger, whose certificates were valid when it was registered. Earlier releases did not look at
-    /// the names that an authority may certify, so these are not judged.
+    /// Checks a statement that is already in a ledger, and whose certificates were therefore valid at registration.
+    /// Name constraints are not checked, because older versions of cgs registered statements without checking them.
     ///
     /// # Errors
-    /// As [`Self::check_issued`].
+    /// See [`Self::check_issued`].
     pub fn check_registered(&self) -> Result<()> {
         self.check_signature()?;
         let chain = path_validation::linked_chain_of(&self.message);
@@ -307,13 +310,13 @@ impl Statement {
         self.check_issuer(&chain)
     }
 
-    /// Returns the receipts; an error for each one of an unknown kind.
+    /// Returns the statement's receipts, with an error for each receipt in an unknown format.
     pub fn receipts(&self) -> impl Iterator<Item = Result<Receipt>> {
         let receipts = self.message.receipts().into_iter().take(MAX_RECEIPTS);
         receipts.map(Receipt::from_bytes)
     }
 
-    /// Checks that a trusted ledger has registered this statement with a receipt.
+    /// Checks that `receipt` proves that a trusted ledger registered this statement.
     ///
     /// # Errors
     /// [`Check::ReceiptKey`], [`Check::ReceiptStatement`] or [`Check::ReceiptSignature`]
@@ -340,7 +343,7 @@ impl Statement {
         })
     }
 
-    /// Returns the registrations of all receipts that hold.
+    /// Returns a registration for each valid receipt.
     fn registrations(&self, ledgers: &Ledgers, trail: &mut Trail) -> Result<Vec<Registration>> {
         let mut held = Vec::new();
         let mut failed = Rejection::new(
@@ -363,7 +366,7 @@ impl Statement {
         if held.is_empty() { Err(failed) } else { Ok(held) }
     }
 
-    /// Returns the certificates, and the registrations during their validity.
+    /// Returns the certificate chain and the registrations that took place while the whole chain was valid.
     fn certified(&self, registrations: Vec<Registration>) -> Result<(Vec<Certificate>, Vec<Registration>)> {
         let expected = "certificates that were valid when the receipt was issued";
         let reject = |found: String| Rejection::new(Check::StatementChain, expected, found);
@@ -406,25 +409,25 @@ impl Receipt {
         Ok(Self { message, proofs })
     }
 
-    /// Returns the name of the ledger.
+    /// Returns the name of the ledger that claims to have issued the receipt.
     #[must_use]
     pub fn ledger(&self) -> &str {
         self.message.claimed_issuer().unwrap_or_default()
     }
 
-    /// Returns the time of the receipt, in seconds since 1970.
+    /// Returns the time at which the receipt was issued, in Unix seconds.
     #[must_use]
     pub fn time(&self) -> Option<i64> {
         self.message.issued_at()
     }
 
-    /// Returns the id of the key that signed the receipt.
+    /// Returns the ID of the key that signed the receipt.
     #[must_use]
     pub fn key_id(&self) -> String {
         key_id(&self.message)
     }
 
-    /// Returns the transaction with the statement, such as `458.12440`.
+    /// Returns the ID of the ledger transaction that contains the statement, such as `458.12440`.
     #[must_use]
     pub fn transaction(&self) -> &str {
         let evidence = self.proofs.first().map(|proof| proof.commit_evidence.as_str());
@@ -456,12 +459,12 @@ impl Receipt {
     }
 }
 
-/// Returns the key id of a receipt: the digits that it has as text, or those of its bytes.
+/// Returns a receipt's key ID as a string, hex-encoding it unless it is already printable text.
 fn key_id(receipt: &Sign1) -> String {
     keys::id_of(receipt.kid().unwrap_or_default())
 }
 
-/// Reads the security version, which some makers write as text.
+/// Reads the security version, which some publishers encode as a string.
 fn version_in(message: &Sign1) -> Option<u64> {
     let of_digits = |text: &str| text.parse().ok().filter(|version: &u64| version.to_string() == text);
     let digits = message.claimed_text(VERSION).and_then(of_digits);
@@ -469,7 +472,7 @@ fn version_in(message: &Sign1) -> Option<u64> {
     version.filter(|version| *version <= MAX_VERSION)
 }
 
-/// Reads the older form of a hash envelope: the hash function, the digest, and its place.
+/// Parses the legacy hash envelope, a list of hash function, digest and location, and returns the first two items.
 fn hash_list(payload: &[u8]) -> Option<(Option<i64>, Vec<u8>)> {
     let mut rest = payload;
     let list: Value = cbor::de::from_reader(&mut rest).ok()?;

@@ -1,14 +1,14 @@
-//! Intel TDX quotes (*Intel TDX DCAP Quote Generation Library and Quote Verification Library*, version 4 and 5), with the
-//! collateral that their verification needs.
+//! Intel TDX quotes, versions 4 and 5 (*Intel TDX DCAP Quote Generation Library and Quote Verification Library*), and
+//! the collateral needed to verify them.
 //!
-//! The chain of trust is: Intel's root, the certificate of the processor (PCK), the report of the quoting enclave, the
-//! attestation key, the quote. A quote alone proves that Intel certified the processor. Whether its microcode and TDX
-//! module are current follows from the *collateral*: documents that Intel signs anew each month. The clean room sends
-//! them with its quote.
+//! The chain of trust runs from Intel's root through the CPU's PCK certificate, the quoting enclave's report and the
+//! attestation key to the quote. A quote on its own only proves that Intel certified the CPU. The *collateral*, a set
+//! of documents that Intel re-signs every month, shows whether the microcode and TDX module are up to date. The clean
+//! room sends the collateral with its quote.
 //!
-//! The crate `dcap-qvl` decides, as of the time at which the newest part of the evidence was issued. So the result
-//! depends on the evidence alone, and can be kept. Claims have the dates, for policies that refuse old collateral.
-//! `diagnosis` names the check that failed.
+//! The `dcap-qvl` crate verifies the quote as of the time at which the newest part of the evidence was issued. The
+//! result therefore depends only on the evidence and can be cached. The dates are exposed as claims, so that policies
+//! can reject old collateral. The `diagnosis` module identifies which check failed.
 
 mod collateral;
 mod diagnosis;
@@ -27,39 +27,38 @@ pub use collateral::Collateral;
 use collateral::Dates;
 use provider::Provider;
 
-/// Maximum size of a quote in bytes; real ones have about 5 KiB, some with zeros up to 8,000 bytes.
+/// Maximum size of a quote, in bytes. Real quotes are about 5 KiB, and some are zero-padded to 8,000 bytes.
 const MAX_BYTES: usize = 64 * 1024;
 
 /// SHA-256 of the certificate "Intel SGX Root CA".
 const ROOT: &str = "44a0196b2b99f889b8e149e95b807a350e7424964399e885a7cbb8ccfab674d3";
 
-/// Value of the header for quotes of TDX guests.
+/// TEE type in the header of a TDX guest's quote.
 const TDX: u32 = 0x81;
 
-/// Value of the header for attestation keys on P-256.
+/// Attestation key type for ECDSA on P-256, as stated in the quote header.
 const ECDSA_P256: u16 = 2;
 
-/// Certification data that contains the certificate chain of the processor.
+/// Certification data type for a quote that embeds the CPU's PCK certificate chain.
 const CHAIN: u16 = 5;
 
-/// A verified quote.
 #[derive(Debug)]
 pub(crate) struct VerifiedQuote {
     quote: QuoteClaims,
     /// SHA-256 over the signed bytes.
     pub(crate) statement: Digest,
-    /// Date of the oldest part of the collateral that Intel renews each month, as in [`day`].
+    /// Issue date of the oldest collateral document that Intel renews monthly, in the format of [`day`].
     pub(crate) collateral_date: u64,
 }
 
-/// Returns the checks that [`verify`] makes, in order.
+/// Returns the checks that [`verify`] runs, in order.
 pub(crate) fn checks() -> impl Iterator<Item = Check> {
     [Check::TdxQuote, Check::TdxCollateral]
         .into_iter()
         .chain(diagnosis::CHECKS)
 }
 
-/// Verifies a quote. `trail` receives the passed checks, even if a later one fails.
+/// Verifies a TDX quote. The checks that pass are recorded in `trail`, even if a later check fails.
 pub(crate) fn verify(bytes: &[u8], collateral: &Collateral, trail: &mut Trail) -> Result<VerifiedQuote> {
     let quote = trail.note(Check::TdxQuote, parse(bytes))?;
     let collateral = collateral.for_quote(&quote);
@@ -97,49 +96,50 @@ pub(crate) fn verify(bytes: &[u8], collateral: &Collateral, trail: &mut Trail) -
 }
 
 impl VerifiedQuote {
-    /// Returns the part of the report that all versions have.
+    /// Returns the part of the guest report that is common to all report versions.
     pub(crate) fn report(&self) -> Option<&TDReport10> {
         self.quote.report.as_td10()
     }
 
-    /// Returns the state of processor, TDX module and quoting enclave in Intel's words, such as `UpToDate`.
+    /// Returns Intel's TCB status for the CPU, TDX module and quoting enclave, such as `UpToDate`.
     pub(crate) fn status(&self) -> String {
         self.quote.tcb.status.to_string()
     }
 
-    /// Returns the identifiers of Intel's security advisories that concern this state.
+    /// Returns the IDs of the Intel security advisories that apply to the quote's TCB level.
     pub(crate) fn advisories(&self) -> &[String] {
         &self.quote.tcb.advisory_ids
     }
 
-    /// Returns the date of the state, as in [`day`].
+    /// Returns the date of the quote's TCB level, in the format of [`day`].
     pub(crate) fn status_date(&self) -> u64 {
         i64::try_from(self.quote.platform.tcb_date_tag).map_or(0, day)
     }
 
-    /// Returns the number of Intel's evaluation of security updates, by which the state was judged.
+    /// Returns Intel's TCB evaluation data number, which identifies the round of security updates that determined the
+    /// TCB status.
     pub(crate) fn evaluation(&self) -> u32 {
         self.quote.tcb.eval_data_number
     }
 
-    /// Returns the identifier of the processor model.
+    /// Returns the CPU model identifier (FMSPC).
     pub(crate) fn model(&self) -> [u8; 6] {
         self.quote.platform.pck.fmspc
     }
 }
 
-/// What identifies the collateral of a processor.
+/// The properties of a CPU that determine which collateral applies to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Processor {
-    /// The processor model (FMSPC).
+    /// The CPU model identifier (FMSPC).
     pub model: [u8; 6],
-    /// Intel's authority that certified it: `platform` or `processor`.
+    /// The Intel CA that issued the CPU's certificate: `platform` or `processor`.
     pub authority: &'static str,
 }
 
 impl Processor {
-    /// Reads the certificate of the processor in a quote, which is not verified.
+    /// Reads the model and issuing CA from the PCK certificate in a quote, without verifying the quote.
     ///
     /// # Errors
     /// [`Check::TdxQuote`]
@@ -161,7 +161,8 @@ impl Processor {
     }
 }
 
-/// Parses a quote of a TDX guest. Bytes after its declared length are ignored: some machines return a buffer of fixed size.
+/// Parses a TDX guest's quote. Bytes beyond the declared length are ignored, because some machines return a fixed-size
+/// buffer.
 fn parse(bytes: &[u8]) -> Result<Quote> {
     let reject = |found: String| {
         let expected = "a version 4 or 5 TDX quote of at most 64 KiB, signed with ECDSA on P-256";
@@ -191,7 +192,7 @@ fn parse(bytes: &[u8]) -> Result<Quote> {
     }
 }
 
-/// Returns whether bytes begin like a quote of a TDX guest.
+/// Returns whether `bytes` starts with a TDX quote header.
 pub(crate) fn is_quote(bytes: &[u8]) -> bool {
     matches!(bytes, [4 | 5, 0, 2, 0, 0x81, 0, 0, 0, ..])
 }

@@ -1,4 +1,5 @@
-//! Acceptance of genuine evidence (`tests/data/attestation`) and rejection of modified and forged evidence.
+//! Tests that genuine evidence (`tests/data/attestation`) is accepted, and that modified or forged evidence is
+//! rejected.
 
 mod branches;
 mod chain;

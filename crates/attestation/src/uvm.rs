@@ -1,16 +1,16 @@
-//! Endorsements of the *utility VM*, the small virtual machine in which Azure runs the containers of one deployment.
-//! Its vendor endorses each version's launch measurement.
+//! Endorsements of the *utility VM* (UVM), the small virtual machine in which Azure runs a deployment's containers. The
+//! UVM vendor endorses the launch measurement of each version.
 //!
-//! An endorsement is a COSE_Sign1 message (RFC 9052) with the vendor's certificates (`x5chain`, RFC 9360), the vendor
-//! as a did:x509, the name of the product line (*feed*), and a security version. Whether the vendor is trusted is for
-//! the caller or its policy to decide.
+//! An endorsement is a COSE_Sign1 message (RFC 9052) that contains the vendor's certificates (`x5chain`, RFC 9360), the
+//! vendor's did:x509, the product line name (*feed*) and a security version. The caller or its policy decides whether
+//! to trust the vendor.
 //!
-//! | form | maker, product line | version | payload | file that Azure writes |
+//! | Format | Vendor and feed | Version | Payload | File that Azure writes |
 //! |---|---|---|---|---|
-//! | until ContainerPlat 0.2.9 | headers `iss`, `feed` | in the payload, text or integer | JSON with the measurement | `reference-info-base64` |
-//! | since ContainerPlat 0.2.10 | CWT claims `iss`, `sub` (RFC 9597) | CWT claim `svn` | the measurement (COSE Hash Envelope) | `transparent-reference-info-base64` |
+//! | up to ContainerPlat 0.2.9 | headers `iss`, `feed` | in the payload, as a string or integer | JSON with the measurement | `reference-info-base64` |
+//! | from ContainerPlat 0.2.10 | CWT claims `iss`, `sub` (RFC 9597) | CWT claim `svn` | the measurement (COSE Hash Envelope) | `transparent-reference-info-base64` |
 //!
-//! Azure still provides the first form together with the second.
+//! Azure still provides the older format alongside the newer format.
 
 use crypto::{Certificate, Digest, cose::Sign1, sha256};
 use serde::Deserialize;
@@ -18,35 +18,35 @@ use strict_input::json::from_unique_json;
 
 use crate::{Check, Rejection, Result, Trail, cache::FifoCache, did, path_validation};
 
-/// Maximum size of an endorsement in bytes; real ones have about 11 KiB.
+/// Maximum size of an endorsement, in bytes. Real endorsements are about 11 KiB.
 const MAX_BYTES: usize = 64 * 1024;
 
 /// Maximum length of the feed name in bytes.
 const MAX_FEED_BYTES: usize = 256;
 
-/// Content type of a payload with claims.
+/// Content type of the JSON payload in the older endorsement format.
 const CONTENT_TYPE: &str = "application/json";
 
-/// Content types of the measured memory in the second form.
+/// Accepted content types for the measured memory in the hash envelope format.
 const MEASURED: [&str; 2] = ["application/octet-stream", CONTENT_TYPE];
 
-/// COSE algorithm of launch measurements.
+/// COSE algorithm ID of SHA-384, which launch measurements use.
 const SHA384: i64 = -43;
 
-/// CWT claim with the security version.
+/// Name of the CWT claim that holds the security version.
 const SVN_CLAIM: &str = "svn";
 
-/// Vendor of Azure's utility VMs, as in [`Endorsement::did`].
+/// The did:x509 of the vendor of Azure's utility VMs, as found in [`Endorsement::did`].
 pub const AZURE_ISSUER: &str =
     "did:x509:0:sha256:I__iuL25oXEVFdTP_aBLx_eT1RPHbCQ_ECBQfYZpt9s::eku:1.3.6.1.4.1.311.76.59.1.2";
 
-/// Feed of Azure's confidential containers, as in [`Endorsement::feed`].
+/// The feed for Azure confidential containers, as found in [`Endorsement::feed`].
 pub const AZURE_FEED: &str = "ContainerPlat-AMD-UVM";
 
 /// A verified endorsement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Endorsement {
-    /// The vendor: a did:x509 that its certificates resolve.
+    /// The vendor's did:x509, resolved against the endorsement's certificates.
     pub did: String,
     /// The product line.
     pub feed: String,
@@ -54,15 +54,15 @@ pub struct Endorsement {
     pub svn: String,
     /// The endorsed launch measurement.
     pub measurement: [u8; 48],
-    /// SHA-256 over the signed bytes.
+    /// SHA-256 digest of the signed part of the endorsement.
     pub statement: Digest,
 }
 
-/// The values in the headers.
+/// Values read from an endorsement's protected header.
 struct Headers {
     did: String,
     feed: String,
-    /// The security version, unless it is in the payload.
+    /// The security version, or `None` if the format stores it in the payload.
     svn: Option<String>,
 }
 
@@ -75,7 +75,7 @@ struct Payload {
     svn: Svn,
 }
 
-/// A version: decimal digits in a string, or a number.
+/// A security version, encoded either as a string of decimal digits or as a number.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Svn {
@@ -83,10 +83,10 @@ enum Svn {
     Number(u64),
 }
 
-/// Verifies an endorsement. `trail` receives the passed checks.
+/// Verifies a UVM endorsement. The checks that pass are recorded in `trail`.
 ///
 /// # Errors
-/// The first `uvm.*` check that fails.
+/// Returns the first `uvm.*` check that fails.
 pub fn verify(message: &[u8], trail: &mut Trail) -> Result<Endorsement> {
     let (message, Headers { did, feed, svn }) = trail.note(Check::UvmFormat, parse(message))?;
     let chain = trail.note(Check::UvmChain, chain(&message))?;
@@ -103,7 +103,7 @@ pub fn verify(message: &[u8], trail: &mut Trail) -> Result<Endorsement> {
 }
 
 impl Endorsement {
-    /// Checks that the launch measurement of a guest is the endorsed one.
+    /// Checks that a guest's launch measurement matches the endorsed measurement.
     ///
     /// # Errors
     /// [`Check::UvmMeasurement`]
@@ -114,8 +114,8 @@ impl Endorsement {
     }
 }
 
-/// Parses a message. Only protected headers are used, and certificates that one of them identifies; the unprotected ones contain an unsigned
-/// time stamp.
+/// Parses an endorsement. Only the protected headers, and the certificates that they identify, are used. The
+/// unprotected headers contain an unsigned timestamp.
 fn parse(bytes: &[u8]) -> Result<(Sign1, Headers)> {
     let expected = "a COSE_Sign1 message that identifies its issuer and feed";
     let reject = |found: String| Rejection::new(Check::UvmFormat, expected, found);
@@ -141,7 +141,7 @@ fn parse(bytes: &[u8]) -> Result<(Sign1, Headers)> {
     Ok((message, headers))
 }
 
-/// Reads the headers of the form until ContainerPlat 0.2.9.
+/// Reads the headers in the format used up to ContainerPlat 0.2.9.
 fn of_headers(message: &Sign1) -> Result<Headers, String> {
     if message.content_type() != Some(CONTENT_TYPE) {
         return Err(format!("a content type other than {CONTENT_TYPE}"));
@@ -159,7 +159,7 @@ fn of_headers(message: &Sign1) -> Result<Headers, String> {
     })
 }
 
-/// Reads the headers of the form since ContainerPlat 0.2.10.
+/// Reads the headers in the format used from ContainerPlat 0.2.10.
 fn of_claims(message: &Sign1) -> Result<Headers, String> {
     if !message
         .preimage_content_type()
@@ -183,7 +183,7 @@ fn of_claims(message: &Sign1) -> Result<Headers, String> {
     })
 }
 
-/// Returns the certificates after path validation without validity dates (D30).
+/// Validates the endorsement's certificate path, ignoring validity dates (D30), and returns the certificates.
 fn chain(message: &Sign1) -> Result<Vec<Certificate>> {
     path_validation::chain_of(message).map_err(|found| Rejection::new(Check::UvmChain, "a certificate chain", found))
 }
@@ -195,7 +195,7 @@ fn check_signature(message: &Sign1, chain: &[Certificate]) -> Result<()> {
     message.verify_peer(&key).map_err(|why| reject(why.to_string()))
 }
 
-/// Returns the measurement and the version, which may be in the headers.
+/// Returns the endorsed measurement and security version. `svn` is the version from the headers, if they contain one.
 fn payload(message: &Sign1, svn: Option<String>) -> Result<([u8; 48], String)> {
     let bytes = message.payload().unwrap_or_default();
     let Some(svn) = svn else { return json_payload(bytes) };
@@ -229,7 +229,7 @@ fn json_payload(bytes: &[u8]) -> Result<([u8; 48], String)> {
     if decimal { Ok((bytes, svn)) } else { Err(reject(&svn)) }
 }
 
-/// The checks that an endorsement needs, in order.
+/// The checks run on an endorsement, in order.
 const CHECKS: [Check; 5] = [
     Check::UvmFormat,
     Check::UvmChain,
@@ -238,25 +238,27 @@ const CHECKS: [Check; 5] = [
     Check::UvmPayload,
 ];
 
-/// Cache of verified endorsements: all clean rooms on the same version of the utility VM send the same one, and its
-/// signatures are more work than that of the report.
+/// A cache of verified UVM endorsements. All clean rooms on the same UVM version send the same endorsement, and its
+/// signatures cost more to verify than the report's signature.
 ///
-/// Self-signed endorsements can evict the others, which are then verified again.
+/// Self-signed endorsements can evict other entries, which then have to be verified again.
 #[derive(Debug)]
 pub struct EndorsementCache(FifoCache<Endorsement>);
 
 impl EndorsementCache {
-    /// Creates a cache of at most `capacity` endorsements, less than 3 KiB each, most of it reserved for a long issuer
-    /// name; real ones take a few hundred bytes. 0 disables it.
+    /// Creates a cache that holds at most `capacity` endorsements. A capacity of 0 disables caching.
+    ///
+    /// Each entry takes less than 3 KiB, most of which allows for a long issuer name. Real endorsements take a few
+    /// hundred bytes.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         Self(FifoCache::new(capacity))
     }
 
-    /// Verifies an endorsement, or returns it from the cache if the message is identical. Failures are not cached.
+    /// Verifies an endorsement, or returns the cached result for an identical message. Failures are not cached.
     ///
     /// # Errors
-    /// As [`verify`].
+    /// See [`verify`].
     pub fn verify(&mut self, message: &[u8], trail: &mut Trail) -> Result<Endorsement> {
         self.0
             .verified(sha256(message), &CHECKS, trail, |trail| verify(message, trail))

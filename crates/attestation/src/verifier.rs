@@ -1,8 +1,8 @@
-//! [`Verifier`], which caches the parts that evidence has in common.
+//! The [`Verifier`], which caches the certificate chains and endorsements that many evidence documents share.
 
 use crate::{snp::ChainCache, uvm::EndorsementCache};
 
-/// Verifies evidence of all platforms, and caches certificate chains and endorsements.
+/// Verifies evidence from any platform, caching certificate chains and endorsements.
 #[derive(Debug)]
 pub struct Verifier {
     pub(crate) chains: ChainCache,
@@ -10,13 +10,14 @@ pub struct Verifier {
     pub(crate) allows_virtual: bool,
 }
 
-/// States that the verifier itself runs unprotected and accepts unprotected evidence. Such evidence proves nothing,
-/// since it can be made up.
+/// Marker by which the caller confirms that the verifier itself runs without a TEE and may accept virtual-platform
+/// evidence. Such evidence proves nothing, because anyone can fabricate it.
 #[derive(Debug, Clone, Copy)]
 pub struct RunsAsVirtual;
 
 impl Verifier {
-    /// Creates a verifier that caches at most `capacity` chains, about 3 KiB each, and as many endorsements.
+    /// Creates a verifier that caches at most `capacity` certificate chains, of about 3 KiB each, and the same number
+    /// of endorsements.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         let chains = ChainCache::new(capacity);
@@ -28,7 +29,7 @@ impl Verifier {
         }
     }
 
-    /// Accepts unprotected evidence, too.
+    /// Configures the verifier to also accept evidence from the virtual platform, which has no TEE.
     #[must_use]
     pub fn allowing_virtual(self, _: RunsAsVirtual) -> Self {
         Self {

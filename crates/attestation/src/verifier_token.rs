@@ -1,8 +1,9 @@
-//! Tokens in which a verifier states what a machine has proven to it: Google Confidential Space, Intel Trust Authority, and
-//! others in the same form (RFC 7519, RFC 9711).
+//! Tokens in which a third-party verifier vouches for a machine's attestation: Google Confidential Space, Intel Trust
+//! Authority, and other verifiers that use the same format (RFC 7519, RFC 9711).
 //!
-//! Only the verifier saw the evidence, so accepting such a token means trusting the verifier as well as the machine. Who that is
-//! follows from the key alone, never from the name in the token. A token is judged as of the time at which it was issued.
+//! Only the verifier saw the original evidence, so accepting a token means trusting the verifier as well as the
+//! machine. The verifier is identified by its signing key alone, never by a name in the token. A token is verified as
+//! of its issue time.
 
 use base64::prelude::*;
 use crypto::{Certificate, Curve, Digest, Hash, PeerPublicKey, Scheme, sha256};
@@ -11,20 +12,20 @@ use strict_input::json::from_unique_json;
 
 use crate::{Check, Rejection, Result, Trail, path_validation};
 
-/// Maximum size of a token in bytes; real ones have up to 12 KiB.
+/// Maximum size of a token, in bytes. Real tokens are up to 12 KiB.
 const MAX_BYTES: usize = 64 * 1024;
 
-/// Maximum number of certificates of a key.
+/// Maximum length of a signing key's certificate chain.
 const MAX_CERTIFICATES: usize = 8;
 
-/// Maximum number of keys that are tried.
+/// Maximum number of candidate keys tried against a token's signature.
 const MAX_KEYS: usize = 8;
 
-/// A verifier whose keys have certificates up to a root of its own.
+/// A well-known verifier whose signing keys chain to its own root certificate.
 struct KnownVerifier {
-    /// Name in policies.
+    /// The name by which policies refer to this verifier.
     name: &'static str,
-    /// Name in sentences.
+    /// Human-readable name for use in messages.
     owner: &'static str,
     /// SHA-256 of the root certificate.
     root: &'static str,
@@ -43,8 +44,8 @@ const KNOWN: [KnownVerifier; 2] = [
     },
 ];
 
-/// Returns the verifiers that a policy trusts, each by its name in a sentence. Nobody else sees the evidence of a machine that one of
-/// them vouches for.
+/// Returns the human-readable names of the verifiers that a policy trusts. When such a verifier vouches for a machine,
+/// no other party sees the machine's evidence.
 #[must_use]
 pub fn trusted_verifiers(policy: &Map<String, Value>) -> Vec<String> {
     let accepted = policy.get("verifier");
@@ -61,23 +62,22 @@ pub fn trusted_verifiers(policy: &Map<String, Value>) -> Vec<String> {
     names.map(owner).collect()
 }
 
-/// The checks that [`verify`] makes, in order.
+/// The checks that [`verify`] runs, in order.
 pub(crate) const CHECKS: [Check; 3] = [Check::TokenFormat, Check::TokenKey, Check::TokenSignature];
 
-/// A verified token.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Token {
-    /// The verifier: one of the known names, `root:` and the digest of another root certificate, or `key:` and that of a key
-    /// without certificates.
+    /// Identifies the verifier by a well-known name, by `root:` followed by the digest of an unknown root certificate,
+    /// or by `key:` followed by the digest of a key without certificates.
     pub(crate) verifier: String,
     pub(crate) claims: Map<String, Value>,
-    /// Time at which it was issued, in seconds since 1970.
+    /// Issue time of the token, in Unix seconds.
     pub(crate) issued: i64,
-    /// SHA-256 over the signed text.
+    /// SHA-256 digest of the token's signed header and payload.
     pub(crate) statement: Digest,
 }
 
-/// A token taken apart.
+/// A decoded but unverified token.
 struct Parts<'a> {
     header: Value,
     claims: Map<String, Value>,
@@ -86,8 +86,8 @@ struct Parts<'a> {
     signature: Vec<u8>,
 }
 
-/// Verifies a token. Its key is in its header, or among `keys`, a JWK set (RFC 7517). `trail` receives the passed checks, even if a
-/// later one fails.
+/// Verifies a token with a key from its own header or from `keys`, a JWK set (RFC 7517). The checks that pass are
+/// recorded in `trail`, even if a later check fails.
 pub(crate) fn verify(token: &str, keys: Option<&Value>, trail: &mut Trail) -> Result<Token> {
     let parts = trail.note(Check::TokenFormat, parse(token))?;
     let known = trail.note(Check::TokenKey, find_keys(&parts, keys))?;
@@ -100,7 +100,7 @@ pub(crate) fn verify(token: &str, keys: Option<&Value>, trail: &mut Trail) -> Re
     })
 }
 
-/// Returns whether text is a token: three parts in base64, the first a JSON object.
+/// Returns whether `text` looks like a JWT: three dot-separated parts, starting with a base64-encoded JSON object.
 pub(crate) fn is_token(text: &str) -> bool {
     text.starts_with("eyJ") && text.split('.').count() == 3
 }
@@ -138,17 +138,17 @@ fn parse(token: &str) -> Result<Parts<'_>> {
     })
 }
 
-/// Reads a NumericDate (RFC 7519 section 2), which can have a fraction.
+/// Reads a NumericDate (RFC 7519 section 2), discarding any fractional part.
 fn seconds(value: &Value) -> Option<i64> {
     let number = value.as_number()?.to_string();
     number.split('.').next()?.parse().ok()
 }
 
-/// A key, and to whom it belongs.
+/// A verifier's identifier and its public key.
 type OwnedKey = (String, PeerPublicKey);
 
-/// Finds the keys that can have signed the token: several ones with the same name, if a verifier has renewed its certificates. Addresses
-/// in the token are not followed.
+/// Finds the keys that could have signed the token. Several keys can share an ID after a verifier renews its
+/// certificates. URLs in the token are never followed.
 fn find_keys(parts: &Parts<'_>, keys: Option<&Value>) -> Result<Vec<OwnedKey>> {
     let reject = |found: String| {
         let expected = "a verifier key that is supplied in or with the token and was valid when the token was issued";
@@ -157,7 +157,7 @@ fn find_keys(parts: &Parts<'_>, keys: Option<&Value>) -> Result<Vec<OwnedKey>> {
     if let Some(chain) = parts.header.get("x5c") {
         return certified(chain, parts.issued).map(|key| vec![key]).map_err(reject);
     }
-    // A JWK set, a list of keys, or a single one.
+    // `keys` can be a JWK set, an array of keys or a single key.
     let set = keys.map(|keys| keys.get("keys").unwrap_or(keys));
     let set = set.map(|set| set.as_array().map_or(std::slice::from_ref(set), Vec::as_slice));
     let id = parts.header.get("kid");
@@ -179,7 +179,8 @@ fn find_keys(parts: &Parts<'_>, keys: Option<&Value>) -> Result<Vec<OwnedKey>> {
     Ok(known)
 }
 
-/// Returns a key with its owner: that of the root of its certificates, if it has some.
+/// Parses a JWK and identifies its verifier by the root of its certificate chain or, without a chain, by the key's
+/// digest.
 fn owned(jwk: &Value, time: i64) -> Result<OwnedKey, String> {
     if let Some(chain) = jwk.get("x5c") {
         return certified(chain, time);
@@ -188,7 +189,8 @@ fn owned(jwk: &Value, time: i64) -> Result<OwnedKey, String> {
     Ok((format!("key:{}", hex::encode(sha256(key.spki_der()))), key))
 }
 
-/// Returns the owner of the root, and the key of the first certificate (RFC 7515 section 4.1.6).
+/// Validates an `x5c` chain (RFC 7515 section 4.1.6), and returns the verifier that owns the root together with the
+/// leaf certificate's key.
 fn certified(chain: &Value, time: i64) -> Result<OwnedKey, String> {
     let chain = chain.as_array().filter(|chain| chain.len() <= MAX_CERTIFICATES);
     let chain = chain.ok_or("a certificate list that is malformed or too long")?;
@@ -214,7 +216,7 @@ fn certified(chain: &Value, time: i64) -> Result<OwnedKey, String> {
     Ok((owner, key))
 }
 
-/// Returns the owner of the key that signed the token.
+/// Returns the identifier of the verifier whose key signed the token.
 fn find_signer(parts: &Parts<'_>, keys: Vec<OwnedKey>) -> Result<String> {
     let reject = |found: String| Rejection::new(Check::TokenSignature, "a signature by the verifier's key", found);
     let algorithm = parts.header.get("alg").and_then(Value::as_str).unwrap_or_default();

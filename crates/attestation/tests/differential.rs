@@ -1,8 +1,8 @@
-//! Differential test against the crate `sev`, which shares no code with this verifier, including the cryptography.
+//! Differential test against the `sev` crate, which shares no code with this verifier, not even for cryptography.
 //!
-//! The crate `sev` verifies only the signatures of the chain and the report. Therefore, evidence that is accepted here
-//! must be accepted there. Evidence that only `sev` accepts must differ in places that it ignores: [`UNREAD`] in a
-//! report, and the unsigned signature algorithm of a certificate.
+//! The `sev` crate only verifies the signatures on the chain and the report, so it must accept all evidence that this
+//! verifier accepts. Evidence that only `sev` accepts may differ from genuine evidence only in the parts that `sev`
+//! ignores: the [`UNREAD`] ranges of a report, and the unsigned signature algorithm field of a certificate.
 
 #![allow(
     clippy::unwrap_used,
@@ -19,8 +19,8 @@ use sev::{
     parser::ByteParser as _,
 };
 
-/// Reserved bytes of a report that must be zero, and that `sev` replaces by zeros before it verifies the signature:
-/// unused parts of the four firmware versions, after r, after s, after the signature.
+/// Reserved report bytes that must be zero, but that `sev` zeroes itself before verifying the signature. They are the
+/// unused parts of the four firmware versions and the padding after r, after s and after the signature.
 const UNREAD: [std::ops::Range<usize>; 7] = [
     0x3a..0x3e,
     0x182..0x186,
@@ -30,10 +30,10 @@ const UNREAD: [std::ops::Range<usize>; 7] = [
     0x318..0x330,
     0x330..snp::SIZE,
 ];
-/// Samples with a chain and a report.
+/// Names of the samples that consist of a certificate chain and a report.
 const SAMPLES: [&str; 3] = ["genoa", "milan-v2", "vlek"];
 
-/// Number of modifications per sample: `DIFFERENTIAL_CASES`, or a default for regular test runs.
+/// Returns the number of modifications to test per sample. `DIFFERENTIAL_CASES` overrides the default.
 fn cases() -> usize {
     std::env::var("DIFFERENTIAL_CASES").map_or(50, |text| text.parse().unwrap())
 }
@@ -43,7 +43,7 @@ fn read(name: &str) -> Vec<u8> {
     std::fs::read(data.join(name)).unwrap()
 }
 
-/// A report with the DER of its chain: chip, intermediate, root.
+/// A report and its DER certificate chain, in the order chip, intermediate, root.
 #[derive(Clone)]
 struct Evidence {
     report: Vec<u8>,
@@ -90,7 +90,7 @@ impl Evidence {
         Ok(report)
     }
 
-    /// Verifies the report with an already verified chip certificate.
+    /// Verifies the report with `sev`, using a chip certificate that has already been verified.
     fn report_under(&self, vek: &Certificate) -> std::io::Result<()> {
         let report = AttestationReport::from_bytes(&self.report)?;
         (vek, &report).verify()
@@ -210,9 +210,9 @@ fn both_reject_modified_chains() {
     }
 }
 
-/// Returns the range between the signed part of a certificate and its RSA signature of 512 bytes.
+/// Returns the byte range between a certificate's signed part and its 512-byte RSA signature.
 fn unsigned_part(certificate: &[u8]) -> std::ops::Range<usize> {
-    // Two headers of four bytes: 30 82 and the length.
+    // The certificate and its signed part each start with a four-byte DER header: `30 82` and a two-byte length.
     let length = usize::from(u16::from_be_bytes([certificate[6], certificate[7]]));
     8 + length..certificate.len() - 512
 }

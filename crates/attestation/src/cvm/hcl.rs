@@ -1,4 +1,5 @@
-//! The paravisor's report (*HCL report*), which contains the processor's report and the runtime claims that it binds.
+//! The paravisor's report (*HCL report*), which contains the CPU's report and the runtime claims that the CPU's report
+//! binds.
 
 use crypto::{PeerPublicKey, sha256};
 use serde_json::Value;
@@ -10,30 +11,30 @@ use crate::{
     snp::{self, Report},
 };
 
-/// Length of the header before the processor's report: magic, version, size without padding, request type, status, and
-/// three reserved words, of four bytes each.
+/// Length of the header that precedes the CPU's report. The header has eight four-byte fields: magic, version, size
+/// without padding, request type, status and three reserved words.
 const HEADER: usize = 32;
 const MAGIC: &[u8; 4] = b"HCLA";
-/// Supported versions, which have the same layout.
+/// Supported HCL report versions, which share the same layout.
 const VERSIONS: std::ops::RangeInclusive<u32> = 1..=2;
-/// Request type of reports for guests.
+/// The request type of reports that are issued for guests.
 const FOR_GUESTS: u32 = 2;
-/// Length of the header after the report: size including the claims, version, report type, hash type, size of the
-/// claims, of four bytes each.
+/// Length of the header that follows the CPU's report. The header has five four-byte fields: size including the claims,
+/// version, report type, hash type and claims size.
 const CLAIMS_HEADER: usize = 20;
-/// Version of the header and type of the hash: SHA-256.
+/// Expected values of the claims header's version and hash type (SHA-256) fields.
 const VERSION_AND_HASH: [u32; 2] = [1, 1];
-/// Report type of SEV-SNP.
+/// The report type value for SEV-SNP.
 const SNP: u32 = 2;
-/// Report type of Intel TDX.
+/// The report type value for Intel TDX.
 pub(super) const TDX: u32 = 4;
-/// Privilege level of the paravisor.
+/// The privilege level (VMPL) at which the paravisor runs.
 const PARAVISOR: u32 = 0;
-/// Key id of the virtual TPM's attestation key.
+/// Key ID of the virtual TPM's attestation key.
 const ATTESTATION_KEY: &str = "HCLAkPub";
 
-/// Splits an HCL report into the processor's report and the runtime claims. If `beside` is given, it must equal that
-/// report. The headers are not signed, so they must have their exact expected values. Splitting proves nothing.
+/// Splits an HCL report into the CPU's report and the runtime claims, without verifying either. If `beside` is given,
+/// it must equal the CPU's report. The headers are unsigned, so they must have exactly the expected values.
 ///
 /// # Errors
 /// [`Check::HclReport`]
@@ -49,7 +50,8 @@ fn reject(found: &str) -> Rejection {
     Rejection::new(Check::HclReport, "an HCL report containing one processor report", found)
 }
 
-/// Splits an HCL report with a processor's report of this type. On Intel TDX that report is shorter, with zeros after it.
+/// Splits an HCL report that contains a CPU report of type `report_type`. On Intel TDX, the CPU report is shorter and
+/// padded with zeros.
 pub(super) fn split(bytes: &[u8], report_type: u32) -> Result<(&[u8], &[u8])> {
     let (header, rest) = bytes.split_at_checked(HEADER).ok_or_else(|| reject("too few bytes"))?;
     let (report, rest) = rest
@@ -98,8 +100,8 @@ fn check_claims_header(header: &[u8], size: u32, report_type: u32) -> Result<(),
     }
 }
 
-/// Checks that the paravisor requested the report, not the guest: a guest chooses the report data of its own reports,
-/// and could present arbitrary claims as the paravisor's.
+/// Checks that the report was requested by the paravisor rather than the guest. A guest chooses the report data in its
+/// own reports, so it could otherwise pass off arbitrary claims as the paravisor's.
 pub(super) fn check_privilege(report: &Report) -> Result<()> {
     let found = report.vmpl();
     Rejection::unless(
@@ -128,7 +130,7 @@ pub(super) fn der_prefix(bytes: &[u8]) -> Option<&[u8]> {
     rest.iter().all(|byte| *byte == 0).then_some(der)
 }
 
-/// Runtime claims of the paravisor.
+/// The paravisor's runtime claims.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RuntimeClaims {
     json: Value,
@@ -136,7 +138,7 @@ pub struct RuntimeClaims {
 }
 
 impl RuntimeClaims {
-    /// Parses runtime claims. They prove nothing until the processor's report binds them.
+    /// Parses runtime claims. They must not be trusted until a verified CPU report binds them.
     ///
     /// # Errors
     /// [`Check::HclClaims`]
@@ -167,7 +169,7 @@ impl RuntimeClaims {
         &self.json
     }
 
-    /// Returns the data that the guest chose to bind, in hexadecimal digits (`user-data`).
+    /// Returns the hex-encoded data that the guest chose to bind (`user-data`).
     #[must_use]
     pub fn user_data(&self) -> Option<&str> {
         self.json.get("user-data")?.as_str()

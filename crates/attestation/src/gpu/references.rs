@@ -1,9 +1,9 @@
-//! Reference values of NVIDIA for the drivers and the firmware of its GPUs (*Reference Integrity Manifests*): SWID tags (ISO/IEC 19770-2)
-//! with an XML signature. The clean room sends them with the reports.
+//! NVIDIA's reference values for its GPU drivers and firmware (*Reference Integrity Manifests*). These are SWID tags
+//! (ISO/IEC 19770-2) with an XML signature, which the clean room sends along with its reports.
 //!
-//! NVIDIA signs all of them in the same way: one signature within the document, over all of it in canonical form (Canonical XML 1.1), with
-//! ECDSA on P-384. Nothing else is accepted. The signed text is made here from the digest of the document, and the values are read from
-//! the canonical form, so what a file has beside them counts nothing.
+//! NVIDIA signs every manifest in the same way, with one enveloped ECDSA P-384 signature over the whole document in
+//! Canonical XML 1.1. No other form is accepted. This module rebuilds the signed data from the document's digest and
+//! reads the values from the canonical form, so anything else in the file is ignored.
 
 mod canonical_xml;
 
@@ -17,46 +17,46 @@ use super::check_chain;
 use crate::{Check, Rejection, Result, path_validation};
 use canonical_xml::{declarations, write_canonical};
 
-/// Maximum size of a document in bytes; real ones have 26 KiB.
+/// Maximum size of a manifest, in bytes. Real manifests are 26 KiB.
 const MAX_BYTES: usize = 64 * 1024;
 
-/// Maximum number of elements and texts; real ones have 200.
+/// Maximum number of XML element and text nodes. Real manifests have 200.
 const MAX_NODES: u32 = 1024;
 
-/// SHA-256 of the certificate "NVIDIA CoRIM signing Root CA".
+/// SHA-256 fingerprint of the "NVIDIA CoRIM signing Root CA" certificate.
 const ROOT: &str = "12977b5115acb0381179279fffeb5a8c4d264971ebb32298023a465fa41df5d1";
 
-/// Namespace of XML signatures.
+/// The XML Signature namespace.
 pub(crate) const SIGNATURES: &str = "http://www.w3.org/2000/09/xmldsig#";
 
-/// Namespace of the attributes with measurements.
+/// Namespace of the attributes that hold measurements.
 pub(crate) const MEASUREMENTS: &str = "http://www.w3.org/2001/04/xmlenc#sha384";
 
-/// Namespace of the attributes with numbers for opaque data.
+/// Namespace of the attributes that hold minimum values for opaque data.
 pub(crate) const OPAQUE_DATA: &str = "https://docs.nvidia.com/attestation/specs/latest/opaque-data.html";
 
-/// What is accepted at an index.
+/// The accepted values for one measurement index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Accepted {
-    /// One of these measurements.
+    /// The measurement must equal one of these digests.
     Digests(Vec<Vec<u8>>),
-    /// A number in opaque data from this one on.
+    /// The numeric opaque data entry must be at least this value.
     Minimum(u64),
 }
 
-/// The reference values of a driver or of a version of the firmware.
+/// The reference values for one driver version or firmware version.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct References {
-    /// The chip of the GPU, such as `GH100`.
+    /// The GPU chip, such as `GH100`.
     pub(crate) chip: String,
-    /// Version of the driver or of the firmware.
+    /// The driver or firmware version.
     pub(crate) version: String,
-    /// What is accepted of each measurement that counts, by index.
+    /// The accepted values for each active measurement, by index.
     pub(crate) measurements: BTreeMap<u16, Accepted>,
 }
 
 impl References {
-    /// Verifies a document and reads its values.
+    /// Verifies a manifest's signature and reads its reference values.
     pub(crate) fn verify(text: &str) -> Result<Self> {
         let reject = |why: &str| {
             let expected = "reference values signed by NVIDIA, as XML of at most 64 KiB";
@@ -83,7 +83,8 @@ impl References {
     }
 }
 
-/// Returns the text that is signed: the element `SignedInfo` in canonical form, with the namespaces that are in scope there.
+/// Builds the data that is signed: the `SignedInfo` element in canonical form, including the namespaces that are in
+/// scope.
 pub(crate) fn signed_info(namespaces: &str, canonical: &str) -> String {
     let digest = BASE64_STANDARD.encode(Curve::P384.hash(canonical.as_bytes()));
     let form = "http://www.w3.org/2006/12/xml-c14n11";
@@ -101,7 +102,7 @@ pub(crate) fn signed_info(namespaces: &str, canonical: &str) -> String {
     .concat()
 }
 
-/// Checks the signature over a text, and that its certificates lead to NVIDIA's root.
+/// Verifies the XML signature over `signed`, and checks that its certificates chain to NVIDIA's root.
 fn check_signature(signature: Node<'_, '_>, signed: &str) -> Result<(), String> {
     let values = |name: &'static str| {
         let found = signature
@@ -123,7 +124,7 @@ fn check_signature(signature: Node<'_, '_>, signed: &str) -> Result<(), String> 
         .map_err(|why| why.to_string())
 }
 
-/// Reads a signed document in canonical form.
+/// Reads the reference values from a signed manifest in canonical form.
 fn read(canonical: &str) -> Option<References> {
     let document = Document::parse(canonical).ok()?;
     let elements = || document.root_element().descendants().filter(Node::is_element);
@@ -149,7 +150,7 @@ fn read(canonical: &str) -> Option<References> {
     })
 }
 
-/// Returns the accepted values of a measurement.
+/// Returns the accepted digests for a measurement.
 fn digests(resource: Node<'_, '_>) -> Option<Vec<Vec<u8>>> {
     let alternatives: u8 = resource.attribute("alternatives")?.parse().ok()?;
     let value = |number: u8| {

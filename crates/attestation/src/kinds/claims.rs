@@ -1,4 +1,4 @@
-//! The claims of each kind of evidence that policies may contain, with the forms of their values.
+//! The claims that policies can contain for each evidence kind, and the formats of their values.
 
 use serde_json::{Map, Value};
 
@@ -8,15 +8,17 @@ use super::{
 };
 use crate::{Claims, bytes::days_since};
 
-/// Claims that identify GPUs, without the beginning of their names.
+/// Names of the claims that identify a GPU, without their prefix.
 const GPU_IDENTITY: [&str; 5] = ["model", "driver", "vbios", "mode", "differences"];
 
-/// Most days since Intel signed the collateral of an admitted machine. It is valid for 30, and caches can be late.
+/// Maximum age, in days, of Intel's collateral in a generated policy. Collateral is valid for 30 days, and caches can
+/// lag behind.
 const COLLATERAL_DAYS: u64 = 45;
 
 impl EvidenceKind {
-    /// Returns a policy that admits the software that evidence with these claims has proven, and its GPUs. It limits the age of
-    /// collateral, with which the machine could otherwise hide what became known later.
+    /// Generates a policy that admits the software and GPUs described by these verified claims. The policy also limits
+    /// the collateral's age, since a machine could otherwise use old collateral to hide vulnerabilities that were
+    /// disclosed later.
     #[must_use]
     pub fn admitting(&self, claims: &Claims) -> Map<String, Value> {
         let gpu = self.gpu.as_ref();
@@ -40,25 +42,25 @@ impl EvidenceKind {
             .collect()
     }
 
-    /// Returns the claims without which a policy admits no evidence of this kind.
+    /// Returns the claims that a policy must contain to admit evidence of this kind.
     #[must_use]
     pub fn required_claims(&self) -> &'static [&'static str] {
         self.required
     }
 
-    /// Returns the kind whose policies may contain a claim.
+    /// Returns the evidence kind that a claim belongs to.
     #[must_use]
     pub fn of_claim(claim: &str) -> Option<&'static Self> {
         Self::all().find(|kind| kind.has(claim))
     }
 
-    /// Returns whether a policy may contain a claim.
+    /// Returns whether a policy for this kind can contain the claim.
     #[must_use]
     pub fn has(&self, claim: &str) -> bool {
         self.form(claim).is_some()
     }
 
-    /// Returns the form of a claim's values; `None` for a claim that no policy for this kind may contain.
+    /// Returns the format of a claim's values, or `None` if policies for this kind cannot contain the claim.
     #[must_use]
     pub fn form(&self, claim: &str) -> Option<ClaimForm> {
         let form = self.all_claims().find(|(_, names)| names.contains(&claim));
@@ -71,7 +73,8 @@ impl EvidenceKind {
         self.claims.iter().chain(of_gpus).chain(of_release)
     }
 
-    /// Returns the claims of evidence with these proven claims, depending on whether it binds a nonce of this service.
+    /// Returns the verified claims, adding the nonce claim if `is_fresh` indicates that the evidence binds a nonce from
+    /// this service.
     #[must_use]
     pub fn claims(&self, proven: &Claims, is_fresh: bool) -> Claims {
         if is_fresh {
@@ -81,7 +84,7 @@ impl EvidenceKind {
         }
     }
 
-    /// Returns the claims of evidence that binds a nonce of this service.
+    /// Returns the claims with the nonce claim added, for evidence that binds a nonce from this service.
     #[must_use]
     pub fn with_nonce(&self, claims: &Claims) -> Claims {
         let mut claims = claims.clone();
@@ -89,7 +92,8 @@ impl EvidenceKind {
         claims
     }
 
-    /// Returns the claims of evidence as they are judged at a time, in seconds since 1970: with its age, if it has a date.
+    /// Returns the claims as evaluated at `time` (Unix time in seconds). If the evidence has a date claim, the
+    /// corresponding age claim is added.
     #[must_use]
     pub fn claims_at(&self, claims: &Claims, time: i64) -> Claims {
         let mut claims = claims.clone();
@@ -102,8 +106,8 @@ impl EvidenceKind {
         claims
     }
 
-    /// Returns the claim with which policies limit the age of evidence, and that with the date from which it counts. Only a
-    /// policy with the first depends on the time.
+    /// Returns the name of the claim that limits the evidence's age, and the name of the date claim from which the age
+    /// is computed. Only policies that contain the age claim depend on the current time.
     #[must_use]
     pub fn age(&self) -> Option<(&'static str, &'static str)> {
         self.all_claims().find_map(|(form, names)| match (form, names) {
@@ -112,7 +116,7 @@ impl EvidenceKind {
         })
     }
 
-    /// Returns the part of a policy that applies to this kind of evidence; empty if it has no such claims.
+    /// Returns the claims in a policy that apply to this evidence kind. The result is empty if there are none.
     #[must_use]
     pub fn part(&self, policy: &Map<String, Value>) -> Map<String, Value> {
         policy
@@ -124,7 +128,7 @@ impl EvidenceKind {
 }
 
 impl ClaimForm {
-    /// Returns the form of a claim's values; `None` for a claim of no kind.
+    /// Returns the format of a claim's values, or `None` if no evidence kind has the claim.
     #[must_use]
     pub fn of(claim: &str) -> Option<Self> {
         EvidenceKind::all().find_map(|kind| kind.form(claim))
@@ -137,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the claims that the constitution allows in policies, by kind of evidence.
+    /// Returns the claims that the constitution allows in policies, by evidence kind.
     fn voted_claims() -> Vec<(&'static str, BTreeSet<String>)> {
         let mut kinds: Vec<(&str, BTreeSet<String>)> = Vec::new();
         for claim in listed("const POLICY_CLAIMS = new Map([", "\n]);") {
@@ -154,7 +158,7 @@ mod tests {
         kinds
     }
 
-    /// Returns the texts in a list of the constitution, with those that `numbered` and `named` return there.
+    /// Extracts the strings from a list in the constitution, expanding calls to `numbered` and `named`.
     fn listed(from: &str, to: &str) -> Vec<String> {
         let script = include_str!("../../../../constitution/policy.js");
         let (_, list) = script.split_once(from).unwrap();

@@ -1,4 +1,4 @@
-//! Evidence of containers on Azure, and of any other machine that provides a report of its SEV-SNP processor with the
+//! Evidence from Azure confidential containers, and from any other machine that provides an SEV-SNP report with its
 //! certificate chain.
 
 use crypto::Digest;
@@ -94,34 +94,35 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     }),
 };
 
-/// Claim with the measurement of the guest at launch.
+/// The claim that holds the guest's launch measurement.
 pub(super) const LAUNCH_MEASUREMENT: &str = "x-ms-sevsnpvm-launchmeasurement";
 
-/// Claims with the endorser of the utility VM, and its product line.
+/// The claims that hold the utility VM's endorser and its product line (feed).
 pub(super) const UVM_ISSUER: &str = "uvm_endorsements-did";
 const UVM_FEED: &str = "uvm_endorsements-feed";
 
-/// Claim with the ledgers that have registered the endorsement of the utility VM.
+/// The claim that lists the transparency ledgers that registered the utility VM endorsement.
 const UVM_LEDGERS: &str = "uvm_endorsements-ledgers";
 
-/// Claim of a container that every field of its report version is known. Firmware may be newer than this verifier,
-/// which then checks only the fields that it knows; a policy can require `true`.
+/// The claim that indicates whether this verifier understands every field in a container's report version. If the
+/// firmware is newer than the verifier, only the known fields are checked. A policy can require this claim to be
+/// `true`.
 pub const CONTAINER_REPORT_KNOWN: &str = "container-report-known";
 
-/// Evidence of [`Platform::SnpCaci`].
+/// Evidence from [`Platform::SnpCaci`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Caci {
-    /// The report.
+    /// The raw SEV-SNP attestation report.
     pub report: Vec<u8>,
-    /// The chain, PEM.
+    /// The report's PEM-encoded certificate chain.
     pub chain: String,
-    /// The endorsement of the utility VM.
+    /// The utility VM endorsement, if any.
     pub uvm_endorsements: Option<Vec<u8>>,
-    /// Firmware versions of the endorsements.
+    /// The firmware (TCB) versions that the certificate chain was issued for.
     pub endorsed_tcb: Option<String>,
 }
 
-/// Member names of requests, with those of canned files as aliases.
+/// The JSON fields of container evidence in a request. The aliases are the names used in canned evidence files.
 #[derive(Deserialize)]
 struct Members {
     #[serde(alias = "attestation")]
@@ -137,7 +138,7 @@ struct Members {
 fn parse(json: Value) -> Result<Caci> {
     let members: Members = typed(json)?;
     let chain = decode("endorsements", &members.endorsements)?;
-    // Agents send empty strings for missing values.
+    // Attestation agents send empty strings for missing values.
     let there = |text: &String| !text.is_empty();
     let uvm = members.uvm_endorsements.filter(there);
     Ok(Caci {
@@ -210,7 +211,7 @@ impl ParsedEvidence for Caci {
 
     fn replace_chain(&mut self, chain: String) {
         if chain != self.chain {
-            // It describes the replaced certificates.
+            // The endorsed TCB version described the certificates that are being replaced.
             self.endorsed_tcb = None;
         }
         self.chain = chain;
@@ -221,7 +222,7 @@ impl ParsedEvidence for Caci {
     }
 }
 
-/// Returns the claims of a container: those of its SEV-SNP report, and of the endorsement of its utility VM, if any.
+/// Returns a container's claims, taken from its SEV-SNP report and from its utility VM endorsement, if any.
 #[must_use]
 pub fn of_snp(verified: &snp::Verified, endorsement: Option<&uvm::Endorsement>) -> Claims {
     let report = &verified.report;
@@ -257,17 +258,19 @@ pub fn of_snp(verified: &snp::Verified, endorsement: Option<&uvm::Endorsement>) 
     claims
 }
 
-/// Adds the claims that a policy implies (D54). The service applies them to every clean room policy.
+/// Adds the claims that a policy implies by default (D54). The service applies these defaults to every clean room
+/// policy.
 ///
-/// Whoever launches a VM chooses its host data, so host data identifies a workload only on firmware that enforces it. Unless a policy
-/// for containers pins the launch measurement, it therefore requires an endorsed utility VM. Anybody can sign an endorsement, so the
-/// endorser defaults to [`uvm::AZURE_ISSUER`], and the feed of that endorser to [`uvm::AZURE_FEED`].
+/// Whoever launches a VM chooses its host data, so host data identifies a workload only on firmware that enforces it. A
+/// container policy that does not pin the launch measurement therefore requires an endorsed utility VM. Anyone can sign
+/// an endorsement, so the endorser defaults to [`uvm::AZURE_ISSUER`], and that endorser's feed defaults to
+/// [`uvm::AZURE_FEED`].
 #[must_use]
 pub fn with_defaults(mut policy: Map<String, Value>) -> Map<String, Value> {
     if !policy.keys().any(|claim| KIND.has(claim)) {
         return policy;
     }
-    // A required feed or minimum version means nothing without an endorser, even beside a launch measurement.
+    // A required feed or minimum version is meaningless without an endorser, even if the launch measurement is pinned.
     let lacks_endorser =
         !policy.contains_key(UVM_ISSUER) && policy.keys().any(|claim| claim.starts_with("uvm_endorsements-"));
     if policy.contains_key(LAUNCH_MEASUREMENT) && !lacks_endorser {
@@ -280,20 +283,20 @@ pub fn with_defaults(mut policy: Map<String, Value>) -> Map<String, Value> {
     policy
 }
 
-/// Returns the endorsement of the utility VM in the `attestation` of a request, if there is one.
+/// Returns the utility VM endorsement from a request's `attestation` field, if there is one.
 #[must_use]
 pub fn endorsement_in(attestation: &Value) -> Option<Vec<u8>> {
     let text = attestation.get("uvm_endorsements")?.as_str()?;
     decode("uvm_endorsements", text).ok().filter(|bytes| !bytes.is_empty())
 }
 
-/// Adds the ledgers that have registered the endorsement of the utility VM, which must be the one in the evidence. Endorsements
-/// since ContainerPlat 0.2.10 are transparent statements.
+/// Adds a claim listing the ledgers that registered the utility VM endorsement. `endorsement` must be the endorsement
+/// from the evidence. Since ContainerPlat 0.2.10, endorsements are transparent statements.
 pub fn add_endorsement_ledgers(claims: &mut Claims, endorsement: &statement::VerifiedStatement) {
     claims.insert(UVM_LEDGERS.to_owned(), ledgers(&endorsement.registrations).into());
 }
 
-/// Encodes a number as in the report: little-endian, 72 bytes.
+/// Hex-encodes a big-endian number in the report's format: little-endian and padded to 72 bytes.
 fn little_endian(mut number: [u8; 48]) -> String {
     number.reverse();
     hex::encode([&number[..], &[0; 24]].concat())

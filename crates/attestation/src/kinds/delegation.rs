@@ -1,17 +1,19 @@
-//! The policy that applies to a delegate: its own claims, combined with those that it inherits from the voted policy (D55).
+//! A delegate's effective policy, which combines its own claims with the claims that it inherits from the voted policy
+//! (D55).
 //!
-//! No member votes on a delegate. It can therefore name another workload, but it must meet all other voted claims.
+//! Members do not vote on delegates. A delegate can therefore specify a different workload, but must satisfy all the
+//! other voted claims.
 
 use serde_json::{Map, Value};
 
 use super::{ClaimForm, EvidenceKind, software::LEDGERS, workload_claims::WorkloadClaims};
 use crate::policy::{is_identical, with_defaults};
 
-/// Why a delegate cannot admit a kind of evidence.
+/// The reason why a delegate cannot admit an evidence kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DelegationError {
-    /// The members have not voted a policy for this kind.
+    /// The members have not approved a policy for this evidence kind.
     #[error("the contract has no policy for {0} evidence")]
     KindNotVoted(&'static str),
     /// The delegate and the voted policy have no accepted value in common for an inherited claim.
@@ -20,21 +22,21 @@ pub enum DelegationError {
          {named}"
     )]
     Conflict {
-        /// The inherited claim.
+        /// Name of the inherited claim.
         claim: String,
         /// The values that the voted policy accepts.
         voted: Box<Value>,
-        /// The values that the delegate names.
+        /// The values that the delegate specifies.
         named: Box<Value>,
     },
 }
 
 impl EvidenceKind {
-    /// Returns the claims that evidence of this kind must meet to be admitted as a delegate. The result is empty if the delegate has no
-    /// claims for this kind.
+    /// Returns the claims that evidence of this kind must satisfy to be admitted as a delegate. The result is empty if
+    /// the delegate has no claims for this kind.
     ///
     /// # Errors
-    /// [`DelegationError`] if the voted policy leaves the delegate no evidence of this kind to admit.
+    /// [`DelegationError`] if no evidence of this kind could satisfy both the delegate and the voted policy.
     pub fn delegated_policy(
         &self,
         voted: &Map<String, Value>,
@@ -44,7 +46,8 @@ impl EvidenceKind {
         if policy.is_empty() {
             return Ok(policy);
         }
-        // Defaults are resolved first, so that a delegate cannot switch them off by naming an endorser or a launch measurement.
+        // Apply the defaults first, so that a delegate cannot disable them by specifying an endorser or a launch
+        // measurement.
         let voted = with_defaults(self.part(voted));
         if voted.is_empty() {
             return Err(DelegationError::KindNotVoted(self.name));
@@ -71,8 +74,8 @@ impl EvidenceKind {
         Ok(with_defaults(policy))
     }
 
-    /// Returns the voted claims that a delegate does not inherit, because it identifies its own workload in their place. A delegate
-    /// that names no workload inherits the voted one.
+    /// Returns the voted claims that a delegate does not inherit, because it identifies its own workload instead. A
+    /// delegate that specifies no workload inherits the voted workload.
     fn replaced_claims(&self, voted: &Map<String, Value>, delegate: &Map<String, Value>) -> Vec<String> {
         let WorkloadClaims {
             stages,
@@ -90,8 +93,8 @@ impl EvidenceKind {
         let settings = settings.iter().copied().chain(image.filter(|_| !voted_software));
         let mut replaced: Vec<String> = stages.chain(settings.filter(is_named)).map(str::to_owned).collect();
 
-        // A release can also vouch for the firmware, such as MRTD. The delegate then keeps the voted publisher, unless the voted policy
-        // lists the firmware itself.
+        // A signed software version can also vouch for the firmware, such as MRTD. In that case the delegate inherits
+        // the voted publisher, unless the voted policy pins the firmware directly.
         let pins_firmware = |claims: &[&str]| {
             let mut firmware = claims.iter().filter(|claim| !self.workload.stages.contains(claim));
             firmware.all(|claim| voted.contains_key(*claim))
@@ -102,7 +105,8 @@ impl EvidenceKind {
             if digests.all(|claims| pins_firmware(claims)) {
                 replaced.push(release("issuer"));
             }
-            // A minimum version belongs to its product line. The voted transparency ledgers apply to every product line.
+            // A minimum version applies only to its own product line, whereas the voted transparency ledgers apply to
+            // every product line.
             let feed = release("feed");
             let feeds = voted.get(&feed).zip(delegate.get(&feed));
             if feeds.is_some_and(|(voted, named)| self.combine(&feed, voted, named).is_empty()) {
@@ -114,14 +118,14 @@ impl EvidenceKind {
         replaced
     }
 
-    /// Returns the values for a claim that accept exactly the evidence that both lists accept.
+    /// Intersects two lists of values for a claim. The result accepts exactly the evidence that both lists accept.
     fn combine(&self, claim: &str, voted: &Value, named: &Value) -> Vec<Value> {
         let [voted, named] = [voted, named].map(|values| values.as_array().cloned().unwrap_or_default());
         if voted.is_empty() || named.is_empty() {
             return Vec::new();
         }
         if matches!(self.form(claim), Some(ClaimForm::Version | ClaimForm::Age(_))) {
-            // Evidence must meet every limit in the list.
+            // Keep both sets of limits, since evidence must satisfy every limit in the list.
             let further = named.iter().filter(|limit| !voted.contains(limit));
             return voted.iter().chain(further).cloned().collect();
         }

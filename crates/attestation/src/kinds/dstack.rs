@@ -1,5 +1,5 @@
-//! Applications and key management services of dstack. A key management service has verified their evidence, and asks whether
-//! it may give out keys; the service judges the values that it names.
+//! Evidence kinds for dstack applications and key management services. A dstack key management service verifies their
+//! evidence itself and asks cgs whether it may release keys. cgs then evaluates the values that it reports.
 
 use super::{
     ClaimForm::{Hex, Text},

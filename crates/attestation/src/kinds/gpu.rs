@@ -1,7 +1,7 @@
-//! Evidence of NVIDIA GPUs beside that of their machine: the member `gpus` of any evidence, in the form of NVIDIA's SDK.
+//! NVIDIA GPU evidence, attached to a machine's evidence in the `gpus` field, in the format of NVIDIA's SDK.
 //!
-//! Its claims belong to the kind of the machine, with names of their own: a policy for machines with a GPU says nothing about
-//! machines of other kinds. GPUs alone can be verified, too, but no policy admits them.
+//! GPU claims belong to the host machine's evidence kind and have kind-specific names, so a GPU policy for one kind of
+//! machine does not apply to other kinds. GPUs can also be verified on their own, but no policy can admit them.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::{
     tdx::Collateral,
 };
 
-/// Declares the claims about GPUs of a kind of evidence, with names that begin with `$kind`.
+/// Declares the GPU claims for an evidence kind, with names prefixed by `$kind`.
 macro_rules! gpu_claims {
     ($kind:literal) => {
         &[
@@ -63,7 +63,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     identifying: &[],
     workload: WorkloadClaims::NONE,
     required: &[],
-    // Without effect, since no policy can require it.
+    // This nonce claim has no effect, since no policy for standalone GPUs can require it.
     nonce_claim: NONCE_BOUND,
     format: Some(Format {
         origin: "GPUs",
@@ -94,19 +94,19 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     }),
 };
 
-/// Maximum number of devices: eight GPUs and four switches are a whole machine.
+/// Maximum number of devices. A fully equipped machine has eight GPUs and four switches.
 const MAX_DEVICES: usize = 16;
 
-/// Maximum number of documents with reference values: for the driver, and the firmware of each board.
+/// Maximum number of reference manifests, which cover the driver and each board's firmware.
 const MAX_REFERENCES: usize = 8;
 
-/// Beginning of a report in hexadecimal digits.
+/// The prefix of a hex-encoded report.
 const DIGITS: &[u8] = b"11e0";
 
-/// End of such a document, after which another one can follow in a file.
+/// The closing tag of a reference manifest. A file can contain several manifests in a row.
 const END: &str = "</SoftwareIdentity>";
 
-/// The checks, each over all devices.
+/// The GPU checks, each of which covers all devices.
 const CHECKS: [Check; 4] = [
     Check::GpuFormat,
     Check::GpuChain,
@@ -114,7 +114,8 @@ const CHECKS: [Check; 4] = [
     Check::GpuFirmware,
 ];
 
-/// A list, with the name of the member that `nvattest collect-evidence` writes as alias.
+/// Standalone GPU evidence: a list of device reports. The alias is the field name that `nvattest collect-evidence`
+/// writes.
 #[derive(Deserialize)]
 struct Members {
     #[serde(alias = "evidences")]
@@ -123,7 +124,8 @@ struct Members {
     references: Value,
 }
 
-/// An entry of the list that NVIDIA's SDK writes, with the names of its earlier one as aliases. It has more members, which nothing proves.
+/// One device in the list that NVIDIA's SDK writes. The aliases are the field names from the previous SDK. Other fields
+/// are ignored, because they are not attested.
 #[derive(Deserialize)]
 struct Entry {
     #[serde(alias = "attestationReportHexStr")]
@@ -133,7 +135,7 @@ struct Entry {
 }
 
 impl Entry {
-    /// Returns the report, which is in base64. Earlier tools write hexadecimal digits, or encode these in base64.
+    /// Decodes the report, which is normally base64. Older tools write hex, or base64-encoded hex.
     fn report(&self) -> Result<Vec<u8>> {
         let of_digits = |text: &[u8]| text.starts_with(DIGITS).then(|| hex::decode(text).ok()).flatten();
         if let Some(report) = of_digits(self.evidence.as_bytes()) {
@@ -144,18 +146,18 @@ impl Entry {
     }
 }
 
-/// Reports of GPUs and switches, and the documents with NVIDIA's reference values for them.
+/// GPU and switch reports, with NVIDIA's reference manifests for them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Gpus {
     devices: Vec<Device>,
     references: Vec<String>,
 }
 
-/// What reports of GPUs and switches prove.
+/// GPU and switch reports that have passed verification.
 struct VerifiedGpus<'a>(Vec<Report<'a>>);
 
 impl Gpus {
-    /// Parses a list of NVIDIA's SDK, and a list of documents with reference values, or null.
+    /// Parses a device list from NVIDIA's SDK, and a list of reference manifests, which can be null.
     pub(super) fn parse(list: Value, references: Value) -> Result<Self> {
         let references: Option<Vec<String>> = typed(references)?;
         let references = references.unwrap_or_default();
@@ -195,7 +197,7 @@ impl Gpus {
         self.devices.iter().map(entry).collect()
     }
 
-    /// Returns the check of the reference values, if there are some.
+    /// Returns the reference value check, if there are any reference manifests.
     fn last_check(&self) -> Option<Check> {
         (!self.references.is_empty()).then_some(Check::GpuReferences)
     }
@@ -225,8 +227,8 @@ impl Gpus {
     }
 }
 
-/// Returns the names under which NVIDIA publishes the reference values for GPUs, whose evidence is a list of NVIDIA's SDK. The reports are not
-/// verified.
+/// Returns the names under which NVIDIA publishes the reference values for the GPUs in `list`, a device list from
+/// NVIDIA's SDK. The reports are not verified.
 ///
 /// # Errors
 /// [`Check::DocumentFormat`] or [`Check::GpuFormat`]
@@ -236,7 +238,7 @@ pub fn gpu_reference_names(list: Value) -> Result<BTreeSet<String>> {
     Ok(reports.iter().filter_map(Report::reference_names).flatten().collect())
 }
 
-/// Checks that NVIDIA has signed reference values.
+/// Checks that a reference manifest is signed by NVIDIA.
 ///
 /// # Errors
 /// [`Check::GpuReferences`]
@@ -244,7 +246,7 @@ pub fn check_gpu_references(text: &str) -> Result<()> {
     References::verify(text).map(drop)
 }
 
-/// Checks that no device has two reports, so that claims have the number of devices.
+/// Checks that each report comes from a different device, so that the device count claims are accurate.
 fn check_different(reports: &[Report<'_>]) -> Result<()> {
     let mut keys: Vec<_> = reports.iter().map(Report::device_key).collect();
     keys.sort_unstable();
@@ -259,7 +261,8 @@ fn check_different(reports: &[Report<'_>]) -> Result<()> {
 }
 
 impl VerifiedGpus<'_> {
-    /// Returns the claims, with names that begin with those of the kind. If GPUs differ, a claim has all their values.
+    /// Returns the GPU claims, with names prefixed by `kind`. If the GPUs differ in a property, its claim lists all
+    /// their values.
     fn claims(&self, kind: &str, references: &[References]) -> Claims {
         let (switches, gpus): (Vec<_>, Vec<_>) = self.0.iter().partition(|report| report.is_switch());
         let mut claims = Claims::new();
@@ -295,7 +298,7 @@ impl VerifiedGpus<'_> {
             };
             put_all(&format!("measurement{number}"), gpus.iter().map(of).collect());
         }
-        // Without references for each GPU, nothing is said of any.
+        // Make no claims about measurements unless every GPU has reference values.
         let differences: Option<Vec<Vec<u16>>> = gpus.iter().map(|gpu| gpu.differences(references)).collect();
         if let Some(differences) = differences.filter(|all| !all.is_empty()) {
             let differences: BTreeSet<u16> = differences.into_iter().flatten().collect();
@@ -303,7 +306,7 @@ impl VerifiedGpus<'_> {
             put("differences", indexes.join(" ").into());
             if differences.is_empty() {
                 put("measres", "success".into());
-                // NVIDIA's verifier concludes these from the measurements, too.
+                // NVIDIA's verifier also infers secure boot and debug status from matching measurements.
                 put("secboot", true.into());
                 put("dbgstat", "disabled".into());
             } else {
@@ -347,10 +350,10 @@ impl ParsedEvidence for Gpus {
 }
 
 impl Gpus {
-    /// Returns whether the reference values are for the driver and the firmware of each GPU.
+    /// Returns whether the reference manifests cover every GPU's driver and firmware.
     fn are_references_for_all(&self) -> bool {
         let references = self.references.iter().map(|text| References::verify(text));
-        // Others fail a check, which says so.
+        // Invalid manifests fail their own check, so there is no need to report them here.
         let Ok(references) = references.collect::<Result<Vec<_>>>() else {
             return true;
         };
@@ -358,7 +361,7 @@ impl Gpus {
         reports.all(|report| report.is_switch() || report.differences(&references).is_some())
     }
 
-    /// Returns what only NVIDIA knows of them.
+    /// Returns the GPU properties that cannot be checked without more information from NVIDIA.
     fn open_questions(&self) -> Vec<&'static str> {
         let unmeasured = if self.references.is_empty() {
             Some(
@@ -379,20 +382,20 @@ impl Gpus {
 
 const REVOCATION: &str = "whether NVIDIA has revoked a GPU's certificate";
 
-/// Evidence of a machine with GPUs.
+/// A machine's evidence combined with the evidence from its GPUs.
 #[derive(Debug)]
 pub(super) struct WithGpus {
     machine: Box<dyn ParsedEvidence>,
     gpus: Gpus,
-    /// The nonce of their reports, if it does not follow from what the machine binds.
+    /// The nonce expected in the GPU reports, if it is not derived from the data that the machine binds.
     nonce: Option<[u8; 32]>,
 }
 
-/// Adds reports of GPUs, a list of NVIDIA's SDK, to the evidence of their machine. They must be over `nonce`, and the caller checks that the
-/// machine binds it, or the reports.
+/// Attaches GPU reports, given as a device list from NVIDIA's SDK, to their machine's evidence. The reports must
+/// contain `nonce`. The caller is responsible for checking that the machine binds either that nonce or the reports.
 ///
 /// # Errors
-/// [`Check::DocumentFormat`], also for a machine whose GPUs no policy can judge.
+/// [`Check::DocumentFormat`], including if policies for this kind of machine cannot evaluate GPUs.
 pub fn with_gpus(machine: Box<dyn ParsedEvidence>, list: Value, nonce: [u8; 32]) -> Result<Box<dyn ParsedEvidence>> {
     let kind = machine.platform().kind();
     if kind.gpu.is_none() {
@@ -406,7 +409,7 @@ pub fn with_gpus(machine: Box<dyn ParsedEvidence>, list: Value, nonce: [u8; 32])
     }))
 }
 
-/// Refuses GPUs beside evidence of a kind without claims about them.
+/// Builds the rejection for GPU reports attached to an evidence kind that has no GPU claims.
 pub(super) fn unjudged(kind: &EvidenceKind) -> Rejection {
     let holders = kind.holders;
     reject(format!(
@@ -415,7 +418,7 @@ pub(super) fn unjudged(kind: &EvidenceKind) -> Rejection {
 }
 
 impl WithGpus {
-    /// Adds the GPUs in the member `gpus`, if there is one.
+    /// Parses a machine's evidence with `parse`, and attaches the GPUs from the `gpus` field, if present.
     pub(super) fn parse(
         mut attestation: Map<String, Value>,
         parse: fn(Value) -> Result<Box<dyn ParsedEvidence>>,
@@ -434,10 +437,10 @@ impl WithGpus {
     }
 }
 
-/// The member of evidence with that of its GPUs.
+/// Name of the evidence field that holds the GPU reports.
 pub(super) const MEMBER: &str = "gpus";
 
-/// The member beside it with NVIDIA's reference values.
+/// Name of the evidence field that holds NVIDIA's reference manifests.
 const REFERENCES: &str = "gpuReferences";
 
 impl ParsedEvidence for WithGpus {
@@ -487,7 +490,7 @@ impl ParsedEvidence for WithGpus {
         if let Some(gpu) = &kind.gpu {
             proven.claims.extend(verified.claims(gpu.prefix, &references));
         }
-        // The list is not signed, so its order can be changed on the way.
+        // Sort the reports, because the list is not signed and could be reordered in transit.
         let mut statements: Vec<_> = verified.0.iter().map(Report::statement).collect();
         statements.sort_unstable();
         statements.insert(0, proven.identity);

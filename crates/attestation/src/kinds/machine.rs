@@ -1,4 +1,5 @@
-//! Evidence of confidential virtual machines on Azure: the quote of a virtual TPM, and the reports below it.
+//! Evidence from Azure confidential VMs on SEV-SNP: a virtual TPM quote, and the paravisor and CPU reports that attest
+//! the TPM.
 
 use std::collections::BTreeMap;
 
@@ -59,21 +60,21 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     }),
 };
 
-/// Claim that the evidence binds a nonce of this service (D28).
+/// The claim that indicates that the evidence binds a nonce from this service (D28).
 const NONCE_BOUND: &str = "machine-nonce-bound";
 
-/// Claim of a virtual machine that every field of its report version is known, as
+/// The claim that indicates whether this verifier understands every field in a confidential VM's report version. See
 /// [`CONTAINER_REPORT_KNOWN`](crate::claims::CONTAINER_REPORT_KNOWN).
 pub const MACHINE_REPORT_KNOWN: &str = "machine-report-known";
 
-/// The registers of a virtual TPM.
+/// Claim names for the virtual TPM's PCRs.
 const REGISTERS: [&str; 24] = [
     "pcr0", "pcr1", "pcr2", "pcr3", "pcr4", "pcr5", "pcr6", "pcr7", "pcr8", "pcr9", "pcr10", "pcr11", "pcr12", "pcr13",
     "pcr14", "pcr15", "pcr16", "pcr17", "pcr18", "pcr19", "pcr20", "pcr21", "pcr22", "pcr23",
 ];
 
-/// Claims about the paravisor that policies for virtual machines can use besides the registers. The names differ from
-/// those of containers, so that evidence of another platform never meets such a policy.
+/// The paravisor claims that confidential VM policies can use in addition to the PCRs. The names differ from the
+/// container claims, so that evidence from another platform can never satisfy such a policy.
 pub const PARAVISOR: [&str; 6] = [
     "paravisor-authorkeydigest",
     "paravisor-familyId",
@@ -83,8 +84,8 @@ pub const PARAVISOR: [&str; 6] = [
     "paravisor-launchmeasurement",
 ];
 
-/// Claims about the processor that policies for virtual machines can use: firmware versions, compared as minimums. AMD
-/// also certifies keys for old versions, so the owner of a machine can downgrade to vulnerable firmware.
+/// The CPU firmware version claims that confidential VM policies can use, compared as minimums. They matter because AMD
+/// also certifies keys for old versions, so a machine's owner could downgrade to vulnerable firmware.
 pub const PROCESSOR: [&str; 4] = [
     "processor-bootloader-svn",
     "processor-microcode-svn",
@@ -92,22 +93,22 @@ pub const PROCESSOR: [&str; 4] = [
     "processor-tee-svn",
 ];
 
-/// Evidence of [`Platform::SnpCvm`].
+/// Evidence from [`Platform::SnpCvm`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cvm {
     /// The virtual TPM's quote with its signature.
     pub quote: Vec<u8>,
     /// The paravisor's report.
     pub hcl_report: Vec<u8>,
-    /// The processor's report, if sent separately.
+    /// The CPU's report, if it was sent separately.
     pub snp_report: Option<Vec<u8>>,
-    /// The certificate of the attestation key.
+    /// The certificate for the virtual TPM's attestation key.
     pub aik_certificate: Option<Vec<u8>>,
-    /// The registers by number.
+    /// PCR values by index.
     pub pcrs: BTreeMap<u8, [u8; 32]>,
-    /// Expected nonce of the quote.
+    /// The nonce that the quote must contain.
     pub nonce: Vec<u8>,
-    /// The chain in PEM.
+    /// The CPU's PEM-encoded certificate chain.
     pub chain: String,
 }
 
@@ -147,12 +148,12 @@ fn parse(json: Value) -> Result<Cvm> {
     })
 }
 
-/// Parses the registers of a virtual TPM, in base64 by number.
+/// Parses a virtual TPM's PCRs from a map of index to base64 value.
 pub(super) fn parse_registers(pcrs: &BTreeMap<String, String>) -> Result<BTreeMap<u8, [u8; 32]>> {
     pcrs.iter().map(register).collect()
 }
 
-/// Parses a register. Its number is a JSON key without leading zeros.
+/// Parses one PCR. The index is a JSON key, which must not have leading zeros.
 fn register((name, value): (&String, &String)) -> Result<(u8, [u8; 32])> {
     let number = name.parse::<u8>().ok().filter(|number| number.to_string() == *name);
     let number = number.ok_or_else(|| reject(format!("a register named {name:?}")))?;
@@ -219,7 +220,8 @@ impl ParsedEvidence for Cvm {
         })
     }
 
-    /// Returns the report within the paravisor's; `None` if that is malformed, which the verifier explains.
+    /// Returns the CPU's report from inside the paravisor's report. Returns `None` if the paravisor's report is
+    /// malformed, which verification then reports.
     fn snp_report(&self) -> Option<(&[u8], &str)> {
         let (report, _) = cvm::parts(&self.hcl_report, None).ok()?;
         Some((report, &self.chain))
@@ -234,7 +236,7 @@ impl ParsedEvidence for Cvm {
     }
 }
 
-/// Returns the claims of a virtual machine: its registers in base64, and the claims about its paravisor and processor.
+/// Returns a confidential VM's claims: its base64-encoded PCRs, and the paravisor and CPU claims.
 #[must_use]
 pub fn of_cvm(verified: &cvm::Verified) -> Claims {
     let registers = verified

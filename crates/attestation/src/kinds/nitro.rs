@@ -1,4 +1,4 @@
-//! Evidence of AWS Nitro Enclaves.
+//! Evidence from AWS Nitro Enclaves.
 
 use crypto::KeyParts;
 use serde::Deserialize;
@@ -74,11 +74,11 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     }),
 };
 
-/// The registers of an enclave.
+/// Claim names for an enclave's PCRs.
 const REGISTERS: [&str; 32] =
     numbered!("nitro-pcr"; 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31);
 
-/// Evidence of [`Platform::Nitro`].
+/// Evidence from [`Platform::Nitro`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Nitro {
@@ -91,9 +91,9 @@ struct Members {
     evidence: String,
 }
 
-/// Returns whether base64 text is a document.
+/// Returns whether a base64 string starts like a Nitro attestation document.
 fn is_document(text: &str) -> bool {
-    // 12 bytes, whose encoding does not depend on those that follow.
+    // 16 base64 characters decode to exactly 12 bytes, independently of the rest of the string.
     let head = text.get(..16).and_then(|head| decode("evidence", head).ok());
     head.is_some_and(|head| nitro::is_document(&head))
 }
@@ -135,9 +135,12 @@ impl ParsedEvidence for Nitro {
     }
 }
 
-/// Returns the bound data: 64 bytes of the nonce, as guest components of Confidential Containers have it, or of the user data; or what
-/// a key and a nonce stand for, in the members that AWS provides for them. Beside a key, the nonce comes from the caller of the enclave,
-/// who must not bind a key of their own.
+/// Returns the data that a Nitro document binds. This is a 64-byte nonce, as the Confidential Containers guest
+/// components use, or 64 bytes of user data. Otherwise it is derived from the document's `public_key` and `nonce`
+/// fields.
+///
+/// If the document has a public key, a 64-byte nonce is ignored. The nonce then comes from the enclave's caller, who
+/// must not be able to bind its own key.
 fn bound(document: &nitro::Document) -> Vec<u8> {
     let unkeyed = document.nonce.as_ref().filter(|_| document.public_key.is_none());
     let mut whole = [unkeyed, document.user_data.as_ref()].into_iter().flatten();

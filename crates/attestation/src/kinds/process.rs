@@ -1,5 +1,5 @@
-//! Evidence of unprotected processes, which states their properties and proves nothing. It is for tests and for nodes
-//! without protected memory, so no policy can admit it.
+//! Evidence from processes without a TEE, which only asserts their properties and proves nothing. It is meant for tests
+//! and for nodes without a TEE, so no policy can admit it.
 
 use crypto::sha256;
 use serde::Deserialize;
@@ -26,18 +26,18 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
 /// Maximum number of bytes that evidence can bind.
 const MAX_BOUND: usize = 64;
 
-/// Evidence of [`Platform::Virtual`], which is unsigned and proves nothing.
+/// Evidence from [`Platform::Virtual`], which is unsigned and proves nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Virtual {
     /// Self-asserted measurement.
     pub measurement: String,
     /// Self-asserted host data, 32 bytes.
     pub host_data: [u8; 32],
-    /// Bound data, at most 64 bytes; for a node, SHA-256 of its public key.
+    /// The bound data, at most 64 bytes. For a node, this is the SHA-256 hash of its public key.
     pub report_data: Vec<u8>,
 }
 
-/// The `raw` member of a quote of CCF's format `Insecure_Virtual`.
+/// The contents of the `raw` field of a quote in CCF's `Insecure_Virtual` format.
 #[derive(Deserialize)]
 struct Members {
     measurement: String,
@@ -104,8 +104,8 @@ impl ParsedEvidence for Virtual {
     }
 }
 
-/// Returns the claims of an unprotected process. Policies cannot use them, since they are not in any list of supported
-/// claims.
+/// Returns the claims of a process without a TEE. Policies cannot use these claims, since no evidence kind lists them
+/// as supported.
 #[must_use]
 pub fn of_virtual(evidence: &Virtual) -> Claims {
     Claims::from([

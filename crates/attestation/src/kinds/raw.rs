@@ -1,4 +1,5 @@
-//! Evidence as machines and the tools of their makers write it: bytes, or text of them, alone or within an object.
+//! Detects and parses evidence in the native formats that hardware and vendor tools produce: binary or text-encoded,
+//! either bare or nested in a JSON object.
 
 use std::borrow::Cow;
 
@@ -14,11 +15,13 @@ use crate::{
     tdx::Collateral,
 };
 
-/// Members of objects with a list of NVIDIA's evidence: requests to NVIDIA's verifier, and guest components.
+/// Names of the JSON fields that hold a list of NVIDIA evidence, in requests to NVIDIA's verifier and in guest
+/// components evidence.
 const LISTS: [&str; 2] = ["evidence_list", "device_evidence_list"];
 
-/// Members of evidence in the form of requests. Parts of it are no evidence of their own: the report below a virtual TPM says nothing of
-/// the machine that runs.
+/// Field names that mark an object as evidence in the request format. The parts of such an object must not be treated
+/// as evidence on their own. For example, the report beneath a virtual TPM says nothing about the guest that is
+/// running.
 const OF_DOCUMENTS: [&str; 7] = [
     "collateral",
     "endorsements",
@@ -29,29 +32,30 @@ const OF_DOCUMENTS: [&str; 7] = [
     "tpmQuote",
 ];
 
-/// Beginning of the line in which Intel's client prints a quote.
+/// Prefix of the line on which Intel's client prints a quote.
 const QUOTE_LINE: &str = "Quote:";
 
-/// Maximum number of certificates that are sorted; those of a GPU are five.
+/// Maximum number of certificates to sort into a chain. A GPU's chain has five.
 const MAX_SORTED: usize = 8;
 
-/// What a quote needs beside it.
+/// Description of the document needed to verify a TDX quote.
 const COLLATERAL: &str = "Intel collateral in JSON format";
 
-/// Recognized evidence.
+/// Evidence whose format has been detected.
 enum Found {
-    /// Bytes of a kind.
+    /// Raw bytes of a known evidence kind.
     Bytes(&'static EvidenceKind, &'static Raw, Vec<u8>),
-    /// The JSON of guest components, which lacks the collateral of Intel, or a report with certificates beside it.
+    /// Already parsed evidence: either guest components JSON, which lacks Intel's collateral, or a report with
+    /// accompanying certificates.
     Parsed(Result<Box<dyn ParsedEvidence>>),
 }
 
 impl EvidenceKind {
-    /// Parses evidence as the machine itself or tools of its maker write it, with the document that it needs `beside` it. `None` if the
-    /// bytes are of no such form.
+    /// Parses evidence in the native format of the hardware or its vendor's tools. `beside` is the accompanying
+    /// document, for formats that need one. Returns `None` if the bytes are not in such a format.
     ///
     /// # Errors
-    /// [`Check::DocumentFormat`](crate::Check::DocumentFormat), also if the document beside it is missing.
+    /// [`Check::DocumentFormat`](crate::Check::DocumentFormat), including if the accompanying document is missing.
     pub fn parse_raw(bytes: &[u8], beside: Option<&[u8]>) -> Option<Result<Box<dyn ParsedEvidence>>> {
         Some(match find(bytes)? {
             Found::Bytes(_, raw, _) if beside.is_none() && !raw.beside.is_empty() => {
@@ -64,8 +68,8 @@ impl EvidenceKind {
         })
     }
 
-    /// Returns the document that evidence needs beside it, such as "Intel's collateral, JSON", if the bytes are raw evidence that
-    /// cannot be verified alone.
+    /// Describes the accompanying document, such as "Intel's collateral, JSON", if the bytes are raw evidence that
+    /// cannot be verified on its own.
     #[must_use]
     pub fn needed_beside(bytes: &[u8]) -> Option<&'static str> {
         match find(bytes)? {
@@ -74,7 +78,7 @@ impl EvidenceKind {
         }
     }
 
-    /// Returns the quote of Intel TDX in raw evidence that needs collateral beside it.
+    /// Returns the Intel TDX quote from raw evidence that needs separate collateral.
     #[must_use]
     pub fn raw_quote(bytes: &[u8]) -> Option<Vec<u8>> {
         match find(bytes)? {
@@ -83,17 +87,17 @@ impl EvidenceKind {
         }
     }
 
-    /// Returns whether bytes are a report for [`Self::parse_report`].
+    /// Returns whether the bytes are a bare report that [`Self::parse_report`] accepts.
     #[must_use]
     pub fn is_report(bytes: &[u8]) -> bool {
         find(bytes).is_none() && is_bare_report(&unwrapped(bytes))
     }
 
-    /// Parses the report of an SEV-SNP processor or of an NVIDIA GPU, whose certificates are in another file: PEM or DER in any order. Those
-    /// of AMD's authorities can be left out.
+    /// Parses an SEV-SNP or NVIDIA GPU report whose certificates are in a separate file, as PEM or DER in any order.
+    /// AMD's CA certificates can be omitted.
     ///
     /// # Errors
-    /// As [`Self::parse_raw`].
+    /// See [`Self::parse_raw`].
     pub fn parse_report(report: &[u8], certificates: &[u8]) -> Result<Box<dyn ParsedEvidence>> {
         let chain = chain_in(certificates);
         if let Some(Found::Parsed(evidence)) = find(report) {
@@ -105,13 +109,13 @@ impl EvidenceKind {
     }
 }
 
-/// Parses a report with its chain.
+/// Parses a bare report together with its certificate chain.
 fn certified(report: &[u8], chain: String) -> Result<Box<dyn ParsedEvidence>> {
     if report.starts_with(&devices::REQUEST) {
         let entry = json!({ "evidence": base64(report), "certificate": base64(&chain) });
         return gpu::KIND.parse(json!({ "evidence": [entry] }));
     }
-    // The paravisor of Azure has the report of the processor within its own.
+    // An Azure paravisor's report wraps the CPU's report, so unwrap it if necessary.
     let report = cvm::parts(report, None).map_or(report, |(of_processor, _)| of_processor);
     Ok(Box::new(Caci {
         report: unpadded(report).to_vec(),
@@ -139,13 +143,13 @@ fn find(bytes: &[u8]) -> Option<Found> {
     (!certificates.is_empty()).then(|| Found::Parsed(certified(&inner, chain_of(certificates))))
 }
 
-/// Returns the JSON object in a file.
+/// Parses a file as a JSON object.
 fn object(bytes: &[u8]) -> Option<Value> {
     let text = text(bytes).filter(|text| text.trim_start().starts_with('{'))?;
     from_unique_json(text.as_bytes()).ok()
 }
 
-/// Returns evidence with several parts within a value, such as a request to a verifier.
+/// Searches a JSON value, such as a request to a verifier, for nested guest components evidence.
 fn composed(value: Value) -> Option<Value> {
     match value {
         Value::Object(object) if is_composed(&object) => Some(object.into()),
@@ -159,12 +163,12 @@ fn composed(value: Value) -> Option<Value> {
     }
 }
 
-/// Returns whether an object has the form of requests.
+/// Returns whether a JSON object is evidence in the request format.
 fn has_documents(object: &Map<String, Value>) -> bool {
     OF_DOCUMENTS.iter().any(|name| object.contains_key(*name))
 }
 
-/// Returns the kind of evidence that these bytes are as they stand.
+/// Returns the evidence kind whose raw format matches these bytes without any decoding.
 fn kind_of(bytes: &[u8]) -> Option<(&'static EvidenceKind, &'static Raw)> {
     let raw = |kind: &&'static EvidenceKind| Some((*kind, kind.format.as_ref()?.raw.as_ref()?));
     KINDS.iter().filter_map(raw).find(|(_, raw)| (raw.matches)(bytes))
@@ -179,14 +183,14 @@ fn with_collateral(mut evidence: Box<dyn ParsedEvidence>, beside: Option<&[u8]>)
     Ok(evidence)
 }
 
-/// Takes away the zeros that tools can write after the report of an SEV-SNP processor.
+/// Strips the zero padding that some tools write after an SEV-SNP report.
 fn unpadded(bytes: &[u8]) -> &[u8] {
     let parts = bytes.split_at_checked(SIZE);
     let report = parts.filter(|(_, rest)| rest.iter().all(|byte| *byte == 0));
     report.map_or(bytes, |(report, _)| report)
 }
 
-/// Returns whether bytes are the report of an SEV-SNP processor, of the paravisor above it, or of a GPU.
+/// Returns whether the bytes are an SEV-SNP report, a paravisor report or a GPU report.
 fn is_bare_report(bytes: &[u8]) -> bool {
     let is_text = matches!(bytes.first(), Some(b'{' | b'['));
     let is_report =
@@ -194,7 +198,7 @@ fn is_bare_report(bytes: &[u8]) -> bool {
     !is_text && is_report()
 }
 
-/// Returns the text of a file, also one with a byte order mark. Binary evidence is none.
+/// Decodes a file as text, honouring any byte order mark. Returns `None` for binary evidence.
 fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
     let is_marked = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0xef, 0xbb, 0xbf, ..]);
     if is_marked {
@@ -204,7 +208,8 @@ fn text(bytes: &[u8]) -> Option<Cow<'_, str>> {
     Some(text.trim_end_matches('\0').into())
 }
 
-/// Takes evidence out of the text in which tools write it: hexadecimal digits, base64, a list of numbers, or a member of an object.
+/// Extracts binary evidence from the text formats that tools write: hex, base64, an array of numbers, or a field of a
+/// JSON object.
 fn unwrapped(bytes: &[u8]) -> Vec<u8> {
     let Some(text) = text(bytes) else {
         return bytes.to_vec();
@@ -220,8 +225,8 @@ fn unwrapped(bytes: &[u8]) -> Vec<u8> {
     found.unwrap_or_else(|| text.into_owned().into_bytes())
 }
 
-/// Returns the evidence in an object of a tool, whatever it calls its members: that of a machine, if there is also that of its GPUs or
-/// a token.
+/// Finds the evidence in a tool's JSON output, whatever its field names. Machine evidence takes priority over GPU
+/// evidence and tokens.
 fn member(object: Map<String, Value>) -> Option<Vec<u8>> {
     let mut found = Vec::new();
     collect(&object.into(), &mut found);
@@ -236,7 +241,7 @@ fn member(object: Map<String, Value>) -> Option<Vec<u8>> {
         .cloned()
 }
 
-/// Collects what the texts in an object stand for, and lists of NVIDIA's evidence.
+/// Recursively collects the decoded bytes of every string in a JSON value, along with any lists of NVIDIA evidence.
 fn collect(value: &Value, found: &mut Vec<Vec<u8>>) {
     match value {
         Value::String(text) => found.push(encoding::decoded(text).unwrap_or_else(|| text.clone().into_bytes())),
@@ -246,7 +251,7 @@ fn collect(value: &Value, found: &mut Vec<Vec<u8>>) {
             if let Some(list) = LISTS.iter().find_map(|name| object.get(*name)) {
                 found.push(list.to_string().into_bytes());
             } else if ["evidence", "certificate"].iter().all(has) {
-                // The request of a single GPU to NVIDIA's verifier.
+                // This is a request to NVIDIA's verifier for a single GPU, so wrap it in a list.
                 found.push(json!([object]).to_string().into_bytes());
             } else if !has_documents(object) {
                 object.values().for_each(|value| collect(value, found));
@@ -256,8 +261,8 @@ fn collect(value: &Value, found: &mut Vec<Vec<u8>>) {
     }
 }
 
-/// Returns the certificates in a file as a chain in PEM, from the device to its root. Other files stay as they are: verification explains
-/// them.
+/// Returns the certificates in a file as a PEM chain, ordered from the device to the root. A file without certificates
+/// is returned unchanged, so that verification reports the problem.
 fn chain_in(file: &[u8]) -> String {
     match certificates_in(file) {
         Ok(certificates) if !certificates.is_empty() => chain_of(certificates),
@@ -265,13 +270,13 @@ fn chain_in(file: &[u8]) -> String {
     }
 }
 
-/// Returns certificates as a chain in PEM. Those that are too many for one keep their order.
+/// Returns the certificates as a PEM chain. If there are too many for one chain, they are not sorted.
 fn chain_of(certificates: Vec<Certificate>) -> String {
     let is_short = certificates.len() <= MAX_SORTED;
     completed(&if is_short { sorted(certificates) } else { certificates })
 }
 
-/// Returns the certificates among the texts in an object.
+/// Returns the certificates found among the strings in a JSON object.
 fn certificates_of(object: &Value) -> Vec<Certificate> {
     let mut found = Vec::new();
     collect(object, &mut found);
@@ -279,7 +284,7 @@ fn certificates_of(object: &Value) -> Vec<Certificate> {
     certificates.flatten().collect()
 }
 
-/// Returns the certificates in a file: PEM or DER, one after the other, also in hexadecimal digits, base64 or JSON.
+/// Parses the concatenated PEM or DER certificates in a file, which can also be wrapped in hex, base64 or JSON.
 fn certificates_in(file: &[u8]) -> crypto::Result<Vec<Certificate>> {
     let Some(text) = text(file) else {
         return certificates_in_der(file);
@@ -293,7 +298,7 @@ fn certificates_in(file: &[u8]) -> crypto::Result<Vec<Certificate>> {
     }
 }
 
-/// Returns certificates in DER, which can have zeros after them.
+/// Parses concatenated DER certificates, ignoring trailing zeros.
 fn certificates_in_der(mut bytes: &[u8]) -> crypto::Result<Vec<Certificate>> {
     let mut certificates = Vec::new();
     while certificates.len() <= MAX_SORTED && bytes.iter().any(|byte| *byte != 0) {
@@ -306,7 +311,7 @@ fn certificates_in_der(mut bytes: &[u8]) -> crypto::Result<Vec<Certificate>> {
     Ok(certificates)
 }
 
-/// Sorts certificates from that of the device to its root. Those that are no single chain keep their order.
+/// Sorts certificates from the device to the root. If they do not form a single chain, their order is unchanged.
 fn sorted(certificates: Vec<Certificate>) -> Vec<Certificate> {
     let is_issuer = |issuer: &Certificate, of: &Certificate| issuer != of && of.verify_peer(issuer).is_ok();
     let has_issued = |one: &Certificate| certificates.iter().any(|other| is_issuer(one, other));

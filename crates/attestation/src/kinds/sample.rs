@@ -1,6 +1,8 @@
-//! Pods on machines without protected memory. The guest components of Confidential Containers make up their evidence, so that
-//! everything can be tried without the hardware; anybody can make the same. The key broker of a service that is unprotected
-//! itself takes it, and no other one.
+//! Sample evidence from pods on machines without a TEE.
+//!
+//! The Confidential Containers guest components generate this synthetic evidence so that everything can be tested
+//! without the hardware, and anyone can forge it. Only the key broker of a service that itself runs without a TEE
+//! accepts it.
 
 use super::{ClaimForm::Text, EvidenceKind};
 

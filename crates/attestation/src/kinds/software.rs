@@ -1,5 +1,7 @@
-//! Claims about the signed release that a machine runs ([`crate::statement`]). A clean room brings the statement beside its
-//! evidence, and a policy can name issuer, feed, smallest version and ledgers instead of the digest of the software.
+//! Claims about the signed software version that a machine runs ([`crate::statement`]).
+//!
+//! A clean room presents the publisher's statement along with its evidence. A policy can then specify an issuer, feed,
+//! minimum version and ledgers instead of the software's digest.
 
 use base64::prelude::*;
 use crypto::sha256;
@@ -11,17 +13,18 @@ use crate::{
     statement::{Registration, VerifiedStatement},
 };
 
-/// Claims that a signed release adds to those of a kind of evidence.
+/// The claims that a signed software version adds to an evidence kind.
 #[derive(Debug)]
 pub(super) struct Software {
-    /// The beginning of their names, which is followed by `software-`.
+    /// The claim name prefix, which is followed by `software-`.
     pub(super) prefix: &'static str,
     pub(super) claims: &'static [(ClaimForm, &'static [&'static str])],
-    /// Claims of the evidence that identify the software, which the release stands for: the first list of which evidence has all.
+    /// Alternative lists of the evidence claims that identify the software, and for which a signed version substitutes.
+    /// The first list whose claims are all present in the evidence is used.
     pub(super) of: &'static [&'static [&'static str]],
 }
 
-/// Declares the claims about a signed release of a kind of evidence, with names that begin with `$prefix`.
+/// Declares an evidence kind's signed software version claims, with names prefixed by `$prefix`.
 macro_rules! software {
     ($prefix:literal, $($of:expr),+) => {
         Some($crate::kinds::software::Software {
@@ -43,16 +46,18 @@ macro_rules! software {
 }
 pub(super) use software;
 
-/// End of the names of claims about ledgers that have registered something: a value is one ledger, or several with blanks between
-/// them, all of which must have done so.
+/// Suffix of the claims that list transparency ledgers. Each value is a space-separated list of ledgers, all of which
+/// must have registered the statement.
 pub(super) const LEDGERS: &str = "-ledgers";
 
-/// End of the names of claims about the maker, which some tools write in another form ([`did::canonical`]).
+/// Suffix of the claims that identify the publisher. Some tools write the identifier in a non-canonical form (see
+/// [`did::canonical`]).
 const ISSUER: &str = "software-issuer";
 
 impl EvidenceKind {
-    /// Returns the digest that identifies the software in evidence with these claims: that of its only claim about it, such as the
-    /// host data of containers, or SHA-256 over all of them in their order. `None` if there is none.
+    /// Returns the digest that identifies the software in evidence with these claims, or `None` if there is none. If a
+    /// single claim identifies the software, such as a container's host data, the digest is that claim's value.
+    /// Otherwise it is the SHA-256 hash of all the identifying claims, in order.
     #[must_use]
     pub fn software_digest(&self, claims: &Claims) -> Option<Vec<u8>> {
         let lists = self.software.as_ref()?.of;
@@ -71,8 +76,8 @@ impl EvidenceKind {
         }
     }
 
-    /// Returns the claims that [`Self::software_digest`] is made of; none if no release can stand for them. Some evidence has others in
-    /// their place.
+    /// Returns the claims from which [`Self::software_digest`] is normally computed, although some evidence uses
+    /// alternative claims. The list is empty if this kind does not support signed software versions.
     #[must_use]
     pub fn software_claims(&self) -> &'static [&'static str] {
         let first = self.software.as_ref().and_then(|software| software.of.first().copied());
@@ -86,17 +91,17 @@ impl EvidenceKind {
         software.is_some_and(|software| software.of.iter().any(|of| of.contains(&claim)))
     }
 
-    /// Returns the name of a claim about the signed release: `issuer`, `feed`, `svn` or `ledgers`.
+    /// Returns the full name of a signed software version claim. `part` is `issuer`, `feed`, `svn` or `ledgers`.
     #[must_use]
     pub fn release_claim(&self, part: &str) -> Option<String> {
         let software = self.software.as_ref()?;
         Some(format!("{}software-{part}", software.prefix)).filter(|name| self.has(name))
     }
 
-    /// Adds what a statement says about the software that evidence with these claims proves.
+    /// Adds the claims from a publisher's statement about the attested software.
     ///
     /// # Errors
-    /// [`Check::StatementSoftware`] if it is about something else.
+    /// [`Check::StatementSoftware`] if the statement is about different software.
     pub fn with_release(&self, claims: &Claims, release: &VerifiedStatement) -> Result<Claims> {
         let digits = |digest: Option<&Vec<u8>>| digest.map_or_else(|| "no digest".to_owned(), hex::encode);
         let proven = self.software_digest(claims);
@@ -116,14 +121,16 @@ impl EvidenceKind {
         Ok(claims.clone().into_iter().chain(said).collect())
     }
 
-    /// Returns the claims that a policy lacks, so that no evidence of this kind meets it.
+    /// Returns the required claims that a policy lacks. If any are missing, no evidence of this kind can satisfy the
+    /// policy.
     #[must_use]
     pub fn missing_in(&self, policy: &Map<String, Value>) -> Vec<&'static str> {
         self.missing_claims(|claim| policy.contains_key(claim))
     }
 
-    /// As [`Self::missing_in`]; `is_named` tells whether a claim is in the policy. A release stands for the claims about the software,
-    /// and a policy for it has to say all of [`Self::release_claim`].
+    /// Like [`Self::missing_in`], where `is_named` returns whether the policy contains a claim. A signed software
+    /// version substitutes for the software's own claims, but a policy that uses one must contain every
+    /// [`Self::release_claim`].
     pub(crate) fn missing_claims(&self, is_named: impl Fn(&str) -> bool) -> Vec<&'static str> {
         let software = self.software.as_ref();
         let names = software.map_or(&[][..], |software| software.claims);
@@ -140,14 +147,15 @@ impl EvidenceKind {
     }
 }
 
-/// Returns the value of a claim about ledgers.
+/// Formats the value of a ledgers claim as a space-separated list of names.
 pub(crate) fn ledgers(registrations: &[Registration]) -> String {
     let names: Vec<&str> = registrations.iter().map(|one| one.ledger.as_str()).collect();
     names.join(" ")
 }
 
-/// Returns whether a policy admits a maker, or whether the ledgers in a claim include all those that it demands; `None` for other claims,
-/// whose values are compared as they are.
+/// Compares claims that need special matching. A publisher claim matches if the canonical identifiers are equal, and a
+/// ledgers claim matches if it includes every required ledger. Returns `None` for other claims, which are compared
+/// literally.
 pub(crate) fn is_admitted(claim: &str, found: &Value, wanted: &Value) -> Option<bool> {
     let found = found.as_str().unwrap_or_default();
     let wanted = wanted.as_str().unwrap_or_default();

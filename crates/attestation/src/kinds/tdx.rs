@@ -1,4 +1,4 @@
-//! Evidence of guests on Intel TDX: a quote, and the collateral that tells whether the processor is current.
+//! Evidence from Intel TDX guests: a quote, and the collateral that shows whether the CPU is up to date.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use crate::{
     tdx::{self, Collateral},
 };
 
-/// Declares the claims of a kind of evidence that has a TDX quote, with names that begin with `$kind`.
+/// Declares the claims for an evidence kind that contains a TDX quote, with names prefixed by `$kind`.
 macro_rules! quote_claims {
     ($kind:literal $(, $more:expr)*) => {
         &[
@@ -71,7 +71,8 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
         settings: &["tdx-rtmr3", "tdx-mrconfigid", "tdx-reportdata"],
         image: None,
     },
-    // The registers have what the guest's firmware put there, and the measurement says which firmware that is.
+    // MRTD is required because the runtime registers hold whatever the guest firmware put there, and only MRTD
+    // identifies that firmware.
     required: &["tdx-mrtd", "tdx-tcb-status"],
     nonce_claim: "tdx-nonce-bound",
     format: Some(Format {
@@ -90,16 +91,16 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     }),
 };
 
-/// What quotes with their collateral leave open.
+/// Describes what verifying a quote against its collateral does not check.
 pub(super) const SINCE: &str = "any updates that Intel has published since the collateral was issued (collateral-date)";
 
-/// Evidence of [`Platform::Tdx`].
+/// Evidence from [`Platform::Tdx`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tdx {
-    /// The quote.
+    /// The raw TDX quote.
     pub quote: Vec<u8>,
-    /// The documents of Intel.
+    /// Intel's collateral for verifying the quote.
     pub collateral: Collateral,
 }
 
@@ -126,11 +127,12 @@ impl Tdx {
 }
 
 impl Collateral {
-    /// Parses collateral. Other tools have the same members with whole responses of Intel's service, certificates as in its headers, and
-    /// revocation lists in PEM or base64.
+    /// Parses Intel collateral. Also accepts the variants that other tools write under the same field names: complete
+    /// responses from Intel's service, certificates encoded as in its response headers, and revocation lists in PEM or
+    /// base64.
     ///
     /// # Errors
-    /// [`Check::DocumentFormat`] for a missing or malformed member.
+    /// [`Check::DocumentFormat`] if a field is missing or malformed.
     pub fn from_json(json: Value) -> Result<Self> {
         Self::read(json).map_err(|why| reject(format!("collateral: {why}")))
     }
@@ -173,7 +175,7 @@ impl ParsedEvidence for Tdx {
     }
 }
 
-/// Returns the claims of a quote, with names that begin with that of the kind.
+/// Returns a TDX quote's claims, with names prefixed by `kind`.
 pub(super) fn of_quote(kind: &str, verified: &tdx::VerifiedQuote) -> Claims {
     let mut claims = Claims::new();
     let mut put = |name: &str, value: Value| claims.insert(format!("{kind}-{name}"), value);

@@ -1,9 +1,9 @@
-//! Evidence of confidential virtual machines on Azure with Intel TDX: the quote of a virtual TPM, and the TDX quote of the
-//! paravisor that provides it.
+//! Evidence from Azure confidential VMs on Intel TDX: a virtual TPM quote, and the TDX quote of the paravisor that
+//! provides the TPM.
 //!
-//! The guest cannot choose the report data of the TDX quote: the paravisor puts the digest of its runtime claims there,
-//! which have the key of the virtual TPM, and what the guest asked it to bind. Everything else is as on SEV-SNP
-//! ([`crate::cvm`]), with Intel's root in place of AMD's.
+//! The guest cannot choose the TDX quote's report data. The paravisor sets it to the digest of its runtime claims,
+//! which contain the virtual TPM's key and the data that the guest asked to bind. Everything else works as on SEV-SNP
+//! ([`crate::cvm`]), with Intel's root instead of AMD's.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,8 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
         settings: &numbered!("tdx-cvm-pcr"; 5 8 10 12 13 14 15 16 17 18 19 20 21 22 23),
         image: None,
     },
-    // Any guest of TDX chooses its report data, and could make up a virtual TPM. The measurement says that it is Azure's paravisor.
+    // MRTD is required to prove that Azure's paravisor is running. Any other TDX guest chooses its own report data and
+    // could fake a virtual TPM.
     required: &["tdx-cvm-mrtd", "tdx-cvm-tcb-status"],
     nonce_claim: "tdx-cvm-nonce-bound",
     format: Some(Format {
@@ -64,26 +65,26 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     }),
 };
 
-/// The registers of a virtual TPM.
+/// Claim names for the virtual TPM's PCRs.
 const REGISTERS: [&str; 24] = numbered!("tdx-cvm-pcr"; 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23);
 
-/// Evidence of [`Platform::TdxCvm`].
+/// Evidence from [`Platform::TdxCvm`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TdxCvm {
     /// The virtual TPM's quote with its signature.
     pub quote: Vec<u8>,
-    /// The paravisor's report, which has the runtime claims.
+    /// The paravisor's report, which contains the runtime claims.
     pub hcl_report: Vec<u8>,
     /// The paravisor's TDX quote.
     pub td_quote: Vec<u8>,
-    /// The certificate of the attestation key.
+    /// The certificate for the virtual TPM's attestation key.
     pub aik_certificate: Option<Vec<u8>>,
-    /// The registers by number.
+    /// PCR values by index.
     pub pcrs: BTreeMap<u8, [u8; 32]>,
-    /// Expected nonce of the virtual TPM's quote.
+    /// The nonce that the virtual TPM's quote must contain.
     pub nonce: Vec<u8>,
-    /// The documents of Intel.
+    /// Intel's collateral for verifying the TDX quote.
     pub collateral: Collateral,
 }
 

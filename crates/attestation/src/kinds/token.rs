@@ -1,5 +1,7 @@
-//! Bearer tokens. Requests have them in a header, and the service verifies them with the keys of their issuers. So
-//! there is no evidence to parse here, only the claims that policies may contain.
+//! The evidence kind for bearer tokens.
+//!
+//! Tokens arrive in a request header and are verified with their issuer's keys. There is therefore no evidence to parse
+//! here, and this module only lists the claims that policies can contain.
 
 use super::{ClaimForm::Text, EvidenceKind};
 

@@ -1,7 +1,8 @@
-//! Tokens of verifiers that have seen the evidence of a machine.
+//! Tokens from third-party verifiers that have checked a machine's evidence.
 //!
-//! Claims have the names that they have in the tokens, with dots between those of nested ones. Lists and objects become JSON
-//! text, with the names of objects in order. A policy must name the verifier that it trusts, and the debug status.
+//! Claims keep the names that they have in the token, with nested names joined by dots. Arrays and objects are
+//! serialised as JSON strings with sorted keys. A policy must specify both the verifier that it trusts and the debug
+//! status.
 
 use base64::prelude::*;
 use serde::Deserialize;
@@ -27,7 +28,7 @@ pub(super) static KIND: EvidenceKind = EvidenceKind {
     holders: "machines attested by an external verifier",
     claims: &CLAIMS,
     gpu: None,
-    // Intel's verifier names no image, but the registers of the guest.
+    // Intel's verifier reports the guest's measurement registers rather than an image digest.
     software: software!(
         "verifier-",
         &["submods.container.image_digest"],
@@ -151,20 +152,20 @@ static CLAIMS: [(ClaimForm, &[&str]); 7] = [
     ),
 ];
 
-/// Claims about a container in Confidential Space that tokens leave out if they are empty: its whole command line, and the variables
-/// that the operator changed.
+/// Defaults for the Confidential Space container claims that tokens omit when they are empty: the full command line,
+/// and the environment variables that the operator overrode.
 const EMPTY: [(&str, &str); 2] = [
     ("submods.container.args", "[]"),
     ("submods.container.env_override", "{}"),
 ];
 
-/// Evidence of [`Platform::VerifierToken`].
+/// Evidence from [`Platform::VerifierToken`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct VerifierToken {
-    /// The token.
+    /// The verifier's signed token.
     pub token: String,
-    /// Keys of the verifier, a JWK set, unless the token has the certificate of its key.
+    /// The verifier's keys as a JWK set. Not needed if the token includes its signing certificate.
     pub keys: Option<Value>,
 }
 
@@ -180,7 +181,7 @@ fn parse(json: Value) -> Result<VerifierToken> {
 }
 
 impl VerifierToken {
-    /// Creates evidence from a token and the keys of its verifier.
+    /// Creates evidence from a token and its verifier's keys.
     #[must_use]
     pub fn new(token: String, keys: Option<Value>) -> Self {
         Self { token, keys }
@@ -219,8 +220,12 @@ impl ParsedEvidence for VerifierToken {
     }
 }
 
-/// Returns the bound data: 64 bytes in base64 among the nonces (`eat_nonce`), or 32 bytes in each of two, since verifiers bound their
-/// length; or the data that Intel's verifier was given for the guest (`attester_held_data`), else the report data of its processor.
+/// Returns the data that a token binds, taken from the first available source:
+///
+/// - a base64-encoded 64-byte nonce in `eat_nonce`
+/// - two 32-byte nonces in `eat_nonce`, since verifiers limit the nonce length
+/// - the guest data given to Intel's verifier (`attester_held_data`)
+/// - the CPU's report data
 fn bound(token: &Token) -> Vec<u8> {
     let nonces = match token.claims.get("eat_nonce") {
         Some(Value::Array(nonces)) => nonces.iter().collect(),
@@ -249,18 +254,20 @@ fn of_token(token: &Token) -> Claims {
     }
     claims.insert("verifier".to_owned(), token.verifier.as_str().into());
     claims.insert("verifier-date".to_owned(), day(token.issued).into());
-    // The service decides on these, whatever a token says.
+    // Only the service can set these claims, so ignore any values from the token.
     claims.remove("verifier-nonce-bound");
     claims.remove("verifier-age");
     claims
 }
 
-/// Finds a claim. Intel's verifier has those about a TDX guest in an object `tdx` if it was asked by the second version of its interface.
+/// Looks up a claim. Version 2 of the API of Intel's verifier nests the TDX guest's claims in a `tdx` object, so that
+/// object is searched too.
 fn find<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     at(claims, path).or_else(|| at(claims.get("tdx")?.as_object()?, path))
 }
 
-/// Finds a claim by the names on the way to it. Tokens have `null` for some claims without a value.
+/// Looks up a claim by its dot-separated path. `null` counts as absent, since tokens use it for some claims that have
+/// no value.
 fn at<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     let (first, rest) = path
         .split_once('.')
@@ -272,7 +279,7 @@ fn at<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
     }
 }
 
-/// Returns a value that policies can compare: lists and objects as JSON text.
+/// Converts a claim to a value that policies can compare, serialising arrays and objects as JSON strings.
 fn simple(value: &Value) -> Value {
     let mut value = value.clone();
     if value.is_array() || value.is_object() {

@@ -1,19 +1,20 @@
 //! The claims that identify the workload for a kind of evidence, which a delegate can set itself.
 
-/// The claims of a kind of evidence that identify a workload, as opposed to the platform that it runs on.
+/// The claims that identify a workload, as opposed to the platform that it runs on, for one evidence kind.
 #[derive(Debug)]
 pub(super) struct WorkloadClaims {
-    /// Measurements of the workload, in order of trust. A delegate that names one of them replaces it and all later ones. It
-    /// inherits the earlier ones, because a boot stage can report any value for the stages after it.
+    /// The workload's measurements, in boot order. A delegate that specifies a stage replaces that stage and all later
+    /// stages. It inherits the preceding stages, because a boot stage can report any value for the stages after it.
     pub(super) stages: &'static [&'static str],
-    /// Configuration and instance claims. A delegate inherits each of them unless it names a value of its own.
+    /// Configuration and instance claims. A delegate inherits each claim unless it specifies its own value.
     pub(super) settings: &'static [&'static str],
-    /// The launch measurement, which identifies the workload only if the voted policy names no software on top of it.
+    /// The launch measurement claim. It identifies the workload only if the voted policy specifies no software on top
+    /// of the launch image.
     pub(super) image: Option<&'static str>,
 }
 
 impl WorkloadClaims {
-    /// For kinds of evidence that delegates cannot name.
+    /// An empty set, for evidence kinds that delegates cannot use.
     pub(super) const NONE: Self = Self {
         stages: &[],
         settings: &[],

@@ -1,4 +1,5 @@
-//! Name constraints: the names that an authority may certify, itself or by other authorities (RFC 5280 section 4.2.1.10).
+//! Name constraints, which limit the names that a CA can certify directly or through subordinate CAs (RFC 5280 section
+//! 4.2.1.10).
 
 use std::mem::discriminant;
 
@@ -10,10 +11,10 @@ use x509_parser::{
 
 use super::Reason;
 
-/// Maximum number of comparisons for a certificate. Real authorities constrain a few names.
+/// Maximum number of name comparisons per certificate. Real CAs constrain only a few names.
 const MAX_COMPARISONS: usize = 10_000;
 
-/// Checks the names in a path of certificates, the signer's first.
+/// Checks the name constraints along a certificate path, ordered signer first.
 pub(super) fn check(path: &[X509Certificate<'_>]) -> Result<(), Reason> {
     for (place, authority) in path.iter().enumerate().skip(1) {
         let named = |why: String| format!("{}: {why}", authority.subject());
@@ -52,7 +53,8 @@ fn check_names(certificate: &X509Certificate<'_>, constraints: &NameConstraints<
     Ok(())
 }
 
-/// Returns the names that constraints apply to: the subject, the mail addresses in it, and the alternative names.
+/// Returns the names that constraints apply to: the subject, any email addresses in the subject, and the subject
+/// alternative names.
 fn names_of<'a>(certificate: &'a X509Certificate<'a>) -> Result<Vec<GeneralName<'a>>, Reason> {
     let subject = certificate.subject();
     let mut names = Vec::new();
@@ -73,13 +75,14 @@ fn names_of<'a>(certificate: &'a X509Certificate<'a>) -> Result<Vec<GeneralName<
     Ok(names)
 }
 
-/// Returns whether a name is within each of the subtrees of its kind.
+/// Returns, for each subtree of the same name type, whether `name` is within that subtree.
 fn matches(name: &GeneralName<'_>, subtrees: &[GeneralSubtree<'_>]) -> Result<Vec<bool>, Reason> {
     let of_kind = subtrees.iter().filter(|subtree| is_of_kind(name, &subtree.base));
     of_kind.map(|subtree| is_within(name, &subtree.base)).collect()
 }
 
-/// Returns whether constraints of this kind apply to a name. A malformed one can be of any kind.
+/// Returns whether the constraint `base` applies to names of this type. A malformed name or constraint is treated as
+/// matching every type.
 fn is_of_kind(name: &GeneralName<'_>, base: &GeneralName<'_>) -> bool {
     let is_malformed = |name: &GeneralName<'_>| matches!(name, GeneralName::Invalid(..));
     discriminant(name) == discriminant(base) || is_malformed(name) || is_malformed(base)
@@ -98,7 +101,7 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Result<bool, Rea
     within.ok_or_else(unsupported)
 }
 
-/// Returns a name without its kind, if it is text.
+/// Formats a name for error messages, omitting the type label for textual names.
 fn shown(name: &GeneralName<'_>) -> String {
     match name {
         GeneralName::RFC822Name(text) | GeneralName::DNSName(text) | GeneralName::URI(text) => (*text).to_owned(),
@@ -107,7 +110,8 @@ fn shown(name: &GeneralName<'_>) -> String {
     }
 }
 
-/// `example.com` has itself and all names below it, `.example.com` only these.
+/// Matches a DNS name against a constraint. `example.com` covers itself and all subdomains, whereas `.example.com`
+/// covers only subdomains.
 fn is_domain_within(name: &str, base: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let base = base.to_ascii_lowercase();
@@ -116,7 +120,8 @@ fn is_domain_within(name: &str, base: &str) -> bool {
         && !(base.starts_with('.') && name == base)
 }
 
-/// A subtree is one mailbox, all of a host, or all of the hosts below a domain (`.example.com`).
+/// Matches an email address against a constraint, which is a single mailbox, all mailboxes on a host, or all hosts
+/// under a domain (`.example.com`).
 fn is_address_within(name: &str, base: &str) -> Option<bool> {
     let (mailbox, host) = name.rsplit_once('@')?;
     Some(match base.rsplit_once('@') {
@@ -125,7 +130,8 @@ fn is_address_within(name: &str, base: &str) -> Option<bool> {
     })
 }
 
-/// `example.com` is one host, `.example.com` has all names below it, and the empty name all hosts.
+/// Matches a host against a constraint. `example.com` covers one host, `.example.com` covers all its subdomains, and an
+/// empty constraint covers every host.
 fn is_host_within(host: &str, base: &str) -> bool {
     if base.is_empty() || base.starts_with('.') {
         is_domain_within(host, base)
@@ -134,7 +140,8 @@ fn is_host_within(host: &str, base: &str) -> bool {
     }
 }
 
-/// Returns the host of a URI; `None` if it has none, or an IP address, to which constraints cannot be applied.
+/// Returns a URI's host name. Returns `None` if the URI has no host or uses an IP address, to which URI constraints
+/// cannot be applied.
 fn host_of(uri: &str) -> Option<&str> {
     let (_, rest) = uri.split_once("://")?;
     let authority = rest.split(['/', '?', '#']).next()?;
@@ -144,21 +151,22 @@ fn host_of(uri: &str) -> Option<&str> {
     (is_name && !host.starts_with('[')).then_some(host)
 }
 
-/// A subtree is an address and a mask of the same length.
+/// Matches an IP address against a constraint, which is an address followed by a mask of the same length.
 fn is_ip_within(name: &[u8], base: &[u8]) -> bool {
     let (address, mask) = base.split_at(base.len() / 2);
     let is_same = |((name, address), mask): ((&u8, &u8), &u8)| name & mask == address & mask;
     name.len() == address.len() && mask.len() == address.len() && name.iter().zip(address).zip(mask).all(is_same)
 }
 
-/// A subtree has all names that begin with its relative names.
+/// Matches a directory name against a constraint, which covers every name that starts with the constraint's relative
+/// distinguished names.
 fn is_directory_name_within(name: &X509Name<'_>, base: &X509Name<'_>) -> Option<bool> {
     let parts = |name: &X509Name<'_>| name.iter_rdn().map(comparable).collect::<Option<Vec<_>>>();
     Some(parts(name)?.starts_with(&parts(base)?))
 }
 
-/// Returns the attributes of a relative name with their types, without differences of case and spaces (RFC 5280 section 7.1). `None` for
-/// values that are no text.
+/// Returns the attribute types and values of a relative distinguished name, normalised for case and whitespace (RFC
+/// 5280 section 7.1). Returns `None` if a value is not a string.
 fn comparable(part: &RelativeDistinguishedName<'_>) -> Option<Vec<(String, String)>> {
     let attributes = part.iter().map(|attribute| {
         let text = attribute.as_str().ok()?.to_lowercase();

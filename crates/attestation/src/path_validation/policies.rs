@@ -1,5 +1,5 @@
-//! Certificate policies (RFC 5280 section 6.1). Any policy is acceptable here, so they matter only where an authority requires that the
-//! certificates below it have one that it recognises.
+//! Certificate policy processing (RFC 5280 section 6.1). This verifier accepts any policy, so policies only matter when
+//! a CA requires the certificates below it to carry a policy that the CA recognises.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,14 +10,14 @@ use x509_parser::{
 
 use super::Reason;
 
-/// The special policy that stands for all others.
+/// OID of `anyPolicy`, which matches every policy.
 const ANY: &str = "2.5.29.32.0";
 
-/// The valid policies of a certificate, each with those by which the next certificate may refer to it.
+/// Maps each valid policy of a certificate to the policy OIDs that match it in the next certificate.
 type Valid = BTreeMap<String, BTreeSet<String>>;
 
-/// Checks the policies in a path of certificates, the signer's first. The last certificate is the trust anchor, whose own extensions
-/// do not count (RFC 5280 section 6.1.1).
+/// Checks the certificate policies along a path that is ordered from the signer to the trust anchor. The trust anchor's
+/// own extensions are ignored (RFC 5280 section 6.1.1).
 pub(super) fn check(path: &[X509Certificate<'_>]) -> Result<(), Reason> {
     let below = path.split_last().map_or(path, |(_, below)| below);
     let is_required = |one: &X509Certificate<'_>| {
@@ -35,9 +35,11 @@ pub(super) fn check(path: &[X509Certificate<'_>]) -> Result<(), Reason> {
     Ok(())
 }
 
-/// The variables of the algorithm, with the names of RFC 5280 section 6.1.2. A number is that of the certificates until a rule applies.
+/// State variables of the policy algorithm, named as in RFC 5280 section 6.1.2. Each counter holds the number of
+/// certificates left before its rule takes effect.
 struct PolicyVariables {
-    /// The last level of the `valid_policy_tree`. Earlier ones are needed only to find out which policies the caller accepts.
+    /// The deepest level of the `valid_policy_tree`. The other levels are only needed to work out which policies the
+    /// caller accepts.
     valid: Valid,
     explicit_policy: usize,
     inhibit_any_policy: usize,
@@ -82,7 +84,7 @@ impl PolicyVariables {
         )
     }
 
-    /// Returns the policies of a certificate that the one above it allows (section 6.1.3 d).
+    /// Returns the subset of a certificate's policies that its issuer's certificate allows (RFC 5280 section 6.1.3 d).
     fn recognised(&self, policies: &BTreeSet<String>, may_be_any: bool) -> Valid {
         let alone = |policy: &String| (policy.clone(), BTreeSet::from([policy.clone()]));
         let is_expected = |policy: &&String| {
@@ -100,7 +102,8 @@ impl PolicyVariables {
         valid
     }
 
-    /// Applies what an authority says about the certificates below it (section 6.1.4).
+    /// Applies a CA certificate's policy mappings and constraints to the certificates below it (RFC 5280 section
+    /// 6.1.4).
     fn prepare_next(&mut self, certificate: &X509Certificate<'_>, is_self_issued: bool) -> Result<(), Reason> {
         let mappings = mappings(certificate);
         if mappings.iter().any(|(from, to)| from == ANY || to.contains(ANY)) {
@@ -171,7 +174,7 @@ fn inhibited(certificate: &X509Certificate<'_>) -> Option<u32> {
     })
 }
 
-/// Returns the mappings: a policy of the issuer to those of the subject that count as the same.
+/// Maps each issuer-domain policy in the certificate to its equivalent subject-domain policies.
 fn mappings(certificate: &X509Certificate<'_>) -> Valid {
     let mut all = Valid::new();
     let found = find(certificate, |extension| match extension {

@@ -1,4 +1,4 @@
-//! Certificates and revocation lists of the simulated makers of machines.
+//! Certificates and revocation lists for simulated hardware vendors.
 
 use crypto::{Certificate, Curve, SigningKey};
 use rcgen::{
@@ -9,28 +9,25 @@ use time::{Duration, OffsetDateTime};
 
 use super::SimulationError;
 
-/// Validity of certificates.
 const LIFE: Duration = Duration::days(3650);
 
-/// Validity of revocation lists.
 const LIST_LIFE: Duration = Duration::days(30);
 
 pub(super) type Result<T, E = SimulationError> = std::result::Result<T, E>;
 
-/// A certificate with its key.
+/// A certificate and its private key.
 pub(super) struct Authority {
     pub(super) certificate: Certificate,
     pub(super) key: SigningKey,
     params: CertificateParams,
 }
 
-/// Converts an error.
 pub(super) fn failed(why: impl std::fmt::Display) -> SimulationError {
     SimulationError(why.to_string())
 }
 
 impl Authority {
-    /// Creates a root that is valid from this time on.
+    /// Creates a self-signed root certificate whose validity starts at `from`.
     pub(super) fn root(curve: Curve, name: &str, from: OffsetDateTime) -> Result<Self> {
         let params = params(name, from, true);
         let key = SigningKey::generate(curve).map_err(failed)?;
@@ -42,7 +39,7 @@ impl Authority {
         })
     }
 
-    /// Issues a certificate with extensions, each an object identifier and its value.
+    /// Issues a certificate with the given extensions, passed as (OID, value) pairs.
     pub(super) fn issue(&self, name: &str, is_authority: bool, extensions: &[(&[u64], Vec<u8>)]) -> Result<Self> {
         let mut params = params(name, self.params.not_before, is_authority);
         for (oid, value) in extensions {
@@ -59,7 +56,7 @@ impl Authority {
         })
     }
 
-    /// Returns the list of revoked certificates at a time, in DER.
+    /// Returns a DER-encoded certificate revocation list issued at `now`.
     pub(super) fn revocation_list(&self, revoked: &[&Self], now: OffsetDateTime) -> Result<Vec<u8>> {
         let revoked = revoked.iter().map(|one| RevokedCertParams {
             serial_number: one
@@ -90,7 +87,7 @@ fn params(name: &str, from: OffsetDateTime, is_authority: bool) -> CertificatePa
     params.distinguished_name.push(DnType::CommonName, name);
     params.not_before = from;
     params.not_after = from + LIFE;
-    // Revocation lists name certificates by it.
+    // Revocation lists identify certificates by serial number.
     params.serial_number = crypto::random_bytes::<16>().ok().map(|mut bytes| {
         bytes[0] = 1;
         SerialNumber::from_slice(&bytes)

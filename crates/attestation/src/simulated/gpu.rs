@@ -1,4 +1,4 @@
-//! A simulated GPU of NVIDIA.
+//! A simulated NVIDIA GPU.
 
 use base64::prelude::*;
 use crypto::{Certificate, Curve};
@@ -8,17 +8,17 @@ use time::{Duration, OffsetDateTime};
 use super::authority::{Authority, Result, failed};
 use crate::gpu::{MEASUREMENTS as HASHES, OPAQUE_DATA, SIGNATURES, VERSIONED, signed_info};
 
-/// Extension with the digest of the firmware.
+/// OID of the certificate extension that holds the firmware digest.
 const FIRMWARE: &[u64] = &[2, 23, 133, 5, 4, 1];
 
-/// Number of measurements.
 const MEASUREMENTS: u8 = 64;
 
-/// Versions of driver and firmware.
+/// Driver and firmware (VBIOS) versions that the simulated GPU reports.
 const DRIVER: &str = "590.12";
 const VBIOS: &str = "96.00.A5.00.01";
 
-/// Type of the entry with a security version, and the least one that the reference values accept.
+/// Type of the opaque data entry that holds the security version, followed by the minimum version that the reference
+/// values accept.
 const SECURITY_VERSION: u8 = 37;
 const MINIMUM: u16 = 2;
 
@@ -29,17 +29,17 @@ pub struct Gpu {
     device: Authority,
     /// Signs the reference values.
     publisher: Authority,
-    /// Digest of its firmware.
+    /// Digest of the GPU firmware.
     pub(crate) firmware: [u8; 48],
-    /// Its security version, which new drivers report.
+    /// The GPU's security version, which newer drivers report.
     pub(crate) security_version: Option<u16>,
 }
 
 impl Gpu {
-    /// Creates a GPU whose certificates are valid at a time in seconds since 1970.
+    /// Creates a GPU whose certificates are valid at `now`, in Unix seconds.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if keys or certificates cannot be made.
+    /// Returns [`super::SimulationError`] if key or certificate generation fails.
     pub fn new(now: i64) -> Result<Self> {
         let from = OffsetDateTime::from_unix_timestamp(now).map_err(failed)? - Duration::DAY;
         let firmware = [0xf1; 48];
@@ -58,22 +58,22 @@ impl Gpu {
         })
     }
 
-    /// Returns the root certificate, which takes the place of NVIDIA's.
+    /// Returns the simulated root certificate that replaces NVIDIA's root.
     #[must_use]
     pub fn root(&self) -> &Certificate {
         &self.root.certificate
     }
 
-    /// Returns the documents in the member `gpuReferences` of evidence: the reference values of driver and firmware.
+    /// Returns the driver and firmware reference values, for the `gpuReferences` field of the evidence.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if a signature fails.
+    /// Returns [`super::SimulationError`] if signing fails.
     pub fn references(&self) -> Result<[String; 2]> {
-        // No measurement is in both.
+        // The driver and VBIOS documents cover disjoint ranges of measurements.
         Ok([self.published(DRIVER, 0..16)?, self.published(VBIOS, 16..MEASUREMENTS)?])
     }
 
-    /// Signs the reference values of a version, in the canonical form of the document.
+    /// Builds the reference values for `version` as a canonical XML document and signs it.
     pub(crate) fn published(&self, version: &str, active: std::ops::Range<u8>) -> Result<String> {
         let measurements = (0..MEASUREMENTS).map(|index| {
             let is_active = if active.contains(&index) { "True" } else { "False" };
@@ -111,10 +111,10 @@ impl Gpu {
         ))
     }
 
-    /// Returns an entry of the list in the member `gpus` of evidence: a report over this nonce.
+    /// Returns an attestation report bound to `nonce`, as an entry for the `gpus` list in the evidence.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if a signature fails.
+    /// Returns [`super::SimulationError`] if signing fails.
     pub fn evidence(&self, nonce: &[u8; 32]) -> Result<Value> {
         let mut report = vec![0x11, 0xe0, 1, 0xff];
         report.extend(nonce);
@@ -137,7 +137,7 @@ impl Gpu {
         let opaque = match self.security_version {
             None => entries.map(|(kind, value)| entry(kind, &[], value)).concat(),
             Some(version) => {
-                // Each value has a type of its own, which nothing depends on.
+                // In the versioned format each entry also carries a value type, which the verifier ignores.
                 let entries = entries.map(|(kind, value)| entry(kind, &[0x80, 0], value)).concat();
                 let version = entry(SECURITY_VERSION, &[0x87, 0], &version.to_le_bytes());
                 [&VERSIONED[..], &[0, 0, 2, 0, 0, 0], &entries, &version].concat()
@@ -156,12 +156,12 @@ impl Gpu {
     }
 }
 
-/// Encodes a measurement, which has its index as value.
+/// Encodes a measurement whose value is filled with its own index.
 fn measurement(index: u8) -> Vec<u8> {
     [&[index, 1, 51, 0, 1, 48, 0][..], &[index; 48]].concat()
 }
 
-/// Encodes an entry of opaque data, with the type of its value in the new form.
+/// Encodes an opaque data entry. In the versioned format, `of_value` holds the value type.
 fn entry(kind: u8, of_value: &[u8], value: &[u8]) -> Vec<u8> {
     let [.., length] = value.len().to_be_bytes();
     [&[kind, 0][..], of_value, &[length, 0], value].concat()

@@ -1,4 +1,4 @@
-//! A simulated hypervisor of AWS Nitro.
+//! A simulated AWS Nitro hypervisor.
 
 use coset::{CborSerializable as _, CoseSign1Builder, HeaderBuilder, cbor::value::Value, iana};
 use crypto::{Certificate, Curve};
@@ -13,18 +13,18 @@ pub struct NitroMachine {
     authority: Authority,
     signer: Authority,
     time: i64,
-    /// Register 0 of its enclaves, the measurement of the image.
+    /// PCR0 of the instance's enclaves, which measures the enclave image.
     pub(crate) image: [u8; 48],
-    /// Nonce and key in the documents of its enclaves.
+    /// Nonce and public key to include in the enclaves' attestation documents.
     pub(crate) nonce: Option<Vec<u8>>,
     pub(crate) public_key: Option<Vec<u8>>,
 }
 
 impl NitroMachine {
-    /// Creates an instance at a time in seconds since 1970.
+    /// Creates an instance whose clock is set to `now`, in Unix seconds.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if keys or certificates cannot be made.
+    /// Returns [`super::SimulationError`] if key or certificate generation fails.
     pub fn new(now: i64) -> Result<Self> {
         let from = OffsetDateTime::from_unix_timestamp(now).map_err(failed)? - Duration::DAY;
         let root = Authority::root(Curve::P384, "simulated.nitro-enclaves", from)?;
@@ -41,16 +41,16 @@ impl NitroMachine {
         })
     }
 
-    /// Returns the root certificate, which takes the place of that of AWS.
+    /// Returns the simulated root certificate that replaces the AWS root.
     #[must_use]
     pub fn root(&self) -> &Certificate {
         &self.root.certificate
     }
 
-    /// Returns evidence of an enclave that binds this data.
+    /// Returns enclave evidence that is bound to `user_data`.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if the document cannot be made.
+    /// Returns [`super::SimulationError`] if the attestation document cannot be built.
     pub fn evidence(&self, user_data: &[u8]) -> Result<Nitro> {
         let bytes = |certificate: &Certificate| Value::Bytes(certificate.der().to_vec());
         let register = |number: u8| {

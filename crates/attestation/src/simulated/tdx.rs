@@ -1,4 +1,4 @@
-//! A simulated processor with Intel TDX, its quoting enclave, and Intel's collateral for it.
+//! A simulated Intel TDX CPU, with its quoting enclave and Intel collateral.
 
 use crypto::{Certificate, Curve, SigningKey, sha256};
 use serde_json::{Value, json};
@@ -7,28 +7,28 @@ use time::{Duration, OffsetDateTime, format_description::well_known::Rfc3339};
 use super::authority::{Authority, Result, failed};
 use crate::{Tdx, tdx::Collateral};
 
-/// Object identifier of Intel's extension in certificates of processors.
+/// OID of Intel's extension in a CPU's PCK certificate.
 const EXTENSION: &[u64] = &[1, 2, 840, 113_741, 1, 13, 1];
 
-/// The same in DER, without tag and length.
+/// DER encoding of the OID of Intel's PCK certificate extension, without tag and length.
 const EXTENSION_DER: [u8; 9] = [0x2a, 0x86, 0x48, 0x86, 0xf8, 0x4d, 1, 13, 1];
 
-/// Identifier of the simulated processor model.
+/// Identifier (FMSPC) of the simulated CPU model.
 const MODEL: [u8; 6] = [0x51, 0, 0, 0, 0, 0];
 
-/// Security versions: 16 components, each the same.
+/// Security version numbers of the 16 TCB components, which are all equal.
 const VERSIONS: [u8; 16] = [3; 16];
 
-/// Version of the TDX module: security version 3 of module 1.
+/// TDX module version: module 1 at security version 3.
 const MODULE: [u8; 16] = [3, 1, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3];
 
-/// Signer and product of the quoting enclave.
+/// Signer and product ID of the quoting enclave.
 const ENCLAVE: ([u8; 32], u16) = ([0x5e; 32], 2);
 
-/// Validity of signed objects.
+/// Validity period of the signed collateral.
 const LIFE: Duration = Duration::days(30);
 
-/// `SEPT_VE_DISABLE`, which protected guests have.
+/// Guest attributes with `SEPT_VE_DISABLE` set, as on a protected guest.
 const ATTRIBUTES: [u8; 8] = [0, 0, 0, 0x10, 0, 0, 0, 0];
 
 /// A simulated machine with Intel TDX.
@@ -38,25 +38,25 @@ pub struct TdxMachine {
     chain: String,
     attestation_key: SigningKey,
     pub(crate) collateral: Value,
-    /// Attributes of its guests.
+    /// TD attributes reported for the machine's guests.
     pub(crate) attributes: [u8; 8],
-    /// Initial measurement of its guests.
+    /// Initial measurement (MRTD) reported for the machine's guests.
     pub(crate) measurement: [u8; 48],
 }
 
-/// How Intel judges the processor.
+/// The TCB status that Intel's collateral assigns to the simulated CPU.
 pub(crate) struct Judgement {
     pub(crate) status: &'static str,
     pub(crate) advisories: &'static [&'static str],
-    /// Whether the certificate of the processor is revoked.
+    /// Whether the CPU's PCK certificate is revoked.
     pub(crate) is_revoked: bool,
 }
 
 impl TdxMachine {
-    /// Creates a processor that is up to date, with collateral issued at this time in seconds since 1970.
+    /// Creates a machine with an up-to-date TCB and with collateral issued at `now`, in Unix seconds.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if keys or certificates cannot be made.
+    /// Returns [`super::SimulationError`] if key or certificate generation fails.
     pub fn new(now: i64) -> Result<Self> {
         let judgement = Judgement {
             status: "UpToDate",
@@ -102,16 +102,16 @@ impl TdxMachine {
         })
     }
 
-    /// Returns the root certificate, which takes the place of Intel's.
+    /// Returns the simulated root certificate that replaces Intel's root.
     #[must_use]
     pub fn root(&self) -> &Certificate {
         &self.root.certificate
     }
 
-    /// Returns evidence of a guest that binds this report data.
+    /// Returns guest evidence that is bound to `report_data`.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if a signature fails.
+    /// Returns [`super::SimulationError`] if signing fails.
     pub fn evidence(&self, report_data: &[u8; 64]) -> Result<Tdx> {
         let collateral = Collateral::from_json(self.collateral.clone()).map_err(failed)?;
         Ok(Tdx::new(self.quote(report_data)?, collateral))
@@ -143,7 +143,7 @@ impl TdxMachine {
         Ok(signed)
     }
 
-    /// Returns the report of a guest of TDX 1.0.
+    /// Returns a guest report in the TDX 1.0 format.
     fn report(&self, report_data: &[u8; 64]) -> Vec<u8> {
         let mut report = vec![0; 584];
         let parts: [(usize, &[u8]); 6] = [
@@ -161,7 +161,7 @@ impl TdxMachine {
     }
 }
 
-/// Returns a length of four bytes, little-endian.
+/// Encodes a length as four little-endian bytes.
 fn length(bytes: usize) -> [u8; 4] {
     u32::try_from(bytes).unwrap_or(u32::MAX).to_le_bytes()
 }
@@ -227,7 +227,7 @@ fn qe_identity(now: OffsetDateTime) -> Result<String> {
     Ok(identity.to_string())
 }
 
-/// Returns Intel's extension: identifier, security versions and model of a processor.
+/// Encodes Intel's PCK certificate extension, which holds the CPU's identifier, security versions and model.
 fn extension() -> Vec<u8> {
     let octets = |bytes: &[u8]| der(4, bytes);
     let mut versions: Vec<u8> = (1..)
@@ -246,7 +246,7 @@ fn extension() -> Vec<u8> {
     der(0x30, &entries.concat())
 }
 
-/// Encodes an identifier below that of the extension, and its value.
+/// Encodes one entry of Intel's PCK certificate extension: an OID under the extension's OID, and its value.
 fn entry(arc: &[u8], value: &[u8]) -> Vec<u8> {
     let identifier = der(6, &[&EXTENSION_DER, arc].concat());
     der(0x30, &[&identifier, value].concat())

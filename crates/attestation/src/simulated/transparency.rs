@@ -1,4 +1,5 @@
-//! A simulated maker of software, which signs its releases, and a simulated transparency ledger, which registers them.
+//! A simulated software publisher that signs software versions, and a simulated transparency ledger that registers
+//! them.
 
 use base64::prelude::*;
 use coset::{CoseSign1Builder, Header, HeaderBuilder, TaggedCborSerializable as _, cbor::value::Value, iana};
@@ -8,17 +9,17 @@ use time::{Duration, OffsetDateTime};
 use super::authority::{Authority, Result, failed};
 use crate::statement::LedgerKey;
 
-/// Name of the maker in its certificate.
+/// Common name in the publisher's certificate.
 const PUBLISHER: &str = "simulated-publisher";
 
-/// A maker of software with a certificate for its releases.
+/// A software publisher with a certificate for signing software versions.
 pub struct Publisher {
     root: Authority,
     signer: Authority,
     time: i64,
 }
 
-/// What a maker signs about a version of its software.
+/// The description of a software version that a publisher signs.
 #[derive(Debug, Clone, Copy)]
 pub struct Release<'a> {
     /// The product line.
@@ -29,7 +30,7 @@ pub struct Release<'a> {
     pub digest: &'a [u8],
 }
 
-/// A transparency ledger with a key of its own.
+/// A simulated transparency ledger with its own signing key.
 pub struct Ledger {
     name: String,
     key: SigningKey,
@@ -37,10 +38,10 @@ pub struct Ledger {
 }
 
 impl Publisher {
-    /// Creates a maker whose certificates are valid from a time in seconds since 1970 on.
+    /// Creates a publisher whose certificates are valid at `now`, in Unix seconds.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if keys or certificates cannot be made.
+    /// Returns [`super::SimulationError`] if key or certificate generation fails.
     pub fn new(now: i64) -> Result<Self> {
         let from = OffsetDateTime::from_unix_timestamp(now).map_err(failed)? - Duration::HOUR;
         let root = Authority::root(Curve::P256, "simulated-publisher-root", from)?;
@@ -52,25 +53,26 @@ impl Publisher {
         })
     }
 
-    /// Returns the did:x509 of the maker.
+    /// Returns the publisher's `did:x509` identifier.
     #[must_use]
     pub fn issuer(&self) -> String {
         let fingerprint = BASE64_URL_SAFE_NO_PAD.encode(sha256(self.root.certificate.der()));
         format!("did:x509:0:sha256:{fingerprint}::subject:CN:{PUBLISHER}")
     }
 
-    /// Signs a release.
+    /// Signs a software version.
     ///
     /// # Errors
-    /// [`super::SimulationError`] for a digest of another length.
+    /// Returns [`super::SimulationError`] if the digest length does not match SHA-256, SHA-384 or SHA-512.
     pub fn sign(&self, release: Release<'_>) -> Result<Vec<u8>> {
         self.sign_as(&self.issuer(), release)
     }
 
-    /// Signs a release, with the thumbprint of its certificate in the protected header, and the certificates in the unprotected one.
+    /// Signs a software version, placing the certificate thumbprint in the protected header and the certificate chain
+    /// in the unprotected header.
     ///
     /// # Errors
-    /// As [`Self::sign`].
+    /// See [`Self::sign`].
     pub fn sign_by_thumbprint(&self, release: Release<'_>) -> Result<Vec<u8>> {
         let digest = sha256(self.signer.certificate.der());
         let thumbprint = Value::Array(vec![Value::from(-16), Value::Bytes(digest.to_vec())]);
@@ -84,7 +86,7 @@ impl Publisher {
         )
     }
 
-    /// Signs a release under the name of another maker.
+    /// Signs a software version while claiming to be the publisher `issuer`.
     pub(crate) fn sign_as(&self, issuer: &str, release: Release<'_>) -> Result<Vec<u8>> {
         let protected = HeaderBuilder::new().value(33, self.chain());
         self.sign_with(
@@ -95,7 +97,7 @@ impl Publisher {
         )
     }
 
-    /// Returns what a statement claims about a release.
+    /// Returns the CWT claims that a signed statement makes about a software version.
     pub(crate) fn claims(&self, issuer: &str, release: Release<'_>) -> Vec<(Value, Value)> {
         vec![
             (Value::from(1), Value::from(issuer)),
@@ -105,7 +107,7 @@ impl Publisher {
         ]
     }
 
-    /// Returns the certificates, the signer's first.
+    /// Returns the certificate chain, starting with the signer's certificate.
     pub(crate) fn chain(&self) -> Value {
         let chain = [&self.signer, &self.root].map(|one| Value::Bytes(one.certificate.der().to_vec()));
         Value::Array(chain.to_vec())
@@ -137,10 +139,10 @@ impl Publisher {
 }
 
 impl Ledger {
-    /// Creates a ledger at a time in seconds since 1970.
+    /// Creates a ledger whose clock is set to `now`, in Unix seconds.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if no key can be made.
+    /// Returns [`super::SimulationError`] if key generation fails.
     pub fn new(name: &str, now: i64) -> Result<Self> {
         Ok(Self {
             name: name.to_owned(),
@@ -149,7 +151,7 @@ impl Ledger {
         })
     }
 
-    /// Returns the name with which it issues receipts.
+    /// Returns the issuer name that the ledger puts in its receipts.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -161,18 +163,18 @@ impl Ledger {
         LedgerKey::of(self.key.public().clone())
     }
 
-    /// Returns the keys as ledgers publish them, a COSE key set.
+    /// Returns the ledger's public keys as a COSE key set, the format in which ledgers publish them.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if they cannot be encoded.
+    /// Returns [`super::SimulationError`] if the keys cannot be encoded.
     pub fn key_set(&self) -> Result<Vec<u8>> {
         cose::key_set(&[self.key.public().clone()]).map_err(failed)
     }
 
-    /// Registers a statement, and returns it with the receipt beside those that it has.
+    /// Registers a signed statement and returns it with the new receipt added to any existing receipts.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if this is no COSE_Sign1 message.
+    /// Returns [`super::SimulationError`] if `statement` is not a COSE_Sign1 message.
     pub fn register(&self, statement: &[u8]) -> Result<Vec<u8>> {
         let statement = cose::Sign1::from_bytes(statement).map_err(failed)?;
         let claims = sha256(&statement.registered().map_err(failed)?);

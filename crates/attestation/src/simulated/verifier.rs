@@ -1,4 +1,4 @@
-//! A simulated verifier, which vouches for machines with tokens.
+//! A simulated attestation verifier that issues tokens for machines.
 
 use base64::prelude::*;
 use crypto::{Curve, SigningKey};
@@ -6,22 +6,22 @@ use serde_json::{Value, json};
 
 use super::authority::{Result, failed};
 
-/// A verifier with a key without certificates.
+/// A simulated verifier that signs tokens with a bare key, without a certificate chain.
 pub struct TokenIssuer(SigningKey);
 
 impl TokenIssuer {
     /// Creates a verifier with a new key.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if that fails.
+    /// Returns [`super::SimulationError`] if key generation fails.
     pub fn new() -> Result<Self> {
         SigningKey::generate(Curve::P256).map(Self).map_err(failed)
     }
 
-    /// Returns a token with these claims.
+    /// Returns a signed token with these claims.
     ///
     /// # Errors
-    /// [`super::SimulationError`] if the signature fails.
+    /// Returns [`super::SimulationError`] if signing fails.
     pub fn token(&self, claims: &Value) -> Result<String> {
         let header = BASE64_URL_SAFE_NO_PAD.encode(br#"{"alg":"ES256","kid":"a"}"#);
         let signed = format!("{header}.{}", BASE64_URL_SAFE_NO_PAD.encode(claims.to_string()));

@@ -1,5 +1,6 @@
-//! AMD's certificates for the keys that issue those of processors. Hosts often pass on the certificate of the processor
-//! alone. These are no trust anchors: a completed chain is verified like any other.
+//! AMD's intermediate and root certificates, used to complete a chain when the host supplies only the chip's
+//! certificate, as hosts often do. These certificates are not trust anchors: a completed chain is verified like any
+//! other.
 
 use std::sync::LazyLock;
 
@@ -8,7 +9,7 @@ use crypto::{Certificate, certificates_from_pem};
 static KNOWN: LazyLock<Vec<Certificate>> =
     LazyLock::new(|| certificates_from_pem(include_str!("authorities.pem")).unwrap_or_default());
 
-/// Returns the certificates above that of a chip, in PEM: its issuer and the root. `None` if the issuer is not known.
+/// Returns the issuer and root certificates for a chip certificate, in PEM. Returns `None` if the issuer is unknown.
 pub(crate) fn above(chip: &Certificate) -> Option<String> {
     let issuer = issuer_of(chip)?;
     Some(format!("{}{}", issuer.to_pem(), issuer_of(issuer)?.to_pem()))

@@ -1,4 +1,4 @@
-//! The certificate chain of a chip: from one of AMD's roots to the key that signs reports, with AMD's extensions.
+//! Verifies the certificate chain from an AMD root to the chip key that signs reports, including AMD's extensions.
 
 use crypto::{Certificate, certificates_from_pem, sha256};
 use x509_parser::{
@@ -13,10 +13,10 @@ use super::{
 };
 use crate::{Check, Rejection, Result, Trail, path_validation};
 
-/// Maximum size of a chain as PEM, in bytes; real ones have less than 7 KiB.
+/// Maximum size of a PEM chain, in bytes. Real chains are smaller than 7 KiB.
 const MAX_BYTES: usize = 32 * 1024;
 
-/// The checks of a chain after those of its format, in order.
+/// The checks that run, in order, once a chain has passed its format checks.
 pub(super) const CHECKS: [Check; 7] = [
     Check::ChainRoot,
     Check::ChainRootSignature,
@@ -27,7 +27,7 @@ pub(super) const CHECKS: [Check; 7] = [
     Check::ChainProduct,
 ];
 
-/// A verified chain from the key of a chip to one of AMD's roots.
+/// A verified certificate chain from a chip key to an AMD root.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Chain {
     family: Family,
@@ -37,22 +37,22 @@ pub struct Chain {
 }
 
 impl Chain {
-    /// Verifies a chain of three certificates in PEM: chip, intermediate, root.
+    /// Verifies a PEM chain of three certificates: chip, intermediate and root.
     ///
     /// # Errors
-    /// The `chain.*` checks.
+    /// Fails if any of the `chain.*` checks fails.
     pub fn verify(pem: &str, trail: &mut Trail) -> Result<Self> {
         Self::of(parse(pem, trail)?, trail)
     }
 
-    /// Verifies a chain up to one of AMD's roots.
+    /// Verifies that the certificates form a chain to a pinned AMD root.
     pub(super) fn of(certificates: [Certificate; 3], trail: &mut Trail) -> Result<Self> {
         let [.., root] = &certificates;
         let family = trail.note(Check::ChainRoot, pinned(root))?;
         Self::below(certificates, family, trail)
     }
 
-    /// Verifies a chain below its root, which the caller has assigned to the family.
+    /// Verifies a chain whose root the caller has already matched to `family`.
     pub(crate) fn below(
         [chip, intermediate, root]: [Certificate; 3],
         family: Family,
@@ -73,37 +73,37 @@ impl Chain {
         })
     }
 
-    /// Returns the processor family of the root.
+    /// Returns the CPU family that the root certificate belongs to.
     #[must_use]
     pub fn family(&self) -> Family {
         self.family
     }
 
-    /// Returns the kind of the chip's key.
+    /// Returns whether the chip key is a VCEK or a VLEK.
     #[must_use]
     pub fn key(&self) -> ChipKey {
         self.key
     }
 
-    /// Returns the certificate of the chip's key.
+    /// Returns the chip key's certificate.
     #[must_use]
     pub fn chip(&self) -> &Certificate {
         &self.chip
     }
 
-    /// Returns the product in the certificate, such as `Milan-B0` or `Genoa`.
+    /// Returns the product name in the chip certificate, such as `Milan-B0` or `Genoa`.
     #[must_use]
     pub fn product(&self) -> &str {
         &self.extensions.product
     }
 
-    /// Returns the cloud provider to which AMD issued the key, for a VLEK.
+    /// Returns the cloud provider to which AMD issued the key, if the key is a VLEK.
     #[must_use]
     pub fn provider(&self) -> Option<&str> {
         self.extensions.provider.as_deref()
     }
 
-    /// Checks that the chain matches the chip, family, firmware versions and kind of key in a report.
+    /// Checks that the chain matches the report's chip ID, CPU family, firmware versions and signing key type.
     ///
     /// # Errors
     /// [`Check::ChainFamily`], [`Check::ReportSigningKey`], [`Check::ChainChipId`], [`Check::ChainTcb`].
@@ -159,8 +159,8 @@ impl Chain {
         )
     }
 
-    /// Checks the chip id. A VLEK is not bound to a chip, and a host can have all reports show zeros (`MASK_CHIP_ID`): then the
-    /// signature alone tells which chip it was.
+    /// Checks the report's chip ID against the certificate. The check is skipped for a VLEK, which is not bound to a
+    /// chip, and when the host zeroes the ID (`MASK_CHIP_ID`), in which case only the signature identifies the chip.
     fn check_chip_id(&self, report: &Report) -> Result<()> {
         let reported = report.chip_id();
         let Some(certified) = self.extensions.chip_id.as_ref().filter(|_| reported != [0; 64]) else {
@@ -173,7 +173,7 @@ impl Chain {
     }
 }
 
-/// Parses a chain in PEM without any text between the certificates.
+/// Parses a PEM chain, rejecting any text between the certificates.
 pub(super) fn parse(pem: &str, trail: &mut Trail) -> Result<[Certificate; 3]> {
     let certificates = trail.note(Check::ChainFormat, certificates(pem))?;
     let three = <[Certificate; 3]>::try_from(certificates);
@@ -259,26 +259,26 @@ fn common_name(certificate: &Certificate) -> Option<String> {
     names.next().is_none().then_some(name)
 }
 
-// AMD's extensions in the certificates of chips (AMD 57230, section 3).
+// AMD's extensions in chip certificates (AMD 57230, section 3).
 
 /// Object identifier arc of AMD's SEV extensions.
 const ARC: &str = "1.3.6.1.4.1.3704.1.";
 
-/// The extensions of a chip's certificate.
+/// The AMD extensions in a chip certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Extensions {
     /// Product name, such as `Milan-B0`.
     pub(super) product: String,
-    /// Chip id; in VCEKs only.
+    /// Chip ID. Only present in VCEK certificates.
     pub(super) chip_id: Option<Vec<u8>>,
-    /// Cloud provider; in VLEKs only.
+    /// Cloud provider name. Only present in VLEK certificates.
     pub(super) provider: Option<String>,
     /// Firmware versions from which the key was derived.
     pub(super) tcb: Tcb,
 }
 
 impl Extensions {
-    /// Parses the extensions of a certificate for a processor of `family`.
+    /// Parses the AMD extensions in the chip certificate of a CPU from `family`.
     pub(super) fn read(certificate: &Certificate, family: Family, key: ChipKey) -> Result<Self> {
         let certificate = path_validation::parse(certificate).map_err(|why| reject("certificate", &why))?;
         let (chip_id, provider) = match key {
@@ -295,7 +295,8 @@ impl Extensions {
     }
 }
 
-/// Returns the id of a chip: the value of the extension itself, or the OCTET STRING in it, as in newer certificates.
+/// Returns the chip ID, which is either the raw extension value or, in newer certificates, an OCTET STRING inside that
+/// value.
 fn chip_id(certificate: &X509Certificate<'_>, family: Family) -> Result<Vec<u8>> {
     let raw = value(certificate, "chip identifier", "4")?;
     if raw.len() == family.chip_id_bytes() {
@@ -322,7 +323,7 @@ fn tcb(certificate: &X509Certificate<'_>, family: Family) -> Result<Tcb> {
     Ok(Tcb::new(family, bytes))
 }
 
-/// Returns the raw value of an extension, which must occur once.
+/// Returns the raw value of an extension, which must occur exactly once.
 fn value<'a>(certificate: &'a X509Certificate<'_>, name: &str, arc: &str) -> Result<&'a [u8]> {
     let oid = format!("{ARC}{arc}");
     let mut found = certificate
@@ -336,7 +337,7 @@ fn value<'a>(certificate: &'a X509Certificate<'_>, name: &str, arc: &str) -> Res
     }
 }
 
-/// Parses a version: an INTEGER from 0 to 255.
+/// Parses a version extension, which is an INTEGER from 0 to 255.
 fn version(certificate: &X509Certificate<'_>, name: &str, arc: &str) -> Result<u8> {
     let raw = value(certificate, name, arc)?;
     let number = || {
@@ -346,7 +347,7 @@ fn version(certificate: &X509Certificate<'_>, name: &str, arc: &str) -> Result<u
     number().ok_or_else(|| reject(name, &hex::encode(raw)))
 }
 
-/// Parses a name: an IA5String.
+/// Parses a name extension, which is an IA5String.
 fn text(certificate: &X509Certificate<'_>, name: &str, arc: &str) -> Result<String> {
     let raw = value(certificate, name, arc)?;
     let text = || {

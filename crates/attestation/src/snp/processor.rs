@@ -1,9 +1,9 @@
-//! AMD's processors: their families, each with a root of its own, and the keys with which they sign reports. Debug builds for tests
-//! accept a simulated processor, too.
+//! AMD CPU families, each with its own root certificate, and the types of key that sign reports. Debug builds for tests
+//! also accept a simulated CPU.
 
 use std::fmt;
 
-/// A family of processors with SEV-SNP, each with its own root.
+/// A CPU family that supports SEV-SNP. Each family has its own root certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Family {
@@ -19,7 +19,7 @@ impl Family {
     /// All families.
     pub const ALL: [Self; 3] = [Self::Milan, Self::Genoa, Self::Turin];
 
-    /// Returns the name in AMD's certificates.
+    /// Returns the family name as it appears in AMD's certificates.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -39,8 +39,8 @@ impl Family {
         }
     }
 
-    /// Returns the family for CPUID family and model (both including their extended parts), which reports contain since
-    /// version 3.
+    /// Returns the family for a CPUID family and model, both including their extended parts. Reports contain these
+    /// values from version 3 onwards.
     #[must_use]
     pub fn of_cpuid(family: u8, model: u8) -> Option<Self> {
         match (family, model) {
@@ -64,7 +64,7 @@ impl Family {
         name == self.name() || siblings.contains(&name)
     }
 
-    /// Returns the number of significant bytes of the chip id; the others are zero.
+    /// Returns the number of significant bytes in the chip ID. The remaining bytes are zero.
     #[must_use]
     pub fn chip_id_bytes(self) -> usize {
         match self {
@@ -90,7 +90,7 @@ pub enum ChipKey {
 }
 
 impl ChipKey {
-    /// AMD's abbreviation.
+    /// Returns AMD's abbreviation for the key type.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -116,16 +116,17 @@ impl ChipKey {
     }
 }
 
-/// Whether this build accepts reports of the simulated processor of the test suites. Its root key is published, so anyone
-/// can forge them.
+/// Whether this build accepts reports from the simulated CPU that the test suites use. The simulated root key is
+/// public, so anyone can forge such reports.
 ///
-/// True only in debug builds with the feature `simulated-processor`.
+/// True only in debug builds with the `simulated-processor` feature.
 pub const ACCEPTS_SIMULATED_PROCESSOR: bool = cfg!(all(feature = "simulated-processor", debug_assertions));
 
-/// SHA-256 of the SubjectPublicKeyInfo of its root key, `tests/data/attestation/simulated/root_privk.pem`.
+/// SHA-256 of the SubjectPublicKeyInfo of the simulated CPU's root key,
+/// `tests/data/attestation/simulated/root_privk.pem`.
 const ROOT: &str = "3f5140c972bc2fca2ff1be122c8f8df4e28041ef5a623abd0ac700fd536e3082";
 
-/// Returns the family that the simulated processor claims to belong to, if this is its root and the build accepts it.
+/// Returns the family that the simulated CPU claims, if `root` is the simulated root and this build accepts it.
 pub(super) fn simulated_family(root: &str) -> Option<Family> {
     (ACCEPTS_SIMULATED_PROCESSOR && root == ROOT).then_some(Family::Milan)
 }

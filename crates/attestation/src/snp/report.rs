@@ -1,4 +1,4 @@
-//! The fields of an attestation report: the guest, its policy, and the firmware versions below it.
+//! The fields of an SEV-SNP attestation report: guest identity, guest policy and platform firmware versions.
 
 use std::fmt;
 
@@ -13,16 +13,16 @@ use crate::{
 /// Size of a report in bytes.
 pub const SIZE: usize = 1184;
 
-/// The first supported version of the format.
+/// Oldest supported report format version.
 const OLDEST: u32 = 2;
 
-/// The latest version of which all fields are known (AMD 56860, revision 1.59).
+/// Newest report format version whose fields are all known (AMD 56860, revision 1.59).
 const NEWEST_KNOWN: u32 = 6;
 
-/// Number of signed bytes, which the signature follows.
+/// Length of the signed part of a report, in bytes. The signature comes immediately after it.
 pub(super) const SIGNED: usize = 0x2a0;
 
-/// An attestation report (AMD 56860, "ATTESTATION_REPORT"). Parsing proves nothing.
+/// An attestation report (AMD 56860, "ATTESTATION_REPORT"). Parsing a report does not verify it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Report {
     bytes: Box<[u8; SIZE]>,
@@ -40,11 +40,11 @@ macro_rules! fields {
 }
 
 impl Report {
-    /// Parses a report. `trail` receives the passed checks, even if a later one fails.
+    /// Parses a report. The checks that pass are recorded in `trail`, even if a later check fails.
     ///
-    /// AMD adds fields in place of reserved bytes and never moves existing ones. Therefore, a report of a later version
-    /// than the known ones ([`Self::has_known_version`]) is parsed as far as it is known, and its reserved bytes may
-    /// have any value.
+    /// AMD adds fields in place of reserved bytes and never moves existing fields. If a report has a newer version than
+    /// this code knows ([`Self::has_known_version`]), the known fields are parsed and the reserved bytes may have any
+    /// value.
     ///
     /// # Errors
     /// [`Check::ReportSize`], [`Check::ReportVersion`], [`Check::ReportReserved`].
@@ -61,14 +61,14 @@ impl Report {
         Ok(report)
     }
 
-    /// Returns the version of the format. Version 3 adds the processor's model, 5 the mitigation vectors, 6 the
-    /// extended firmware versions.
+    /// Returns the report format version. Version 3 adds the CPU model, version 5 the mitigation vectors, and version 6
+    /// the extended firmware versions.
     #[must_use]
     pub fn version(&self) -> u32 {
         u32_at(&*self.bytes, 0)
     }
 
-    /// Returns whether every field of this version of the format is known.
+    /// Returns whether this code knows every field in the report's format version.
     #[must_use]
     pub fn has_known_version(&self) -> bool {
         self.version() <= NEWEST_KNOWN
@@ -86,7 +86,8 @@ impl Report {
         GuestPolicy(u64_at(&*self.bytes, 0x08))
     }
 
-    /// Returns the privilege level of the requester; above 3 for the host.
+    /// Returns the privilege level (VMPL) from which the report was requested. A value above 3 means that the host
+    /// requested it.
     #[must_use]
     pub fn vmpl(&self) -> u32 {
         u32_at(&*self.bytes, 0x30)
@@ -98,24 +99,25 @@ impl Report {
         u32_at(&*self.bytes, 0x34)
     }
 
-    /// Returns the platform properties as bits: multithreading, memory encryption, and so on.
+    /// Returns the platform flags, such as multithreading and memory encryption.
     #[must_use]
     pub fn platform_info(&self) -> u64 {
         u64_at(&*self.bytes, 0x40)
     }
 
-    /// Returns the kind of the signing key: 0 VCEK, 1 VLEK, 2 the VCEK derived from a chip secret, 7 none.
+    /// Returns the signing key type: 0 for a VCEK, 1 for a VLEK, 2 for the VCEK derived from a chip secret, and 7 for
+    /// none.
     #[must_use]
     pub fn signing_key(&self) -> u32 {
         u32_at(&*self.bytes, 0x48) >> 2 & 7
     }
 
     fields! {
-        /// Guest family, assigned by its owner.
+        /// Family ID assigned by the guest's owner.
         family_id: 16 at 0x10,
-        /// Guest image, assigned by its owner.
+        /// Image ID assigned by the guest's owner.
         image_id: 16 at 0x20,
-        /// Data that the guest requested to be signed.
+        /// Data that the guest asked to include in the signed report.
         report_data: 64 at 0x50,
         /// SHA-384 over the guest's memory at launch.
         measurement: 48 at 0x90,
@@ -125,23 +127,23 @@ impl Report {
         id_key_digest: 48 at 0xe0,
         /// SHA-384 of the key that certified the identity key.
         author_key_digest: 48 at 0x110,
-        /// Id of this guest, new at each launch.
+        /// ID of this guest, which changes at each launch.
         report_id: 32 at 0x140,
-        /// Id of its migration agent; all ones if there is none.
+        /// ID of the guest's migration agent, or all ones if there is none.
         report_id_ma: 32 at 0x160,
-        /// Id of the chip; zeros if the host masks it.
+        /// Chip ID, or all zeros if the host masks it.
         chip_id: 64 at 0x1a0,
     }
 
-    /// Returns CPUID family and model, including their extended parts; since version 3.
+    /// Returns the CPUID family and model, including their extended parts. Available from report version 3.
     #[must_use]
     pub fn cpuid(&self) -> Option<(u8, u8)> {
         let [family, model] = array(&*self.bytes, 0x188);
         (self.version() >= 3).then_some((family, model))
     }
 
-    /// Returns `EAX` of CPUID `Fn0000_0001`, which contains stepping, model and family with their extended parts; since
-    /// version 3.
+    /// Returns `EAX` of CPUID `Fn0000_0001`, which contains the stepping, model and family with their extended parts.
+    /// Available from report version 3.
     #[must_use]
     pub fn cpuid_eax(&self) -> Option<u32> {
         let [family, model, stepping] = array(&*self.bytes, 0x188).map(u32::from);
@@ -152,7 +154,7 @@ impl Report {
         (self.version() >= 3).then_some(eax)
     }
 
-    /// Returns the family of the processor, if the report contains it and it is supported.
+    /// Returns the CPU family, if the report specifies a supported family.
     #[must_use]
     pub fn family(&self) -> Option<Family> {
         self.cpuid().and_then(|(family, model)| Family::of_cpuid(family, model))
@@ -170,32 +172,33 @@ impl Report {
         Tcb::new(family, array(&*self.bytes, 0x38))
     }
 
-    /// Returns the committed firmware versions, which prevent a rollback to earlier ones.
+    /// Returns the committed firmware versions, below which the firmware cannot be rolled back.
     #[must_use]
     pub fn committed_tcb(&self, family: Family) -> Tcb {
         Tcb::new(family, array(&*self.bytes, 0x1e0))
     }
 
-    /// Returns the firmware versions at the launch of the guest.
+    /// Returns the firmware versions at the time the guest was launched.
     #[must_use]
     pub fn launch_tcb(&self, family: Family) -> Tcb {
         Tcb::new(family, array(&*self.bytes, 0x1f0))
     }
 
-    /// Returns the running extended firmware versions (`CURRENT_ETCB`), unparsed; since version 6. Their layout depends
-    /// on the processor, and all are zero for those of [`Family`].
+    /// Returns the running extended firmware versions (`CURRENT_ETCB`) as raw bytes. Available from report version 6.
+    /// The layout depends on the CPU, and the bytes are all zero for the CPUs in [`Family`].
     #[must_use]
     pub fn current_extended_tcb(&self) -> Option<[u8; 32]> {
         self.extended_tcb(0x220)
     }
 
-    /// Returns the extended firmware versions at the launch of the guest (`LAUNCH_ETCB`); since version 6.
+    /// Returns the extended firmware versions at the time the guest was launched (`LAUNCH_ETCB`). Available from report
+    /// version 6.
     #[must_use]
     pub fn launch_extended_tcb(&self) -> Option<[u8; 32]> {
         self.extended_tcb(0x240)
     }
 
-    /// Returns the committed extended firmware versions (`COMMITTED_ETCB`); since version 6.
+    /// Returns the committed extended firmware versions (`COMMITTED_ETCB`). Available from report version 6.
     #[must_use]
     pub fn committed_extended_tcb(&self) -> Option<[u8; 32]> {
         self.extended_tcb(0x260)
@@ -211,20 +214,19 @@ impl Report {
         Some((self.number(SIGNED)?, self.number(SIGNED + 72)?))
     }
 
-    /// Returns a little-endian integer of 72 bytes, of which 48 are used.
+    /// Reads a 72-byte little-endian integer and returns it as 48 big-endian bytes, or `None` if it does not fit.
     fn number(&self, at: usize) -> Option<[u8; 48]> {
         let mut number: [u8; 48] = array(&*self.bytes, at);
         number.reverse();
         is_zero(&*self.bytes, at + 48..at + 72).then_some(number)
     }
 
-    /// Returns SHA-256 over the signed bytes.
+    /// Returns the SHA-256 digest of the signed part of the report.
     #[must_use]
     pub fn statement(&self) -> Digest {
         sha256(self.signed())
     }
 
-    /// Returns the signed bytes.
     pub(super) fn signed(&self) -> &[u8] {
         self.bytes.get(..SIGNED).unwrap_or_default()
     }
@@ -277,11 +279,11 @@ impl std::fmt::Debug for Report {
     }
 }
 
-/// Permissions that the owner of a guest grants the host (AMD 56860, "Guest Policy").
+/// Permissions that a guest's owner grants to the host (AMD 56860, "Guest Policy").
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GuestPolicy(pub u64);
 
-/// Reserved bits, which must be zero; reserved bit 17 must be one.
+/// Mask of the reserved guest policy bits that must be zero. Bit 17 is also reserved, but must be one.
 const RESERVED: u64 = !0x03ff_ffff;
 
 const RESERVED_ONE: u32 = 17;
@@ -327,7 +329,7 @@ impl GuestPolicy {
     }
 }
 
-/// Firmware versions below a guest, its *trusted computing base*: eight bytes whose layout depends on the processor
+/// The firmware versions of a guest's *trusted computing base*. The layout of these eight bytes depends on the CPU
 /// family (AMD 56860, "TCB_VERSION").
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tcb {
@@ -336,7 +338,7 @@ pub struct Tcb {
 }
 
 impl Tcb {
-    /// Creates the versions from the eight bytes of a report.
+    /// Creates a TCB version from the eight bytes in a report.
     #[must_use]
     pub fn new(family: Family, bytes: [u8; 8]) -> Self {
         Self { family, bytes }
@@ -352,7 +354,7 @@ impl Tcb {
         Some(Self { family, bytes })
     }
 
-    /// Returns the format of [`Self::from_hex`].
+    /// Formats the versions as 16 hexadecimal digits, as accepted by [`Self::from_hex`].
     #[must_use]
     pub fn to_hex(self) -> String {
         let mut bytes = self.bytes;
@@ -360,13 +362,13 @@ impl Tcb {
         hex::encode(bytes)
     }
 
-    /// Returns the versions as the number that the firmware takes (AMD 56860, "TCB_VERSION").
+    /// Returns the versions as the 64-bit value that the firmware expects (AMD 56860, "TCB_VERSION").
     #[must_use]
     pub fn to_bits(self) -> u64 {
         u64::from_le_bytes(self.bytes)
     }
 
-    /// Returns the firmware version of the FMC, which loads the other components; since Turin.
+    /// Returns the version of the FMC firmware, which loads the other components. Available from Turin onwards.
     #[must_use]
     pub fn fmc(self) -> Option<u8> {
         match (self.family, self.bytes) {
@@ -406,7 +408,7 @@ impl Tcb {
         microcode
     }
 
-    /// Returns whether no component is older than in `minimum`, which must be of the same family.
+    /// Returns whether every component is at least as new as in `minimum`. Returns `false` if the CPU families differ.
     #[must_use]
     pub fn is_at_least(self, minimum: Self) -> bool {
         self.family == minimum.family
@@ -429,7 +431,7 @@ impl Tcb {
         ]
     }
 
-    /// Returns whether the reserved bytes of this family are zero.
+    /// Returns whether the bytes that are reserved for this CPU family are zero.
     pub(super) fn is_reserved_zero(self) -> bool {
         match (self.family, self.bytes) {
             (Family::Turin, [_, _, _, _, a, b, c, _]) => [a, b, c] == [0; 3],

@@ -1,32 +1,33 @@
-//! Verification of a report with its chain, which is cached.
+//! Verifies an SEV-SNP report against its certificate chain, and caches verified chains.
 
 use crypto::{Certificate, Curve, Hash, Scheme, sha256_parts};
 
 use super::{Chain, Report, Tcb, chain};
 use crate::{Check, Rejection, Result, Trail, cache::FifoCache};
 
-/// Evidence of a machine.
+/// SEV-SNP evidence to verify.
 #[derive(Debug, Clone, Copy)]
 pub struct Evidence<'a> {
-    /// The report, [`super::SIZE`] bytes.
+    /// The raw report, [`super::SIZE`] bytes long.
     pub report: &'a [u8],
-    /// The chain in PEM: chip, intermediate, root.
+    /// The PEM certificate chain, in the order chip, intermediate, root.
     pub chain: &'a str,
-    /// Firmware versions of the endorsements, for [`Tcb::from_hex`]. If absent, they are not compared.
+    /// The firmware versions stated in the endorsements, in the format of [`Tcb::from_hex`]. If `None`, the report is
+    /// not compared with them.
     pub endorsed_tcb: Option<&'a str>,
 }
 
-/// A verified report with its chain.
+/// A verified report and its certificate chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verified {
-    /// The report.
+    /// The verified attestation report.
     pub report: Report,
-    /// The chain.
+    /// The verified certificate chain of the key that signed the report.
     pub chain: Chain,
 }
 
 impl Verified {
-    /// Returns the firmware versions below the guest.
+    /// Returns the platform firmware versions stated in the report.
     #[must_use]
     pub fn tcb(&self) -> Tcb {
         self.report.reported_tcb(self.chain.family())
@@ -47,10 +48,10 @@ impl Verified {
     }
 }
 
-/// Verifies evidence. `trail` receives the passed checks, even if a later one fails.
+/// Verifies SEV-SNP evidence. The checks that pass are recorded in `trail`, even if a later check fails.
 ///
 /// # Errors
-/// The first check that fails.
+/// Returns the first check that fails.
 pub fn verify(evidence: &Evidence<'_>, cache: &mut ChainCache, trail: &mut Trail) -> Result<Verified> {
     let report = Report::parse(evidence.report, trail)?;
     trail.note(Check::ReportAlgorithm, check_algorithm(&report))?;
@@ -59,7 +60,7 @@ pub fn verify(evidence: &Evidence<'_>, cache: &mut ChainCache, trail: &mut Trail
     conclude(report, chain, evidence.endorsed_tcb, trail)
 }
 
-/// The checks of a report that need no chain, in order.
+/// The report checks that do not need a certificate chain, in execution order.
 pub const REPORT_CHECKS: [Check; 7] = [
     Check::ReportSize,
     Check::ReportVersion,
@@ -70,7 +71,7 @@ pub const REPORT_CHECKS: [Check; 7] = [
     Check::PolicyMigration,
 ];
 
-/// Returns the checks that [`verify`] makes, in order.
+/// Returns the checks that [`verify`] runs, in order.
 pub(crate) fn checks(has_endorsed_tcb: bool) -> impl Iterator<Item = Check> {
     use Check::{
         ChainChipId, ChainCount, ChainFamily, ChainFormat, ChainTcb, EndorsedTcb, ReportSignature, ReportSigningKey,
@@ -85,7 +86,7 @@ pub(crate) fn checks(has_endorsed_tcb: bool) -> impl Iterator<Item = Check> {
         .chain(endorsed)
 }
 
-/// Checks CCF's requirements for every guest.
+/// Checks the requirements that CCF places on every guest: a VMPL from 0 to 3, no debugging and no migration agent.
 fn check_guest(report: &Report, trail: &mut Trail) -> Result<()> {
     let vmpl = report.vmpl();
     let policy = report.policy();
@@ -94,7 +95,7 @@ fn check_guest(report: &Report, trail: &mut Trail) -> Result<()> {
     trail.require(Check::PolicyMigration, !policy.migration_agent(), 0, 1)
 }
 
-/// Checks that report and chain belong together.
+/// Checks that the report matches the chain and is signed by the chain's chip key.
 pub(crate) fn conclude(
     report: Report,
     chain: Chain,
@@ -121,10 +122,10 @@ fn check_endorsed(verified: &Verified, endorsed: &str) -> Result<()> {
     )
 }
 
-/// Value of ECDSA on P-384 with SHA-384, which all published processors use.
+/// Algorithm ID for ECDSA on P-384 with SHA-384, which all released CPUs use.
 const ECDSA_P384_SHA384: u32 = 1;
 
-/// Verifies the signature of the report with the chip's key.
+/// Verifies the report signature with the chip's key.
 pub(super) fn check(report: &Report, chip: &Certificate) -> Result<()> {
     let fits = || {
         let (r, s) = report.signature()?;
@@ -140,7 +141,7 @@ pub(super) fn check(report: &Report, chip: &Certificate) -> Result<()> {
     fits().ok_or_else(|| Rejection::new(Check::ReportSignature, expected, "another"))
 }
 
-/// Checks that the report names the only supported signature algorithm.
+/// Checks that the report specifies the only supported signature algorithm.
 pub(super) fn check_algorithm(report: &Report) -> Result<()> {
     let found = report.signature_algorithm();
     Rejection::unless(
@@ -151,25 +152,25 @@ pub(super) fn check_algorithm(report: &Report) -> Result<()> {
     )
 }
 
-/// Cache of verified chains: a chip sends the same chain with each report, and its three 4096-bit RSA signatures are
-/// most of the work.
+/// A cache of verified certificate chains. A chip sends the same chain with every report, and checking the chain's
+/// three 4096-bit RSA signatures dominates verification time.
 ///
-/// It has a fixed capacity and evicts the oldest entry. The key is the DER of the certificates, not their PEM, so an
-/// attacker needs that many genuine chains to evict the others.
+/// The cache has a fixed capacity and evicts the oldest entry. Entries are keyed by DER rather than PEM, so an attacker
+/// needs as many distinct genuine chains as the cache holds to evict all other entries.
 #[derive(Debug)]
 pub struct ChainCache(FifoCache<Chain>);
 
 impl ChainCache {
-    /// Creates a cache of at most `capacity` chains, about 3 KiB each; 0 disables it.
+    /// Creates a cache that holds at most `capacity` chains of about 3 KiB each. A capacity of 0 disables caching.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
         Self(FifoCache::new(capacity))
     }
 
-    /// Verifies the chain in a PEM text, or returns it from the cache. Failures are not cached.
+    /// Verifies a PEM certificate chain, or returns it from the cache. Failures are not cached.
     ///
     /// # Errors
-    /// As [`Chain::verify`].
+    /// See [`Chain::verify`].
     pub fn verify(&mut self, pem: &str, trail: &mut Trail) -> Result<Chain> {
         let certificates = chain::parse(pem, trail)?;
         let digest = sha256_parts(&certificates.each_ref().map(Certificate::der));

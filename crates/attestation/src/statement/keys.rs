@@ -1,4 +1,4 @@
-//! Keys of transparency ledgers, in the forms in which ledgers publish them.
+//! Parses transparency ledger keys in the formats that ledgers publish.
 
 use base64::prelude::*;
 use coset::cbor::{self, value::Value as Cbor};
@@ -6,31 +6,36 @@ use crypto::{Certificate, KeyParts, PublicKey, certificates_from_pem, cose};
 use serde_json::Value;
 use strict_input::json::from_unique_json;
 
-/// Maximum size of a document with keys, in bytes.
+/// Maximum size of a key document, in bytes.
 const MAX_BYTES: usize = 256 * 1024;
-/// Maximum number of different keys in a document.
+/// Maximum number of distinct keys in a key document.
 const MAX_KEYS: usize = 64;
 
 /// A public key with which a ledger signs receipts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LedgerKey {
-    /// Id under which the ledger publishes it.
+    /// The ID under which the ledger publishes this key.
     id: String,
     key: PublicKey,
 }
 
-/// A document without usable keys.
+/// Error returned when a key document contains no usable keys.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid ledger keys: {0}")]
 pub struct InvalidKeys(String);
 
 impl LedgerKey {
-    /// Reads the keys in a document, each once: a COSE key set, as ledgers have it at `/.well-known/scitt-keys`; a JWK set, or a
-    /// single key; service certificates as JSON; or certificates and a public key as PEM. Only the key of a certificate counts,
-    /// which ledgers renew with the same one.
+    /// Reads the distinct keys from a key document. The supported formats are:
+    ///
+    /// - a COSE key set, as ledgers serve at `/.well-known/scitt-keys`
+    /// - a JWK set or a single JWK
+    /// - service certificates as JSON
+    /// - certificates or a public key as PEM
+    ///
+    /// Only the public key of a certificate is used, because ledgers renew their certificates without changing the key.
     ///
     /// # Errors
-    /// [`InvalidKeys`] if it is of another form, or has no ECDSA key.
+    /// Returns [`InvalidKeys`] if the format is unsupported or the document contains no ECDSA key.
     pub fn read_all(document: &[u8]) -> Result<Vec<Self>, InvalidKeys> {
         if document.len() > MAX_BYTES {
             return Err(InvalidKeys(format!(
@@ -62,19 +67,19 @@ impl LedgerKey {
         }
     }
 
-    /// Returns the key with the id that its public key determines, as CCF's ledgers publish it.
+    /// Creates a ledger key whose ID is derived from the public key, as in CCF ledgers.
     #[must_use]
     pub fn of(key: PublicKey) -> Self {
         Self { id: key.id(), key }
     }
 
-    /// Returns the id under which the ledger publishes the key.
+    /// Returns the ID under which the ledger publishes the key.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Returns the key.
+    /// Returns the public key.
     #[must_use]
     pub fn key(&self) -> &PublicKey {
         &self.key
@@ -87,7 +92,7 @@ impl LedgerKey {
         std::iter::once(id).chain(self.key.to_jwk()).collect()
     }
 
-    /// Returns whether a receipt with this key id names the key.
+    /// Returns whether a receipt's key ID refers to this key, by either its published ID or its derived ID.
     pub(super) fn has_id(&self, id: &str) -> bool {
         self.id == id || self.key.id() == id
     }
@@ -98,7 +103,8 @@ impl LedgerKey {
     }
 }
 
-/// Returns a key id in COSE as text: CCF's ledgers write digits, others bytes.
+/// Converts a COSE key ID to a string. CCF ledgers use ASCII digits, which are returned unchanged. Other ledgers use
+/// raw bytes, which are hex-encoded.
 pub(super) fn id_of(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if text.bytes().all(|byte| byte.is_ascii_graphic()) => text.to_owned(),
@@ -106,7 +112,7 @@ pub(super) fn id_of(bytes: &[u8]) -> String {
     }
 }
 
-/// A key, or why it cannot be used.
+/// A parsed ledger key, or the reason why the key is unusable.
 type Found = Result<LedgerKey, String>;
 
 fn invalid(why: impl std::fmt::Display) -> InvalidKeys {

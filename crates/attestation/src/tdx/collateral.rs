@@ -1,4 +1,4 @@
-//! Documents of Intel that tell whether a processor is current, as a clean room sends them.
+//! The Intel-signed documents, sent by a clean room, that show whether its CPU is up to date.
 
 use std::collections::BTreeMap;
 
@@ -12,21 +12,22 @@ use x509_parser::{prelude::FromDer, revocation_list::CertificateRevocationList};
 use super::CHAIN;
 use crate::{Check, Rejection, Result, bytes::day, did::percent_decode, encoding};
 
-/// The collateral of a quote: state of the processor model (*TCB info*), identity of the quoting enclave, and revocation
-/// lists, each as Intel signed it.
+/// The Intel-signed collateral for a quote: the status of the CPU model (*TCB info*), the quoting enclave identity, and
+/// revocation lists.
 ///
-/// Its JSON is that of `dcap-qvl` and of tools for it: the text of the signed objects, signatures and lists in hexadecimal
-/// digits, certificates in PEM.
+/// The JSON format matches `dcap-qvl` and its tools. Signed objects are strings, signatures and revocation lists are
+/// hex-encoded, and certificates are PEM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Collateral(Box<QuoteCollateralV3>);
 
-/// Members with a signed object, its name in the response of Intel's service, and the member with its signature.
+/// For each signed object: its collateral JSON field, its field in the response from Intel's service, and the
+/// collateral field that holds its signature.
 const SIGNED: [(&str, &str, &str); 2] = [
     ("tcb_info", "tcbInfo", "tcb_info_signature"),
     ("qe_identity", "enclaveIdentity", "qe_identity_signature"),
 ];
 
-/// Members with certificates.
+/// Collateral JSON fields that hold certificate chains.
 const CHAINS: [&str; 4] = [
     "pck_crl_issuer_chain",
     "tcb_info_issuer_chain",
@@ -34,11 +35,11 @@ const CHAINS: [&str; 4] = [
     "pck_certificate_chain",
 ];
 
-/// Members with a revocation list.
+/// Collateral JSON fields that hold revocation lists.
 const LISTS: [&str; 2] = ["root_ca_crl", "pck_crl"];
 
 impl Collateral {
-    /// Reads the members, also as other tools write them.
+    /// Parses collateral JSON, also accepting the variants that other tools produce.
     pub(crate) fn read(mut json: Value) -> serde_json::Result<Self> {
         if let Some(members) = json.as_object_mut() {
             normalize(members);
@@ -46,7 +47,7 @@ impl Collateral {
         serde_json::from_value(json).map(|parts| Self(Box::new(parts)))
     }
 
-    /// Creates collateral without documents, for a quote that comes alone. Nothing verifies with it.
+    /// Creates empty collateral for a quote that was sent without any. Verification with empty collateral always fails.
     pub(crate) fn missing() -> Self {
         Self(Box::new(QuoteCollateralV3 {
             pck_crl_issuer_chain: String::new(),
@@ -66,7 +67,7 @@ impl Collateral {
         self.0.tcb_info.is_empty()
     }
 
-    /// Returns the JSON that [`Self::from_json`] parses.
+    /// Serialises the collateral to the JSON format that [`Self::from_json`] parses.
     #[must_use]
     pub fn to_json(&self) -> Value {
         serde_json::to_value(&self.0).unwrap_or_default()
@@ -76,8 +77,8 @@ impl Collateral {
         &self.0
     }
 
-    /// Returns the collateral without the certificates of a processor if the quote has them. Otherwise it would fit one
-    /// processor only.
+    /// Returns a copy of the collateral without its PCK certificate chain if `quote` embeds a chain. Keeping the chain
+    /// would tie the collateral to a single CPU.
     pub(super) fn for_quote(&self, quote: &Quote) -> Self {
         let mut parts = self.0.clone();
         if quote.inner_cert_type() == CHAIN {
@@ -86,7 +87,8 @@ impl Collateral {
         Self(parts)
     }
 
-    /// Returns the certificates of the processor, the leaf first, and then all others. Malformed ones are left out.
+    /// Returns the PCK certificate chain, leaf first, followed by all other certificates in the collateral. Malformed
+    /// certificates are skipped.
     pub(super) fn certificates(&self, quote: &Quote) -> Vec<Certificate> {
         let chain = self.chain(quote);
         let parts = &self.0;
@@ -101,7 +103,7 @@ impl Collateral {
         chain.into_iter().chain(others).collect()
     }
 
-    /// Returns the certificate chain of the processor, the leaf first.
+    /// Returns the CPU's PCK certificate chain, leaf first.
     pub(super) fn chain(&self, quote: &Quote) -> Vec<Certificate> {
         let own = self.0.pck_certificate_chain.as_deref();
         let pem = own.map_or_else(|| quote.inner_cert_data(), str::as_bytes);
@@ -110,7 +112,7 @@ impl Collateral {
     }
 }
 
-/// Converts the members of other tools to those of `dcap-qvl`.
+/// Converts collateral fields written by other tools to the `dcap-qvl` format.
 fn normalize(members: &mut Map<String, Value>) {
     for (name, object, signature) in SIGNED {
         let text = match members.get(name) {
@@ -130,7 +132,8 @@ fn normalize(members: &mut Map<String, Value>) {
         members.insert(name.to_owned(), signed.into());
     }
     for name in CHAINS {
-        // Intel's service sends them in headers, whose text some tools keep.
+        // Intel's service sends certificate chains percent-encoded in HTTP headers, and some tools store them
+        // undecoded.
         let text = members.get(name).and_then(Value::as_str);
         let encoded = text.filter(|text| text.contains('%'));
         if let Some(chain) = encoded.and_then(|text| percent_decode(text.trim())) {
@@ -152,22 +155,22 @@ fn normalize(members: &mut Map<String, Value>) {
     }
 }
 
-/// Times of the parts of the evidence.
+/// Issue times of the parts of TDX evidence.
 pub(super) struct Dates {
-    /// Time of the newest part in seconds since 1970, as of which the quote is verified.
+    /// Issue time of the newest part of the evidence, in Unix seconds. The quote is verified as of this time.
     pub(super) newest: i64,
-    /// Date of the oldest part that Intel renews each month, as in [`day`].
+    /// Issue date of the oldest document that Intel renews monthly, in the format of [`day`].
     pub(super) collateral: u64,
 }
 
-/// Period in which a part is valid, in seconds since 1970.
+/// Validity period of a collateral document, in Unix seconds.
 struct Period {
     part: &'static str,
     from: i64,
     until: i64,
 }
 
-/// The dates of a signed object.
+/// The validity dates in a signed collateral object.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Dated {
@@ -176,8 +179,9 @@ struct Dated {
 }
 
 impl Dates {
-    /// Checks that all parts were valid when the newest one was issued. A processor gets a new certificate after an update, and
-    /// Intel's signers have new ones every few years, which may be newer than all others.
+    /// Checks that every part of the evidence was valid when the newest part was issued. The newest part can be a
+    /// certificate: a CPU receives a new certificate after an update, and Intel renews its signing certificates every
+    /// few years.
     pub(super) fn of(collateral: &Collateral, certificates: &[Certificate]) -> Result<Self> {
         if collateral.is_missing() {
             return Err(reject("a quote without collateral".to_owned()));
@@ -217,7 +221,7 @@ fn reject(found: String) -> Rejection {
     Rejection::new(Check::TdxCollateral, expected, found)
 }
 
-/// Reads the period of a signed object.
+/// Reads the validity period of a signed collateral object.
 fn object(part: &'static str, json: &str) -> Result<Period> {
     let odd = |why: String| reject(format!("a malformed {part}: {why}"));
     let dated: Dated = serde_json::from_str(json).map_err(|why| odd(why.to_string()))?;
@@ -232,7 +236,7 @@ fn object(part: &'static str, json: &str) -> Result<Period> {
     })
 }
 
-/// Reads the period of a certificate revocation list.
+/// Reads the validity period of a certificate revocation list.
 fn list(part: &'static str, der: &[u8]) -> Result<Period> {
     let odd = |why: String| reject(format!("a malformed {part}: {why}"));
     let (_, list) = CertificateRevocationList::from_der(der).map_err(|why| odd(why.to_string()))?;

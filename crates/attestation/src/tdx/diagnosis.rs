@@ -1,5 +1,5 @@
-//! Names the check that a quote fails. `dcap-qvl` gives a text, so the signed parts are verified one by one until one fails.
-//! This only explains: nothing here can accept a quote.
+//! Identifies which check a rejected quote failed. `dcap-qvl` only returns an error message, so this module verifies
+//! the signed parts in turn until it finds the failure. It is purely diagnostic and can never accept a quote.
 
 use crypto::{Certificate, Curve, Hash, PeerPublicKey, Scheme, certificates_from_pem, sha256_parts};
 use dcap_qvl::quote::{AuthDataV3, Quote, TDAttributes};
@@ -8,7 +8,7 @@ use x509_parser::{prelude::FromDer, revocation_list::CertificateRevocationList};
 use super::{Collateral, collateral::Dates};
 use crate::{Check, Rejection, Trail, path_validation};
 
-/// The checks that follow those of the format, in order.
+/// The checks that run after the format checks, in order.
 pub(super) const CHECKS: [Check; 8] = [
     Check::TdxChain,
     Check::TdxTcbInfo,
@@ -20,16 +20,16 @@ pub(super) const CHECKS: [Check; 8] = [
     Check::TdxTcb,
 ];
 
-/// ECDSA signatures of Intel, r ‖ s.
+/// Intel's ECDSA signature encoding: fixed-length r ‖ s.
 const FIXED: Scheme = Scheme::EcdsaFixed(Curve::P256, Hash::Sha256);
 
-/// Offset and end of the data that the quoting enclave's report binds.
+/// Byte range of the bound data within the quoting enclave's report.
 const BOUND: std::ops::Range<usize> = 320..352;
 
-/// Flags of debugging and profiling in the attributes of a guest.
+/// Mask of the debugging and profiling flags in a guest's attributes.
 const UNDER_DEBUG: u8 = 0xff;
 
-/// Evidence whose signatures are examined.
+/// The parts of a rejected quote and its collateral that the diagnosis re-verifies.
 struct Parts<'a> {
     quote: &'a Quote,
     bytes: &'a [u8],
@@ -40,7 +40,8 @@ struct Parts<'a> {
     time: i64,
 }
 
-/// Returns the first check that fails. `why` is the reason of `dcap-qvl`, for the last check.
+/// Returns a rejection for the first check that fails. `why` is the error message from `dcap-qvl`, which is used for
+/// the last check.
 pub(super) fn explain(
     quote: &Quote,
     bytes: &[u8],
@@ -141,7 +142,8 @@ impl Parts<'_> {
         }
     }
 
-    /// Checks an object that a key below the root signed.
+    /// Checks the signature on a collateral object, and that the signer's certificate is valid and issued by Intel's
+    /// root.
     fn check_signed(&self, chain: &str, object: &str, signature: &[u8]) -> Result<(), String> {
         let chain = certificates_from_pem(chain).map_err(|why| why.to_string())?;
         let signer = chain.first().ok_or("no signer certificate")?;
@@ -209,19 +211,18 @@ impl Parts<'_> {
     }
 }
 
-/// Checks that a certificate was issued by another one.
 fn issued(certificate: &Certificate, issuer: &Certificate) -> Result<(), String> {
     let found = |why: String| format!("{}: {why}", certificate.subject());
     certificate.verify_peer(issuer).map_err(|why| found(why.to_string()))
 }
 
-/// Checks a signature r ‖ s by the key of a certificate.
+/// Verifies a fixed-length r ‖ s signature with the key in `signer`.
 fn verify(signer: &Certificate, message: &[u8], signature: &[u8]) -> Result<(), String> {
     let key = signer.peer_public_key().map_err(|why| why.to_string())?;
     key.verify(FIXED, message, signature).map_err(|why| why.to_string())
 }
 
-/// Checks that a revocation list is of this issuer, and has none of these certificates.
+/// Checks that a revocation list is signed by `issuer` and revokes none of `certificates`.
 fn check_list(der: &[u8], issuer: &Certificate, certificates: &[&Certificate]) -> Result<(), String> {
     let (_, list) = CertificateRevocationList::from_der(der).map_err(|why| why.to_string())?;
     let key = issuer.peer_public_key().map_err(|why| why.to_string())?;

@@ -1,4 +1,4 @@
-//! The cryptography that `dcap-qvl` uses: that of the crate `crypto`, instead of a provider of its own.
+//! Adapts the `crypto` crate for `dcap-qvl`, replacing that library's own cryptography providers.
 
 use crypto::{Curve, Hash, PeerPublicKey, Scheme, sha256};
 use dcap_qvl::{
@@ -8,10 +8,10 @@ use dcap_qvl::{
 };
 use rustls_pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id};
 
-/// Configuration of the verifier.
+/// The `dcap-qvl` verifier configuration that selects the `crypto` crate's primitives.
 pub(super) struct Provider;
 
-/// ECDSA on P-256 with SHA-256, the only scheme of Intel's certificates and quotes.
+/// ECDSA on P-256 with SHA-256, the only scheme used in Intel's certificates and quotes.
 #[derive(Debug)]
 struct EcdsaP256;
 
@@ -37,7 +37,7 @@ impl CryptoProvider for Provider {
 }
 
 impl SignatureVerificationAlgorithm for EcdsaP256 {
-    /// Verifies a signature in DER. The key is an uncompressed point (SEC 1 section 2.3.3).
+    /// Verifies a DER-encoded signature. The key is an uncompressed point (SEC 1 section 2.3.3).
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
         let coordinates = key.strip_prefix(&[4]).and_then(|point| point.split_at_checked(32));
         let (x, y) = coordinates.ok_or(InvalidSignature)?;

@@ -1,4 +1,4 @@
-//! Rejections that no single-bit change of genuine evidence triggers.
+//! Tests for rejections that cannot be triggered by flipping a single bit in genuine evidence.
 
 use crypto::{Certificate, SigningKey};
 use rcgen::{CustomExtension, DnType, DnValue, Issuer, KeyPair, KeyUsagePurpose};
@@ -94,7 +94,7 @@ fn parts_of_a_machine_are_in_base64() {
     assert!(found.starts_with("invalid base64 in report_data"), "{found}");
 }
 
-/// Creates an extension whose value does not have the type of its identifier.
+/// Creates an extension whose value has the wrong ASN.1 type for its OID.
 fn malformed(oid: &[u64]) -> CustomExtension {
     CustomExtension::from_oid_content(oid, vec![0x05, 0])
 }
@@ -140,7 +140,7 @@ fn of_version_two(one: &Certificate, issuer: &SigningKey) -> Certificate {
     let raw = issuer.sign(&signed).unwrap();
     let integer = |bytes: &[u8]| [&[2, 49, 0], bytes].concat();
     let signature = [integer(&raw[..48]), integer(&raw[48..])];
-    // Leading zeros are allowed only if the number would otherwise be negative.
+    // DER allows a leading zero only if the integer would otherwise be negative.
     let signature: Vec<u8> = signature
         .iter()
         .flat_map(|one| {
@@ -168,7 +168,7 @@ fn certificates_are_of_version_three() {
     assert_eq!(maker.verify().err(), Some(Check::UvmChain));
 }
 
-/// Issues a certificate for an unsupported kind of key.
+/// Issues a certificate for an unsupported key type (Ed25519).
 fn of_another_kind(issuer: &Authority, params: rcgen::CertificateParams) -> Certificate {
     let pair = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let der = issuer.key.to_pkcs8_der().unwrap();

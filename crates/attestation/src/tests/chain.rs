@@ -1,4 +1,4 @@
-//! Invalid certificate chains.
+//! Tests that invalid AMD certificate chains are rejected.
 
 use rcgen::KeyUsagePurpose;
 
@@ -15,7 +15,7 @@ fn of(chain: &str) -> Result<Chain, Check> {
     Chain::verify(chain, &mut Trail::new()).map_err(|rejection| rejection.check)
 }
 
-/// Returns the DER of each certificate of a chain.
+/// Returns the DER encoding of each certificate in a PEM chain.
 fn ders(chain: &str) -> Vec<Vec<u8>> {
     crypto::certificates_from_pem(chain)
         .unwrap()
@@ -24,7 +24,7 @@ fn ders(chain: &str) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Encodes any DER values as a chain in PEM.
+/// Encodes arbitrary DER values as a PEM certificate chain.
 fn pem(ders: &[Vec<u8>]) -> String {
     use base64::prelude::*;
     ders.iter()
@@ -48,7 +48,7 @@ fn every_modified_certificate_is_rejected() {
                 changed[which][at] ^= 1 << bit;
                 of(&pem(&changed)).expect_err("a changed certificate")
             };
-            // The signed part follows a header of four bytes; the signature is the last 512 bytes.
+            // In each certificate, the signed part follows a four-byte header and the signature is the last 512 bytes.
             let signed = [Check::ChainChip, Check::ChainIntermediate, Check::ChainRootSignature][which];
             for at in 0..4 {
                 for bit in 0..8 {
@@ -97,7 +97,8 @@ fn a_replaced_key_is_refused() {
             .windows(key.len())
             .position(|window| window == key)
             .unwrap();
-        // The last bytes before the exponent of an RSA key, or of the point of the chip's key.
+        // Corrupt the key near its end: just before the exponent for an RSA key, or within the EC point for the chip's
+        // key.
         let last = at + key.len() - 8;
         changed[which][last] ^= 2;
         let found = of(&pem(&changed)).unwrap_err();
@@ -153,7 +154,7 @@ fn certificates_of_another_family_or_kind_of_key_are_refused() {
             mixed[which].clone_from(&theirs[which]);
             of(&mixed.concat())
         };
-        // Both kinds of Milan keys have the same root.
+        // Milan's VCEK and VLEK chains share the same root.
         let same_family = from % 2 == 1 && other % 2 == 1;
         let root = if same_family {
             None

@@ -1,4 +1,5 @@
-//! What authorities allow for all certificates below them: names and policies (RFC 5280 sections 4.2.1.10 and 6.1).
+//! Tests for the name and policy constraints that a CA places on all certificates below it (RFC 5280 sections 4.2.1.10
+//! and 6.1).
 
 use rcgen::{
     CertificateParams, CidrSubnet, CustomExtension, DistinguishedName, DnType, GeneralSubtree, KeyUsagePurpose,
@@ -11,7 +12,7 @@ use super::{
 };
 use crate::path_validation::check_path;
 
-/// Returns why a chain of a root, an authority and a signer is refused.
+/// Builds a chain of root, intermediate and signer, and returns the reason why it is rejected, if any.
 fn refused(root: CertificateParams, issuer: CertificateParams, signer: CertificateParams) -> Option<String> {
     let root = Authority::self_signed(root);
     let issuer = root.issue(issuer);
@@ -50,14 +51,14 @@ fn uri(text: &str) -> SanType {
     SanType::URI(text.try_into().unwrap())
 }
 
-/// Creates an extension from the last arc of its identifier below 2.5.29.
+/// Creates an extension with the OID 2.5.29.`arc`.
 fn extension(arc: u64, value: &[u8], is_critical: bool) -> CustomExtension {
     let mut extension = CustomExtension::from_oid_content(&[2, 5, 29, arc], value.to_vec());
     extension.set_criticality(is_critical);
     extension
 }
 
-/// Encodes a DER value of less than 128 bytes.
+/// Encodes a DER value whose content is shorter than 128 bytes.
 fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     [&[tag, u8::try_from(content.len()).unwrap()], &content[..]].concat()

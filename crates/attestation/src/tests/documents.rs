@@ -1,4 +1,4 @@
-//! Randomly modified documents.
+//! Tests with randomly modified evidence documents.
 
 use std::{cell::RefCell, sync::LazyLock};
 
@@ -39,13 +39,13 @@ static GENUINE: LazyLock<Vec<Genuine>> = LazyLock::new(|| {
 });
 
 thread_local! {
-    /// Verifies each chain once.
+    /// Shared between test cases so that each certificate chain is verified only once.
     static VERIFIER: RefCell<Verifier> = RefCell::new(Verifier::new(4));
 }
 
 impl Genuine {
-    /// Checks that a modified document is rejected, or proves the same, possibly without its endorsement: evidence
-    /// without one is valid (D27).
+    /// Checks that a modified document is either rejected or proves the same claims as the original. The endorsement
+    /// claims may be absent, because evidence without an endorsement is valid (D27).
     fn check(&self, changed: &Document) -> Result<(), TestCaseError> {
         let proven = VERIFIER.with_borrow_mut(|verifier| verifier.verify(changed, &mut Trail::new()));
         if let Ok(proven) = proven {

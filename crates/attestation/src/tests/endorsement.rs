@@ -1,4 +1,4 @@
-//! Endorsements of utility VMs: modifications of a genuine one, and those of a test vendor.
+//! Tests for UVM endorsements, using modified copies of a genuine endorsement and endorsements from a test vendor.
 
 use coset::{CborSerializable as _, CoseSign1, Label, TaggedCborSerializable as _, cbor::value::Value};
 use rcgen::{BasicConstraints, CustomExtension, IsCa, KeyUsagePurpose};
@@ -14,7 +14,7 @@ fn genuine() -> Vec<u8> {
     container("encryption").uvm_endorsements.unwrap()
 }
 
-/// Returns the position of a part in a message.
+/// Returns the byte range of the first occurrence of `part` in `message`.
 fn place(message: &[u8], part: &[u8]) -> std::ops::Range<usize> {
     let at = message.windows(part.len()).position(|window| window == part).unwrap();
     at..at + part.len()
@@ -163,7 +163,7 @@ fn d27_the_policy_decides_which_vendor_is_trusted() {
     let policy = Policy::from_json(wanted.as_object().unwrap()).unwrap();
     assert!(policy.is_met(&genuine.claims) && !policy.is_met(&proven.claims));
     assert!(genuine.uvm.is_some() && proven.claims["uvm_endorsements-feed"] == "ContainerPlat-AMD-UVM");
-    // Another vendor's did:x509 requires its certificates.
+    // Claiming another vendor's did:x509 fails without that vendor's certificates.
     maker.iss = Some(genuine.claims["uvm_endorsements-did"].as_str().unwrap().into());
     assert_eq!(maker.verify(), Err(Check::UvmIssuer));
 }
@@ -203,7 +203,7 @@ fn headers_are_as_they_should_be() {
     assert!(maker.verify().is_ok(), "headers that are not critical");
 }
 
-/// The cache stores the feed, so its length must be limited: anyone can create endorsements.
+/// The feed length must be limited because the cache stores the feed and anyone can create an endorsement.
 #[test]
 fn the_name_of_a_product_line_has_a_bound() {
     for (length, expected) in [(256, None), (257, Some(Check::UvmFormat))] {
@@ -215,7 +215,8 @@ fn the_name_of_a_product_line_has_a_bound() {
     }
 }
 
-/// Encodes a message with a duplicate header, which the library does not support.
+/// Verifies an endorsement that has a duplicate header. The message is encoded by hand because the COSE library cannot
+/// produce duplicates.
 fn twice(maker: &Maker) -> Result<uvm::Endorsement, Check> {
     let mut header = Vec::new();
     let Ok(Value::Map(mut map)) = Value::from_slice(&maker.header().to_vec().unwrap()) else {
@@ -472,7 +473,7 @@ fn every_certificate_may_be_issued_by_the_next() {
 #[test]
 fn names_in_a_chain_follow_each_other() {
     let mut maker = Maker::new();
-    // The issuer's key, with another name.
+    // Replace the root so that its name no longer matches the issuer name in the certificate below it.
     let other = Authority::root("other", 1);
     maker.chain[2] = other;
     assert_eq!(maker.verify(), Err(Check::UvmChain));

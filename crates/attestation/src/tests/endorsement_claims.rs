@@ -1,4 +1,5 @@
-//! Endorsements of utility VMs with CWT claims, whose payload is the measurement, and the encodings of a version.
+//! Tests for UVM endorsements that use CWT claims and carry the measurement as their payload, and for security version
+//! encodings.
 
 use coset::{Label, cbor::value::Value};
 
@@ -8,7 +9,7 @@ use super::{
 };
 use crate::{Check, uvm};
 
-/// Creates endorsements in the format of ContainerPlat since 0.2.10.
+/// Creates an endorsement builder for the format that ContainerPlat has used since 0.2.10.
 fn maker() -> Maker {
     let mut maker = Maker::new();
     let iss = maker.iss.take().unwrap();
@@ -31,7 +32,7 @@ fn maker() -> Maker {
     maker
 }
 
-/// Returns the CWT claims of the next endorsement.
+/// Returns the CWT claims that `maker` will put in its next endorsement.
 fn claims(maker: &mut Maker) -> &mut Vec<(Value, Value)> {
     maker.more[2].1.as_map_mut().unwrap()
 }

@@ -1,4 +1,4 @@
-//! Every check can fail, with a message of its own.
+//! Tests that every check can fail and has a distinct message.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::{
     uvm,
 };
 
-/// Evidence that fails at a given check and passes the previous ones.
+/// Returns the rejection for evidence that fails `check` after passing all the checks before it.
 fn provoke(check: Check) -> Rejection {
     match check {
         Check::DocumentFormat => Document::from_json(b"{}").unwrap_err(),
@@ -140,7 +140,7 @@ fn paravisor(check: Check) -> Rejection {
     }
 }
 
-/// Returns the rejection of a paravisor's report with this privilege level and these claims.
+/// Returns the rejection for a paravisor report with this privilege level (VMPL) and these runtime claims.
 fn of_level(vmpl: u8, claims: &[u8]) -> Rejection {
     let mut bytes = report(Family::Turin);
     bytes[0x30] = vmpl;

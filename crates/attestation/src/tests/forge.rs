@@ -1,5 +1,5 @@
-//! A test vendor of processors, with AMD's certificate structure and test keys. The verifier is called below the check
-//! that the root is AMD's, which would reject everything.
+//! A test CPU vendor that mimics AMD's certificate structure with test keys. Tests call the verifier below the
+//! pinned-root check, which would otherwise reject every test chain.
 
 use crypto::{Certificate, Curve, SigningKey};
 use rcgen::{
@@ -12,26 +12,26 @@ use crate::{
     snp::{self, Chain, Family, Report},
 };
 
-/// Parameters of a chain.
+/// Builder for an AMD-style certificate chain.
 #[derive(Clone)]
 pub(super) struct Maker {
     pub(super) family: Family,
     pub(super) root: String,
     pub(super) intermediate: String,
     pub(super) chip: String,
-    /// AMD's extensions in the chip's certificate: the last arcs of their identifiers, and their values.
+    /// AMD's extensions in the chip certificate, as pairs of OID suffix and value.
     pub(super) extensions: Vec<(Vec<u64>, Vec<u8>)>,
     /// Whether the chip's certificate is marked as a CA.
     pub(super) chip_is_authority: bool,
-    /// Key usage of the intermediate.
+    /// Key usage of the intermediate certificate.
     pub(super) intermediate_usage: KeyUsagePurpose,
     /// Whether the intermediate is marked as a CA.
     pub(super) intermediate_is_authority: bool,
-    /// Path length constraint of the root.
+    /// Path length constraint of the root certificate.
     pub(super) root_allows: u8,
 }
 
-/// A chip with its certificates and its signing key.
+/// A test chip with its certificate chain and report signing key.
 pub(super) struct Chip {
     pub(super) family: Family,
     pub(super) certificates: [Certificate; 3],
@@ -39,7 +39,7 @@ pub(super) struct Chip {
 }
 
 impl Maker {
-    /// Creates a VCEK chain like AMD's. The chip id is 0x11 repeated, and the firmware versions are those of
+    /// Creates a builder for an AMD-style VCEK chain. The chip ID is 0x11 repeated, and the firmware versions match
     /// [`report`].
     pub(super) fn of(family: Family) -> Self {
         let integer = |value| vec![2, 1, value];
@@ -67,7 +67,7 @@ impl Maker {
         }
     }
 
-    /// Creates a VLEK chain like AMD's.
+    /// Creates a builder for an AMD-style VLEK chain.
     pub(super) fn lending(family: Family) -> Self {
         let mut maker = Self::of(family);
         maker.chip = "SEV-VLEK".into();
@@ -77,7 +77,7 @@ impl Maker {
         maker
     }
 
-    /// Replaces or removes the value of an extension.
+    /// Sets the extension with the OID suffix `arc` to `value`, or removes the extension if `value` is `None`.
     pub(super) fn with(mut self, arc: &[u64], value: Option<&[u8]>) -> Self {
         self.extensions.retain(|(one, _)| one != arc);
         self.extensions
@@ -85,7 +85,7 @@ impl Maker {
         self
     }
 
-    /// Creates root, intermediate and chip.
+    /// Issues the root, intermediate and chip certificates, in that order.
     pub(super) fn authorities(&self) -> (Authority, Authority, Authority) {
         let root = Authority::root(&self.root, self.root_allows);
         let mut params = authority(&self.intermediate, self.intermediate_usage);
@@ -119,12 +119,11 @@ impl Maker {
 }
 
 impl Chip {
-    /// Verifies the chain except for the pinned root.
+    /// Verifies the chip's certificate chain, skipping the pinned-root check.
     pub(super) fn chain(&self, trail: &mut Trail) -> Result<Chain> {
         Chain::below(self.certificates.clone(), self.family, trail)
     }
 
-    /// Signs a report.
     pub(super) fn sign(&self, report: &mut [u8; snp::SIZE]) {
         let signature = self.key.sign(&report[..0x2a0]).unwrap();
         for (at, number) in [(0x2a0, &signature[..48]), (0x2a0 + 72, &signature[48..])] {
@@ -133,7 +132,7 @@ impl Chip {
         }
     }
 
-    /// Signs and verifies a report of this chip.
+    /// Signs `report` with this chip's key and verifies it against the chip's chain.
     pub(super) fn verify(&self, report: &mut [u8; snp::SIZE]) -> Result<snp::Verified> {
         self.sign(report);
         self.verify_signed(report)
@@ -147,7 +146,7 @@ impl Chip {
     }
 }
 
-/// Creates a report that matches [`Maker::of`] this family.
+/// Creates an unsigned report that matches the chain that [`Maker::of`] builds for `family`.
 pub(super) fn report(family: Family) -> [u8; snp::SIZE] {
     let mut report = [0; snp::SIZE];
     report[0] = 3;
@@ -164,7 +163,7 @@ pub(super) fn report(family: Family) -> [u8; snp::SIZE] {
     report
 }
 
-/// A certificate with its key.
+/// A certificate and its private key.
 pub(super) struct Authority {
     pub(super) certificate: Certificate,
     pub(super) key: SigningKey,
@@ -188,7 +187,6 @@ impl Authority {
         }
     }
 
-    /// Returns the parameters of its certificate.
     pub(super) fn params(&self) -> &CertificateParams {
         &self.params
     }

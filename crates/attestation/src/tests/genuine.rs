@@ -1,4 +1,4 @@
-//! Genuine evidence is accepted with its known claims.
+//! Tests that genuine evidence is accepted and yields its known claims.
 
 use serde_json::{Value, json};
 
@@ -156,7 +156,8 @@ fn the_claims_of_a_virtual_machine_are_its_registers() {
     assert_eq!(verify(&Document::Cvm(machine())).unwrap().claims, expected);
 }
 
-/// The constitution allows exactly the claims that evidence has, and no claim has two meanings.
+/// The constitution must allow exactly the claims that the evidence provides, and containers and VMs must not share a
+/// claim name.
 #[test]
 fn d10_a_policy_names_the_claims_of_its_own_evidence() {
     let rules = include_str!("../../../../constitution/policy.js");
@@ -232,7 +233,7 @@ fn passed_checks_match_the_announced_ones() {
     documents.extend([Document::Caci(with_tcb), Document::Cvm(without_aik)]);
     let mut verifier = Verifier::new(1);
     for document in &documents {
-        // The second time, chain and endorsement come from the cache.
+        // On the second pass, the chain and the endorsement come from the cache.
         for _ in 0..2 {
             let mut trail = Trail::new();
             verifier.verify(document, &mut trail).unwrap();
@@ -247,7 +248,7 @@ fn d30_dates_of_certificates_do_not_matter() {
     let message = container("encryption").uvm_endorsements.unwrap();
     let message = crypto::cose::Sign1::from_bytes(&message).unwrap();
     let signer = crypto::Certificate::from_der(message.x5chain().unwrap()[0]).unwrap();
-    // One of these certificates has expired, the other will expire.
+    // The endorsement signer's certificate has already expired, and the VLEK certificate will expire later.
     assert!(signer.not_after() < certificate.not_after());
     verify(&Document::Caci(bare("vlek"))).unwrap();
     verify(&Document::Caci(container("encryption"))).unwrap();

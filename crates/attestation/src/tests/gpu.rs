@@ -1,4 +1,5 @@
-//! Reports of NVIDIA GPUs: genuine ones alone, and those of a simulated GPU beside simulated and genuine machines.
+//! Tests for NVIDIA GPU reports: genuine reports on their own, and simulated reports attached to simulated or genuine
+//! machine evidence.
 
 use base64::prelude::*;
 use serde_json::{Value, json};
@@ -12,10 +13,10 @@ use crate::{
     simulated::{self, Gpu, TdxMachine},
 };
 
-/// A time at which simulated devices exist.
+/// The current time for simulated devices, in Unix seconds.
 const NOW: i64 = 1_800_000_000;
 
-/// What the simulated machine binds.
+/// The report data that the simulated machine's evidence is bound to.
 const REPORT_DATA: [u8; 64] = [7; 64];
 
 fn gpu() -> Gpu {
@@ -35,7 +36,7 @@ fn verify(evidence: &dyn ParsedEvidence) -> Result<Proven> {
     result
 }
 
-/// Returns the evidence of a simulated TDX guest with these GPUs.
+/// Returns the evidence of a simulated TDX guest with these GPU reports attached.
 fn machine(gpus: &[Value]) -> Box<dyn ParsedEvidence> {
     with_references(gpus, &[])
 }
@@ -59,7 +60,7 @@ fn changed(entry: &Value, change: impl FnOnce(&mut Vec<u8>)) -> Value {
     entry
 }
 
-/// Returns the rejection by a check that only GPUs have.
+/// Returns a rejection caused by `check`, which must be a GPU-specific check.
 pub(super) fn provoke(check: Check) -> Rejection {
     let nonce = quote_nonce_of(&REPORT_DATA);
     let mut gpu = gpu();
@@ -97,7 +98,7 @@ fn gpus_are_bound_to_the_key_or_the_nonce_of_their_machine() {
         assert!(Policy::from_json(policy.as_object().unwrap()).unwrap().is_met(&claims));
     }
     assert_eq!(of(&[8; 32]).unwrap_err().check, Check::GpuNonce);
-    // Other machines have other names for the same claims.
+    // Other evidence kinds expose the same GPU claims under different names.
     let genuine = super::samples::json("caci/encryption/attestation.json");
     let mut container = genuine["report"]["snpCACI"].clone();
     let key = genuine["publicKey"].as_str().unwrap().as_bytes();
@@ -123,7 +124,7 @@ fn a_flipped_bit_of_a_report_is_refused_by_the_check_that_looks_at_it() {
         .decode(entry["evidence"].as_str().unwrap())
         .unwrap()
         .len();
-    // Each position takes several signatures.
+    // Test only a sample of positions, because each needs several signature operations.
     for at in (0..length).step_by(one_in(31)) {
         let changed = changed(&entry, |bytes| bytes[at] ^= 1 << (at % 8));
         let evidence = EvidenceKind::parse_raw(json!([changed]).to_string().as_bytes(), None)
@@ -194,7 +195,7 @@ fn new_drivers_report_a_security_version_that_has_a_minimum() {
         assert_eq!(claims["tdx-gpu-measres"], result);
         assert_eq!(claims["tdx-gpu-differences"], differences);
     }
-    // Such references say nothing good of a driver that does not report it.
+    // If the reference values set a minimum security version, a driver that reports no version must not pass.
     let references = gpu.references().unwrap();
     gpu.security_version = None;
     let entry = gpu.evidence(&[7; 32]).unwrap();
@@ -215,7 +216,7 @@ fn changed_reference_values_are_refused() {
         let refused = verify(&*with_references(std::slice::from_ref(&entry), &[changed])).unwrap_err();
         assert_eq!(refused.check, Check::GpuReferences, "byte {at}");
     }
-    // What is not signed is not read.
+    // XML changes that the signature does not cover, such as comments, are ignored.
     let beside = driver
         .replace("<Payload>", "<!-- --><Payload>")
         .replace("></Meta>", "/>");

@@ -13,12 +13,13 @@ use serde_json::{Value, json};
 use super::samples::outside;
 use crate::gpu::{Device, References};
 
-/// Returns the number of changed reports, and of changed documents: `DIFFERENTIAL_CASES`, or a few.
+/// Returns how many modified reports, and how many modified reference documents, to test. `DIFFERENTIAL_CASES`
+/// overrides the small default.
 fn changes() -> usize {
     std::env::var("DIFFERENTIAL_CASES").map_or(6, |text| text.parse().unwrap())
 }
 
-/// Asks the verifier about cases; without cases, for its samples.
+/// Runs NVIDIA's verifier on `cases`. If `cases` is empty, returns the verifier's bundled samples.
 fn ask(python: &PathBuf, cases: &[Value]) -> Value {
     let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/interop/gpu_verifier.py");
     let mut child = Command::new(python)
@@ -36,7 +37,7 @@ fn ask(python: &PathBuf, cases: &[Value]) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// Judges a case as the script does.
+/// Evaluates a case with this crate's verifier, returning the result in the same form as `gpu_verifier.py`.
 fn judge(case: &Value) -> Value {
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let device = Device {
@@ -56,7 +57,7 @@ fn judge(case: &Value) -> Value {
     json!({ "signature": report.is_some(), "references": is_signed, "measurements": is_equal })
 }
 
-/// Changes a bit of a text or of bytes before their end.
+/// Returns a copy of `bytes` with one bit flipped at a random offset before `end`.
 fn changed(bytes: &[u8], end: usize, random: &mut Rng) -> Vec<u8> {
     let mut changed = bytes.to_vec();
     changed[random.usize(..end)] ^= 1;
@@ -72,7 +73,7 @@ fn nvidia_s_verifier_says_the_same() {
 #[test]
 #[ignore = "needs nv-local-gpu-verifier, ../shared/testdata/attestation/nvidia"]
 fn nvidia_verifier_agrees_on_matching_reference_values() {
-    // Those for the report are not in the package.
+    // NVIDIA's package does not include the reference values for its sample report.
     let names = ["DRIVER_GH100_550.90.07", "VBIOS_1010_0200_882_96009F0001"];
     let documents = names.map(|name| outside(&format!("nvidia/rim/NV_GPU_{name}.xml")));
     compare_verifiers(Some(documents.map(|text| json!(String::from_utf8(text).unwrap()))));
@@ -103,7 +104,7 @@ fn compare_verifiers(matching: Option<[Value; 2]>) {
         let other = BASE64_STANDARD.encode(changed(&bytes, bytes.len(), &mut random));
         cases.push(case(&json!(other), &documents[0]));
         let text = documents[random.usize(..documents.len())].as_str().unwrap();
-        // The signature itself is written in more than one way.
+        // Only modify the signed part, because the signature element has several valid encodings.
         let signed = text.find("<ds:Signature").unwrap();
         let other = String::from_utf8(changed(text.as_bytes(), signed, &mut random)).unwrap();
         cases.push(case(report, &json!(other)));

@@ -1,4 +1,4 @@
-//! Identity of evidence, and policies that name a trusted paravisor.
+//! Tests for the identity digest of evidence, and for policies that specify a trusted paravisor.
 
 use coset::{CoseSign1, Label, TaggedCborSerializable as _, cbor::value::Value};
 use crypto::{Digest, sha256};
@@ -15,7 +15,7 @@ fn identity(document: Document) -> Digest {
     verify(&document).unwrap().identity
 }
 
-/// Computes the identity as documented.
+/// Computes the identity digest independently, following its documented definition.
 fn recomputed(platform: &str, statements: &[&[u8]]) -> Digest {
     let digests: Vec<u8> = statements.iter().flat_map(|statement| sha256(statement)).collect();
     sha256(&[platform.as_bytes(), &[0], &digests].concat())
@@ -129,7 +129,7 @@ fn d33_each_quote_of_a_machine_has_its_own_identity() {
 fn a_policy_says_which_paravisor_it_trusts() {
     let policy = |claims: serde_json::Value| Policy::from_json(claims.as_object().unwrap()).unwrap();
     let genuine = verify(&Document::Cvm(machine())).unwrap().claims;
-    // A modified paravisor on genuine hardware, which reports the same registers.
+    // Simulate a modified paravisor that runs on genuine hardware and reports the same PCR values.
     let mut lying = crate::claims::of_cvm(&Own::new().verify().unwrap());
     lying.extend(genuine.clone().into_iter().filter(|(name, _)| name.starts_with("pcr")));
     let registers = json!({"pcr4": [genuine["pcr4"]], "pcr7": [genuine["pcr7"]]});

@@ -1,4 +1,4 @@
-//! Virtual machines: modifications of genuine evidence, and a test paravisor.
+//! Tests for confidential VM evidence, using modified genuine evidence and a test paravisor.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
     snp::{self, Family},
 };
 
-/// Offsets of the parts of the genuine quote.
+/// Byte offsets within the genuine TPM quote.
 const ATTEST: usize = 2;
 const EXTRA_DATA: usize = ATTEST + 6 + 2 + 34 + 2;
 
@@ -112,7 +112,8 @@ fn every_modified_hcl_report_is_rejected() {
     };
     for at in (0..32).chain(1216..1236) {
         for bit in 0..8 {
-            // Two versions of the paravisor are valid.
+            // Two paravisor report versions are valid, so make sure that this bit flip does not produce the other
+            // version.
             let is_version = at == 4 && [0, 1].contains(&bit) && genuine.hcl_report[4] ^ 1 << bit == 2;
             assert!(!is_version);
             assert_eq!(
@@ -205,7 +206,8 @@ fn the_certificate_of_the_attestation_key_is_for_that_key() {
         .der()
         .to_vec();
     assert_eq!(change(&|der| der.clone_from(&other)), Some(Check::AikCertificate));
-    // Its issuers are not part of the evidence, so its other fields cannot be verified, and nothing depends on them.
+    // The AIK certificate's issuers are not part of the evidence, so only its key can be checked. Nothing depends on
+    // its other fields.
     assert_eq!(change(&|der| der[1008] ^= 1), None);
 }
 
@@ -275,7 +277,7 @@ fn chains_of_others_are_not_the_machine_s() {
     }
 }
 
-/// A machine with test keys only: a test chip signs the paravisor's report.
+/// A confidential VM built entirely from test keys, in which a test chip signs the paravisor's report.
 pub(super) struct Own {
     chip: Chip,
     vmpl: u8,
@@ -286,7 +288,7 @@ pub(super) struct Own {
     nonce: Vec<u8>,
 }
 
-/// A key with a known private half, in the role of the virtual TPM's key.
+/// Returns a known private key that acts as the virtual TPM's attestation key.
 fn private_key() -> String {
     String::from_utf8(bytes("cvm/encryption/priv_key.pem")).unwrap()
 }
@@ -305,7 +307,7 @@ fn claims(keys: &[String]) -> String {
     format!(r#"{{"keys":[{}],"user-data":"AB"}}"#, keys.join(","))
 }
 
-/// Creates TPMS_ATTEST over two registers with the given selection.
+/// Encodes a `TPMS_ATTEST` structure over `pcrs` with the given PCR selection.
 fn attest(nonce: &[u8], selection: &[u8], pcrs: &BTreeMap<u8, [u8; 32]>) -> Vec<u8> {
     let values: Vec<u8> = pcrs.values().flatten().copied().collect();
     let sized = |bytes: &[u8]| [&u16::try_from(bytes.len()).unwrap().to_be_bytes(), bytes].concat();
@@ -325,7 +327,7 @@ impl Own {
         Self::asked(b"nonce")
     }
 
-    /// Creates a machine with a quote over this nonce.
+    /// Creates a test VM whose quote covers `nonce`.
     pub(super) fn asked(nonce: &[u8]) -> Self {
         let pcrs = BTreeMap::from([(0, [1; 32]), (9, [2; 32])]);
         let nonce = nonce.to_vec();
@@ -412,7 +414,7 @@ impl Own {
     }
 }
 
-/// A guest chooses the report data of its own reports, so these could bind arbitrary claims.
+/// A guest chooses the report data in the reports that it requests, so such reports could bind arbitrary claims.
 #[test]
 fn reports_requested_by_the_guest_are_rejected() {
     assert!(Own::new().verify().is_ok());

@@ -1,4 +1,4 @@
-//! A test vendor of utility VMs.
+//! A test vendor that signs utility VM (UVM) endorsements.
 
 use base64::prelude::*;
 use coset::{CoseSign1Builder, Header, HeaderBuilder, Label, TaggedCborSerializable as _, cbor::value::Value, iana};
@@ -8,13 +8,13 @@ use rcgen::{ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose};
 use super::forge::{Authority, authority, named};
 use crate::{Check, Trail, uvm};
 
-/// Extended key usage of vendors of utility VMs.
+/// The extended key usage OID in a UVM vendor's signing certificate.
 pub(super) const USAGE: &str = "1.3.6.1.4.1.311.76.59.1.2";
 
-/// A vendor of utility VMs: signer, authority, root.
+/// A test UVM vendor with a certificate chain of signer, intermediate and root.
 pub(super) struct Maker {
     pub(super) chain: Vec<Authority>,
-    /// The headers of the next endorsement.
+    /// This field and the following ones set the headers of the next endorsement.
     pub(super) iss: Option<Value>,
     pub(super) feed: Option<Value>,
     pub(super) content_type: Option<&'static str>,
@@ -99,7 +99,7 @@ impl Maker {
     }
 }
 
-/// Returns the certificate parameters of the signer.
+/// Returns the default parameters for the signer's certificate.
 pub(super) fn signer() -> rcgen::CertificateParams {
     let mut params = named("signer");
     params.is_ca = IsCa::ExplicitNoCa;
@@ -117,7 +117,7 @@ pub(super) fn verify(message: &[u8]) -> Result<uvm::Endorsement, Check> {
     uvm::verify(message, &mut Trail::new()).map_err(|rejection| rejection.check)
 }
 
-/// Returns the rejection of an endorsement without payload.
+/// Returns the rejection for an endorsement with an empty payload.
 pub(super) fn without_payload() -> crate::Rejection {
     let maker = Maker {
         payload: Vec::new(),

@@ -1,4 +1,4 @@
-//! Resolution of did:x509 identifiers.
+//! Tests for resolving did:x509 identifiers.
 
 use base64::prelude::*;
 use crypto::Hash;
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{Check, did};
 
-/// Returns whether an identifier resolves for a signer with these parameters.
+/// Returns whether a did:x509 with these `policies` resolves for a signer certificate with these `params`.
 fn resolves(params: rcgen::CertificateParams, policies: &str) -> bool {
     let maker = Maker::of(
         Authority::root("root", 1),
@@ -201,7 +201,8 @@ proptest! {
             other => format!("%{other:02X}"),
         }).collect();
         prop_assert_eq!(did::percent_decode(&encoded), Some(text.clone()));
-        // The plain text is invalid unless it needs no encoding, or happens to be a valid encoding.
+        // Decoding the unencoded string must fail, unless the string needs no encoding or happens to be a valid
+        // encoding.
         let plain = did::percent_decode(&text);
         prop_assert!(plain.is_none() || text.contains('%') || plain == Some(encoded));
     }

@@ -1,4 +1,4 @@
-//! Attestation documents of AWS Nitro: genuine ones, and those of a simulated instance with every bit flipped.
+//! Tests for AWS Nitro attestation documents, using genuine documents and simulated documents with flipped bits.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::{
     simulated::{self, NitroMachine},
 };
 
-/// A time at which simulated enclaves are attested.
+/// The current time for simulated enclaves, in Unix seconds.
 const NOW: i64 = 1_800_000_000;
 
 fn machine() -> NitroMachine {
@@ -25,7 +25,7 @@ fn verify(evidence: &dyn ParsedEvidence) -> Result<Proven> {
     result
 }
 
-/// Returns the rejection by a check that only these documents have.
+/// Returns a rejection caused by `check`, which must be a Nitro-specific check.
 pub(super) fn provoke(check: Check) -> Rejection {
     let mut machine = machine();
     let evidence = match check {

@@ -1,4 +1,4 @@
-//! Evidence as machines and the tools of their makers write it.
+//! Tests for parsing evidence in the raw formats that machines and vendor tools produce.
 
 use base64::prelude::*;
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use crate::{
     simulated::{self, Gpu, NitroMachine, TdxMachine},
 };
 
-/// A time at which simulated machines exist.
+/// The current time for simulated machines, in Unix seconds.
 const NOW: i64 = 1_800_000_000;
 
 fn accept(root: &crypto::Certificate) {
@@ -20,7 +20,7 @@ fn verify(evidence: &dyn ParsedEvidence) -> Result<Proven> {
     evidence.verify(&mut Verifier::new(0), &mut Trail::new())
 }
 
-/// Returns bytes in the text encodings of tools.
+/// Returns `bytes` in each of the text encodings that vendor tools use.
 fn encodings(bytes: &[u8]) -> Vec<Vec<u8>> {
     let digits = hex::encode(bytes);
     let base64 = BASE64_STANDARD.encode(bytes);
@@ -131,7 +131,7 @@ fn reports_have_their_certificates_in_any_form() {
     let reversed = certificates.concat().into_bytes();
     let ders = crypto::certificates_from_pem(&genuine.chain).unwrap();
     let ders = ders.iter().map(crypto::Certificate::der).collect::<Vec<_>>().concat();
-    // Azure's hosts have them in such an object.
+    // Azure hosts provide the certificates in this JSON format.
     let of_host = json!({"vcekCert": chip.to_pem(), "tcbm": "DB18000000000004", "certificateChain": certificates[1]});
     for chain in [
         &reversed[..],
@@ -178,7 +178,7 @@ fn certificates_beside_a_report_and_zeros_after_it_are_recognised() {
     assert!(!EvidenceKind::is_report(&followed));
 }
 
-/// The virtual machine of the canned sample, as the guest components describe it.
+/// Converts the recorded confidential VM sample to the evidence format of the guest components.
 fn guest_machine(genuine: &Cvm) -> Value {
     let (message, signature) =
         genuine.quote[2..].split_at(usize::from(u16::from_be_bytes([genuine.quote[0], genuine.quote[1]])));

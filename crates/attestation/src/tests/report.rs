@@ -1,4 +1,4 @@
-//! Reports that are not genuine.
+//! Tests that modified or forged SEV-SNP reports are rejected.
 
 use proptest::prelude::*;
 
@@ -11,8 +11,8 @@ use crate::{
     snp::{Family, Report, SIZE, conclude},
 };
 
-/// The fields of a report in order: name, offset, and the check that rejects a change of any of its bits. Bits that no
-/// earlier check covers invalidate the signature.
+/// The report fields in order, each with its name, its offset and the check that rejects a change to any of its bits.
+/// Changes that no preceding check catches fail the signature check.
 const FIELDS: [(&str, usize, Check); 53] = [
     ("version", 0x000, Check::ReportVersion),
     ("guest svn", 0x004, Check::ReportSignature),
@@ -61,7 +61,7 @@ const FIELDS: [(&str, usize, Check); 53] = [
     ("signature, s", 0x2e8, Check::ReportSignature),
     ("signature, s: unused", 0x318, Check::ReportSignature),
     ("signature: reserved", 0x330, Check::ReportReserved),
-    // The same bytes again, by the meaning of single bits.
+    // The remaining entries describe individual bits within the bytes listed above.
     ("policy: multithreading", 0x00a, Check::ReportSignature),
     ("policy: bit 17", 0x00a, Check::ReportReserved),
     ("policy: migration agent", 0x00a, Check::PolicyMigration),
@@ -70,8 +70,8 @@ const FIELDS: [(&str, usize, Check); 53] = [
     ("key information: chip key masked", 0x048, Check::ReportSignature),
 ];
 
-/// Returns the check that rejects a report with this bit flipped, according to the table and the exceptions for single
-/// bits.
+/// Returns the check expected to reject a report with this bit flipped, based on `FIELDS` and the exceptions for
+/// individual bits.
 fn expected(at: usize, bit: u32, report: &[u8]) -> Check {
     let version = u32::from(report[0]);
     match (at, bit) {
@@ -79,13 +79,13 @@ fn expected(at: usize, bit: u32, report: &[u8]) -> Check {
         (0x0a, 1) | (0x0b, 2..) => Check::ReportReserved,
         (0x0a, 2) => Check::PolicyMigration,
         (0x0a, 3) => Check::PolicyDebug,
-        // Levels up to 3 belong to guests.
+        // VMPLs 0 to 3 are valid for guests, so only the signature check fails.
         (0x30, bit) if report[0x30] ^ 1 << bit <= 3 => Check::ReportSignature,
         (0x48, 0 | 1) => Check::ReportSignature,
         (0x48, 5..) => Check::ReportReserved,
         (0x188..=0x18a, _) if version < 3 => Check::ReportReserved,
         (0x189, bit) => other_model(report, report[0x189] ^ 1 << bit),
-        // A VLEK is not bound to a chip id.
+        // A VLEK is not bound to a chip ID.
         (0x1a0..0x1e0, _) if report[0x48] >> 2 & 1 == 1 => Check::ReportSignature,
         (0x1f8..0x208, _) if version == 5 => Check::ReportSignature,
         _ => FIELDS[..47]
@@ -96,7 +96,8 @@ fn expected(at: usize, bit: u32, report: &[u8]) -> Check {
     }
 }
 
-/// Bytes that are reserved in one version are fields in another.
+/// Returns the check expected to fail when a report's version changes. Bytes that are reserved in one version are
+/// fields in another.
 fn other_version(from: u32, to: u32) -> Check {
     match (from, to) {
         (_, 0 | 1) => Check::ReportVersion,
@@ -121,7 +122,8 @@ fn every_flipped_bit_is_rejected_by_the_check_of_its_field() {
     for (number, (name, evidence)) in reports().into_iter().enumerate() {
         let ends = FIELDS[..47].iter().skip(1).map(|(_, first, _)| *first).chain([SIZE]);
         for ((field, first, _), end) in FIELDS.iter().zip(ends) {
-            // All bits of short fields, each in one of the reports, and a sample of long ones.
+            // Spread the bits of each short field across the sample reports, and test only a sample of the bits in long
+            // fields.
             let bits = (end - first) * 8;
             let chosen: Vec<usize> = if bits <= 64 {
                 (0..bits)
@@ -250,8 +252,8 @@ fn signatures_at_the_edge_of_the_curve_are_refused() {
     assert_eq!(found, Some(Check::ReportSignature), "a signature of zeros");
 }
 
-/// Each ECDSA signature has a second valid form. AMD's processors produce either, so both must be accepted, and the
-/// identity of evidence must not depend on its bytes or on the signature claims.
+/// Every ECDSA signature has a second valid form. AMD CPUs produce both forms, so both must be accepted, and the
+/// identity of evidence must not depend on the signature bytes or the signature claims.
 #[test]
 fn both_forms_of_a_signature_prove_the_same() {
     let genuine = bare("genoa");
@@ -347,7 +349,7 @@ proptest! {
     fn no_report_of_random_bytes_is_taken(mut bytes in prop::collection::vec(any::<u8>(), SIZE), version in 2..6_u8) {
         let genuine = bare("genoa");
         prop_assert!(refused(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());
-        // With valid reserved fields, the chain or the signature check must reject it.
+        // Even with a valid version and algorithm, a later check must reject the report.
         bytes[..4].copy_from_slice(&[version, 0, 0, 0]);
         bytes[0x34..0x38].copy_from_slice(&[1, 0, 0, 0]);
         prop_assert!(refused(&genuine, |changed| changed.report.clone_from(&bytes)).is_some());

@@ -1,4 +1,4 @@
-//! Genuine evidence as a basis for modifications.
+//! Genuine evidence samples that tests use as a basis for modifications.
 
 use std::{
     path::PathBuf,
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{Caci, Check, Cvm, Document, Proven, Rejection, Trail, Verifier};
 
-/// Canned files.
+/// Paths of the recorded evidence files.
 pub(super) const CANNED: [&str; 3] = [
     "caci/encryption/attestation.json",
     "caci/signing/attestation.json",
@@ -30,7 +30,8 @@ pub(crate) fn outside(name: &str) -> Vec<u8> {
     std::fs::read(&file).unwrap_or_else(|err| panic!("{}: {err}", file.display()))
 }
 
-/// Returns the sampling rate of a thorough test: 1, all cases, with `EVERY_BYTE=1`, which `cargo xtask seeds` sets.
+/// Returns the sampling interval for an exhaustive test. This is `many` by default, or 1 (every case) with
+/// `EVERY_BYTE=1`, which `cargo xtask seeds` sets.
 pub(super) fn one_in(many: usize) -> usize {
     if std::env::var_os("EVERY_BYTE").is_some() {
         1
@@ -43,7 +44,7 @@ pub(super) fn json(name: &str) -> Value {
     serde_json::from_slice(&bytes(name)).unwrap()
 }
 
-/// Returns container evidence: `encryption` or `signing`.
+/// Returns the container evidence sample called `name`: `encryption` or `signing`.
 pub(super) fn container(name: &str) -> Caci {
     match Document::from_json(&bytes(&format!("caci/{name}/attestation.json"))).unwrap() {
         Document::Caci(evidence) => evidence,
@@ -58,7 +59,7 @@ pub(super) fn machine() -> Cvm {
     }
 }
 
-/// Returns a report with its chain: `genoa`, `milan-v2` or `vlek`.
+/// Returns a sample that has only a report and its chain. `name` is `genoa`, `milan-v2` or `vlek`.
 pub(super) fn bare(name: &str) -> Caci {
     let chain = String::from_utf8(bytes(&format!("{name}/chain.pem"))).unwrap();
     Caci {
@@ -69,7 +70,7 @@ pub(super) fn bare(name: &str) -> Caci {
     }
 }
 
-/// Returns every genuine report with its chain; of the virtual machine, only the processor's report.
+/// Returns every genuine report with its chain. The confidential VM sample contributes only its SEV-SNP report.
 pub(super) fn reports() -> Vec<(&'static str, Caci)> {
     let below = machine();
     let report = below.snp_report.unwrap();
@@ -92,7 +93,7 @@ pub(super) fn reports() -> Vec<(&'static str, Caci)> {
     ]
 }
 
-/// Splits a chain in PEM into its certificates.
+/// Splits a PEM chain into individual PEM certificates.
 pub(super) fn split(chain: &str) -> Vec<String> {
     crypto::certificates_from_pem(chain)
         .unwrap()
@@ -105,21 +106,21 @@ pub(super) fn verify(document: &Document) -> Result<Proven, Rejection> {
     Verifier::new(0).verify(document, &mut Trail::new())
 }
 
-/// Returns the check that rejects evidence after `change`, if any.
+/// Applies `change` to a copy of the container evidence and returns the check that rejects it, if any.
 pub(super) fn refused(evidence: &Caci, change: impl FnOnce(&mut Caci)) -> Option<Check> {
     let mut changed = evidence.clone();
     change(&mut changed);
     check_with_known_chains(&Document::Caci(changed))
 }
 
-/// As [`refused`], for a virtual machine.
+/// Applies `change` to a copy of the confidential VM evidence and returns the check that rejects it, if any.
 pub(super) fn refused_machine(evidence: &Cvm, change: impl FnOnce(&mut Cvm)) -> Option<Check> {
     let mut changed = evidence.clone();
     change(&mut changed);
     check_with_known_chains(&Document::Cvm(changed))
 }
 
-/// Returns the check that rejects a document. Its certificates are verified once, unless they have changed.
+/// Returns the check that rejects a document, if any. A shared cache avoids re-verifying unchanged certificate chains.
 fn check_with_known_chains(document: &Document) -> Option<Check> {
     static VERIFIER: LazyLock<Mutex<Verifier>> = LazyLock::new(|| Mutex::new(Verifier::new(64)));
     let mut verifier = VERIFIER.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,4 +1,5 @@
-//! Statements about software: genuine ones, and those of a simulated maker and ledger with every byte flipped.
+//! Tests for signed software statements, using genuine statements and corrupted statements from a simulated publisher
+//! and ledger.
 
 use std::{fs, path::PathBuf};
 
@@ -13,7 +14,7 @@ use crate::{
     statement::{self, CHECKS, LedgerKey, Ledgers, Statement, VerifiedStatement, verify},
 };
 
-/// A time at which simulated statements are signed and registered.
+/// The time at which simulated statements are signed and registered, in Unix seconds.
 const NOW: i64 = 1_800_000_000;
 
 const HOST_DATA: &str = "x-ms-sevsnpvm-hostdata";
@@ -42,7 +43,7 @@ fn check(statement: &[u8], ledgers: &Ledgers) -> Result<VerifiedStatement, Rejec
     outcome
 }
 
-/// Returns the rejection by a check that only statements have.
+/// Returns a rejection caused by `wanted`, which must be a statement-specific check.
 pub(super) fn provoke(wanted: Check) -> Rejection {
     let publisher = Publisher::new(NOW).unwrap();
     let ledger = Ledger::new("ledger.example", NOW).unwrap();
@@ -183,7 +184,8 @@ fn makers_write_claims_in_several_forms() {
     assert!(why.found.contains("critical"), "{why}");
 }
 
-/// Everything counts: the statement with its certificates, the receipt, and the proof in it.
+/// Verification must cover every part of the message: the statement, its certificates, the receipt and the receipt's
+/// inclusion proof.
 #[test]
 fn a_flipped_byte_of_a_registered_release_is_refused() {
     let publisher = Publisher::new(NOW).unwrap();
@@ -209,7 +211,7 @@ fn samples() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../shared/testdata/releases")
 }
 
-/// Returns the keys of the ledger of a genuine receipt.
+/// Returns the keys of the ledger that issued a genuine receipt.
 fn genuine_keys(folder: &std::path::Path, receipt: &Value) -> Ledgers {
     let mut ledgers = Ledgers::default();
     if let (Some(name), Some(file)) = (receipt["issuer"].as_str(), receipt["keys"].as_str()) {
@@ -341,7 +343,7 @@ fn a_statement_has_a_bound() {
     assert!(why.found.contains("65537 bytes"), "{why}");
 }
 
-/// Returns the claims about the software of a kind of evidence, all with this digest.
+/// Returns the claims that identify the software for an evidence kind, each set to the same test digest.
 fn software(kind: &EvidenceKind, bytes: usize) -> Claims {
     let value = |name: &str| match kind.form(name) {
         Some(ClaimForm::Base64(_)) => BASE64_STANDARD.encode([0xab; 32]),

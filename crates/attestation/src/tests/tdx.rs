@@ -1,5 +1,5 @@
-//! Quotes of Intel TDX: genuine ones at the time of their collateral, and those of a simulated processor with every bit
-//! flipped.
+//! Tests for Intel TDX quotes, using genuine quotes verified as of their collateral's date and simulated quotes with
+//! flipped bits.
 
 use base64::prelude::*;
 use serde_json::Value;
@@ -15,10 +15,10 @@ use crate::{
     tdx::Collateral,
 };
 
-/// A time at which simulated processors were judged.
+/// The issue time of the simulated collateral, in Unix seconds.
 const NOW: i64 = 1_800_000_000;
 
-/// A processor that is up to date.
+/// The TCB status of an up-to-date CPU.
 const CURRENT: Judgement = Judgement {
     status: "UpToDate",
     advisories: &[],
@@ -56,7 +56,7 @@ fn with(evidence: &Tdx, name: &str, change: impl FnOnce(&str) -> String) -> Tdx 
     Tdx::new(evidence.quote.clone(), Collateral::from_json(json).unwrap())
 }
 
-/// Returns the rejection by a check that only quotes have.
+/// Returns a rejection caused by `check`, which must be a TDX-specific check.
 pub(super) fn provoke(check: Check) -> Rejection {
     let mut machine = machine(&CURRENT);
     let genuine = machine.evidence(&[0; 64]).unwrap();
@@ -111,7 +111,7 @@ fn a_simulated_quote_verifies_only_with_its_root() {
     assert_eq!(refused(&other).check, Check::TdxChain);
 }
 
-/// The signature over a quote covers every bit of it, and no later check looks at the rest.
+/// Every bit in the signed parts of a quote is covered by a signature. No later check relies on the unsigned bytes.
 #[test]
 fn every_flipped_bit_of_a_quote_is_refused_by_the_check_that_looks_at_it() {
     let machine = machine(&CURRENT);
@@ -119,13 +119,13 @@ fn every_flipped_bit_of_a_quote_is_refused_by_the_check_that_looks_at_it() {
     let signed = 48 + 584;
     let key = signed + 4 + 64;
     let enclave = key + 64 + 6;
-    // Lengths and types of the parts are not signed.
+    // The length and type fields between the quote's parts are not signed.
     let is_signed = |at: &usize| !(signed..signed + 4).contains(at) && !(key + 64..enclave).contains(at);
     for at in (0..enclave + 384 + 64).filter(is_signed).step_by(one_in(7)) {
         let mut changed = genuine.clone();
         changed.quote[at] ^= 1 << (at % 8);
         let expected = match at {
-            // Version, kinds and maker.
+            // Quote header: version, key type, TEE type and vendor ID.
             0..=7 | 12..=27 => Check::TdxQuote,
             _ if at < key => Check::TdxSignature,
             _ => Check::TdxQuotingEnclave,
@@ -256,7 +256,8 @@ fn an_outdated_processor_is_refused_by_its_status() {
     assert_eq!([20_270_115, 20_270_116].map(dated), [true, false]);
 }
 
-/// Genuine quotes with all collateral of their processor models, as an independent check judged them.
+/// Verifies genuine quotes against all recorded collateral for their CPU models, and compares the outcomes with the
+/// results of an independent verifier.
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/tdx"]
 fn genuine_quotes_have_the_expected_state() {
@@ -264,7 +265,7 @@ fn genuine_quotes_have_the_expected_state() {
     let expected: Value = serde_json::from_slice(&expected).unwrap();
     let mut verified = 0;
     for (name, sample) in expected.as_object().unwrap() {
-        // The last is one of several parts of a virtual machine's evidence.
+        // The YAML sample holds a virtual machine's full evidence rather than a bare quote.
         if name.ends_with(".yaml") {
             continue;
         }
@@ -299,7 +300,7 @@ fn genuine_quotes_have_the_expected_state() {
                 (Err(rejection), None) => {
                     let why = result["error"].as_str().unwrap();
                     let checks: &[Check] = match why {
-                        // The attributes of one guest are refused first.
+                        // One sample guest fails the attribute check before the TCB check is reached.
                         _ if why.contains("TCB level") => &[Check::TdxTcb, Check::TdxCollateral, Check::TdxAttributes],
                         _ if why.contains("CertNotValidYet") => &[Check::TdxCollateral],
                         _ => &[Check::TdxAttributes],
@@ -313,7 +314,7 @@ fn genuine_quotes_have_the_expected_state() {
     assert!(verified >= 20, "{verified}");
 }
 
-/// Reads a list of numbers or lists after a name in the YAML of a recorded machine.
+/// Parses the first list of bytes after `name` in a recorded machine's YAML, and returns it with the remaining text.
 fn bytes_after<'a>(yaml: &'a str, name: &str) -> (Vec<u8>, &'a str) {
     let (_, rest) = yaml.split_once(name).unwrap();
     let (list, rest) = rest.split_once('[').unwrap().1.split_once(']').unwrap();
@@ -328,7 +329,7 @@ fn text_after(yaml: &str, name: &str) -> String {
     rest.lines().nth(1).unwrap().trim().to_owned()
 }
 
-/// The evidence of a genuine virtual machine of Azure, of December 2025.
+/// Returns evidence recorded from a genuine Azure VM in December 2025.
 fn azure_machine() -> Value {
     let yaml = String::from_utf8(outside("tdx/azure-vtpm-2025-12.yaml")).unwrap();
     let collateral: Value = serde_json::from_slice(&outside("tdx/collateral/90c06f000000-2026-02-19.json")).unwrap();

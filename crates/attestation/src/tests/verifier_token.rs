@@ -1,4 +1,4 @@
-//! Tokens of verifiers: genuine ones, and those of a verifier with a test key.
+//! Tests for verifier tokens, using genuine tokens and tokens signed with a test key.
 
 use base64::prelude::*;
 use serde_json::{Value, json};
@@ -17,13 +17,13 @@ fn verify(evidence: &dyn ParsedEvidence) -> Result<Proven> {
     result
 }
 
-/// Creates a token of a verifier with a new key.
+/// Creates a token signed by a new simulated verifier.
 fn token(claims: &Value) -> VerifierToken {
     let issuer = TokenIssuer::new().unwrap();
     VerifierToken::new(issuer.token(claims).unwrap(), Some(issuer.keys()))
 }
 
-/// Returns the rejection by a check that only tokens have.
+/// Returns a rejection caused by `check`, which must be a token-specific check.
 pub(super) fn provoke(check: Check) -> Rejection {
     let genuine = token(&json!({"iat": 1_800_000_000}));
     let evidence = match check {

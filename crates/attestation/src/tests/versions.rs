@@ -1,4 +1,4 @@
-//! Reports of version 6, which adds extended firmware versions, and of later, unknown versions.
+//! Tests for SEV-SNP report version 6, which adds extended firmware versions, and for newer, unknown versions.
 
 use crypto::Certificate;
 
@@ -12,7 +12,7 @@ use crate::{
     snp::{Family, SIZE},
 };
 
-/// A version that AMD has not published yet.
+/// A report version that AMD has not published yet.
 const LATER: u8 = 7;
 
 fn of_version(family: Family, version: u8, change: impl FnOnce(&mut [u8; SIZE])) -> [u8; SIZE] {
@@ -66,7 +66,7 @@ fn version_6_has_extended_firmware_versions() {
 fn known_fields_of_a_later_version_are_checked() {
     for family in Family::ALL {
         let chip = Maker::of(family).make();
-        // New fields in bytes and bits that are reserved today.
+        // Simulate new fields by setting bytes that are currently reserved.
         let add = |bytes: &mut [u8; SIZE]| {
             for at in [0x0c, 0x4d, 0x18b, 0x208, 0x280, 0x29f] {
                 bytes[at] = 1;
@@ -117,7 +117,7 @@ fn a_chip_secret_vcek_is_reported() {
     let rejection = Maker::of(Family::Turin).make().verify(&mut bytes).unwrap_err();
     assert_eq!(rejection.check, Check::ReportSigningKey);
     assert!(rejection.found.starts_with("2 (a chip-secret VCEK"), "{rejection}");
-    // The root of the first family with such keys is not built in.
+    // Venice, the first CPU family with chip-secret VCEKs, has no built-in root certificate.
     let mut venice = of_version(Family::Turin, 6, |bytes| bytes[0x189] = 0x50);
     let rejection = Maker::of(Family::Turin).make().verify(&mut venice).unwrap_err();
     assert_eq!(rejection.check, Check::ChainFamily);
@@ -127,7 +127,7 @@ fn a_chip_secret_vcek_is_reported() {
     );
 }
 
-/// A report from another cloud provider, signed with a VLEK.
+/// Uses a VLEK-signed report from another cloud provider.
 #[test]
 #[ignore = "needs ../shared/testdata/attestation/reports"]
 fn genuine_reports_from_elsewhere_are_accepted() {

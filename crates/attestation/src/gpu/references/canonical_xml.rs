@@ -3,7 +3,7 @@
 
 use roxmltree::Node;
 
-/// Writes an element in canonical form, without its signature.
+/// Writes an element in canonical form, omitting the enveloped signature.
 pub(super) fn write_canonical(element: Node<'_, '_>, signature: Node<'_, '_>, text: &mut String) {
     let source = element.document().input_text();
     let tag = source.get(element.range().start + 1..).unwrap_or_default();
@@ -31,7 +31,7 @@ pub(super) fn write_canonical(element: Node<'_, '_>, signature: Node<'_, '_>, te
     text.push_str(&format!("</{name}>"));
 }
 
-/// Returns the declarations of namespaces that are in scope in an element, and not in the one around it.
+/// Returns the declarations for the namespaces that are in scope in `element` but not in its parent, `around`.
 pub(super) fn declarations(element: Node<'_, '_>, around: Option<Node<'_, '_>>) -> String {
     let is_known = |prefix, uri| around.is_some_and(|around| around.lookup_namespace_uri(prefix) == Some(uri));
     let mut declared: Vec<(&str, &str)> = element
