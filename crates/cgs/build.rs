@@ -1,14 +1,15 @@
-//! Links test builds of `cgs` at a fixed address, and lists the sources of the Python packages for `answers`.
+//! Links debug builds of `cgs` at a fixed address, and lists the Python sources that `answers` embeds.
 //!
-//! The suites start this program thousands of times. With an address that is chosen at each start, the dynamic linker first changes
-//! four megabytes of pointers, which takes a quarter of the time of a short command. Released programs keep the protection.
+//! The test suites start this program thousands of times. With address randomisation, the dynamic linker must first
+//! relocate four megabytes of pointers, which takes a quarter of a short command's run time. Release builds keep
+//! address randomisation.
 
 use std::{
     env, fs, io,
     path::{Path, PathBuf},
 };
 
-/// Modules that the program in `packages/answers` needs, in the folders of their packages.
+/// Source directories of the Python modules that the query engine in `packages/answers` needs.
 const MODULES: [&str; 2] = ["packages/answers/src/answers", "packages/python/src/cgs"];
 
 fn main() -> io::Result<()> {
@@ -35,7 +36,7 @@ fn main() -> io::Result<()> {
     fs::write(variable("OUT_DIR")?.join("answers.rs"), list + "]\n")
 }
 
-/// Adds the sources in a folder and those below it.
+/// Recursively collects the Python source files in a folder.
 fn find_sources(folder: &Path, found: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();

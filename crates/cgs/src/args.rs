@@ -161,7 +161,7 @@ mod tests {
         Cli::command().debug_assert();
     }
 
-    /// Each command without subcommands, with its help.
+    /// Collects every visible leaf command and its help text.
     fn leaves(command: &clap::Command, path: &str, found: &mut Vec<(String, String)>) {
         let shown = |one: &&clap::Command| !one.is_hide_set() && one.get_name() != "help";
         for inner in command.get_subcommands().filter(shown) {
@@ -188,7 +188,7 @@ mod tests {
             .map(|(path, _)| path.as_str())
             .collect();
         assert!(without.is_empty(), "no examples: {without:#?}");
-        // Longer lines would be broken twice: here, and by terminals of a usual width.
+        // Longer lines would be wrapped twice: by the help formatter, and again by a terminal of typical width.
         let long = found
             .iter()
             .flat_map(|(_, about)| about.lines())
@@ -199,7 +199,7 @@ mod tests {
             let joined = about.replace("\\\n", " ");
             let examples = joined.lines().filter_map(|line| line.strip_prefix("  cgs "));
             for example in examples.filter(|example| !example.contains("...")) {
-                // Text in quotation marks is one word.
+                // Treat text in double quotes as a single argument, as a shell would.
                 let typed = example.split('"').enumerate().flat_map(|(at, part)| {
                     if at % 2 == 1 {
                         vec![part]

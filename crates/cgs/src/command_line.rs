@@ -1,5 +1,5 @@
-//! Parsing of the command line: words that people type from habit, help that says once what holds for every command, and errors
-//! that repeat no secrets.
+//! Command-line parsing. It accepts common synonyms from other tools, documents the global options only once, and
+//! redacts secrets from error messages.
 
 mod groups;
 
@@ -16,11 +16,11 @@ use crate::{
     support::environment,
 };
 
-/// Synonyms that are no name of a subcommand, so that errors do not suggest them.
+/// Synonyms that are not the name of any real subcommand, and so must not be suggested in errors.
 const UNLISTED: [&str; 9] = [
     "ls", "get", "describe", "view", "rm", "new", "select", "switch", "status",
 ];
-/// Commands in place of others that people try first.
+/// Commands that people commonly try first, each with the command that it is rewritten to.
 const REPLACED: [(&[&str], &[&str]); 5] = [
     (&["whoami"], &["status"]),
     (&["version"], &["--version"]),
@@ -28,7 +28,7 @@ const REPLACED: [(&[&str], &[&str]); 5] = [
     (&["recover"], &["service", "recover"]),
     (&["node", "start"], &["node"]),
 ];
-/// Verbs that stand before their noun in other programs, as in `get contracts`, with the subcommand that they mean.
+/// Verbs that other tools put before the noun, as in `get contracts`, each with the equivalent subcommand.
 const VERBS_IN_FRONT: [(&str, &str); 7] = [
     ("get", "show"),
     ("describe", "show"),
@@ -38,7 +38,8 @@ const VERBS_IN_FRONT: [(&str, &str); 7] = [
     ("rm", "remove"),
     ("delete", "remove"),
 ];
-/// Subcommands that people expect but that do not exist: the noun (empty at the top level), the words, and a tip.
+/// Tips for subcommands that people expect but that do not exist. Each entry holds the parent command (empty at the top
+/// level), the expected subcommands, and the tip.
 const TIPS: [(&str, &[&str], &str); 14] = [
     (
         "",
@@ -92,10 +93,10 @@ const TIPS: [(&str, &[&str], &str); 14] = [
          `cgs secret list`",
     ),
 ];
-/// Options before the command that take a value.
+/// Global options that take a value and can precede the command.
 const WITH_VALUE: [&str; 4] = ["--profile", "--profile-dir", "--output", "-o"];
 
-/// Parses the arguments of this process. Ends it with a text and an exit code for help and for errors.
+/// Parses this process's arguments. For help and errors, prints a message and exits.
 pub(crate) fn parse() -> Cli {
     let typed: Vec<OsString> = std::env::args_os().collect();
     let root = command();
@@ -107,7 +108,7 @@ pub(crate) fn parse() -> Cli {
     }
 }
 
-/// Returns the definition of the command line as it is parsed: [`Cli`] with hidden synonyms, and short help.
+/// Returns the command-line definition used for parsing: [`Cli`] plus hidden synonyms and shortened help.
 pub(crate) fn command() -> Command {
     let root = Cli::command().mut_arg("output", |output| output.short('o'));
     let global = global_arguments(&root);
@@ -116,7 +117,7 @@ pub(crate) fn command() -> Command {
         .mut_subcommands(|noun| refine(noun, &global))
 }
 
-/// Returns the position of the first word after the global options.
+/// Returns the index of the first argument after the global options.
 fn command_position(typed: &[OsString]) -> usize {
     let mut at = 1;
     while let Some(option) = typed
@@ -129,7 +130,7 @@ fn command_position(typed: &[OsString]) -> usize {
     at
 }
 
-/// Replaces commands that other programs have by those of this one, whose definition is `root`.
+/// Rewrites commands borrowed from other tools into their `cgs` equivalents. `root` is the command-line definition.
 fn translate(mut typed: Vec<OsString>, root: &Command) -> Vec<OsString> {
     let at = command_position(&typed);
     let words: Vec<&str> = typed.iter().skip(at).map_while(|word| word.to_str()).collect();
@@ -147,13 +148,13 @@ fn translate(mut typed: Vec<OsString>, root: &Command) -> Vec<OsString> {
         let known = root
             .find_subcommand(word)
             .or_else(|| root.find_subcommand(word.strip_suffix('s')?));
-        // Those of most nouns are not defined yet, but required.
+        // Most nouns have not defined their subcommands yet, so also check whether a subcommand is required.
         let has_subcommands = |noun: &&Command| noun.has_subcommands() || noun.is_subcommand_required_set();
         Some(known.filter(has_subcommands)?.get_name().to_owned())
     };
     let Some(first) = words.first() else { return typed };
     if let Some(name) = noun(first) {
-        // Also the plural.
+        // Normalise a plural such as `contracts` to the noun's real name.
         typed.splice(at..=at, [OsString::from(name)]);
         return typed;
     }
@@ -169,7 +170,7 @@ fn translate(mut typed: Vec<OsString>, root: &Command) -> Vec<OsString> {
     typed
 }
 
-/// Returns the words of this process that are neither subcommands nor options: names, files and values.
+/// Returns this process's arguments that are neither subcommands nor options, such as names, files and values.
 pub(crate) fn values() -> Vec<String> {
     let mut root = command().disable_help_subcommand(true);
     root.build();
@@ -187,7 +188,7 @@ pub(crate) fn values() -> Vec<String> {
     values
 }
 
-/// Replaces the suggestions for an unknown subcommand by its entry in [`TIPS`], if there is one.
+/// Replaces the suggestions for an unknown subcommand with its entry in [`TIPS`], if it has one.
 fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     let (ErrorKind::InvalidSubcommand, Some(ContextValue::String(unknown))) =
         (error.kind(), error.get(ContextKind::InvalidSubcommand))
@@ -206,12 +207,12 @@ fn with_tip(mut error: clap::Error, words: &[OsString]) -> clap::Error {
     error
 }
 
-/// Prints help or an error, and ends the process.
+/// Prints help or an error, and exits the process.
 fn exit(mut error: clap::Error, typed: &[OsString]) -> ! {
     if error.kind() == ErrorKind::InvalidSubcommand {
         leave_out_hidden(&mut error);
     }
-    // The parser counts CGS_PROFILE as an argument, and then reports a missing subcommand instead of printing the help.
+    // clap counts `CGS_PROFILE` as an argument, and would report a missing subcommand instead of printing the help.
     if error.kind() == ErrorKind::MissingSubcommand && typed.len() == 1 {
         crate::logging::line(command().render_help().to_string().trim_end());
         std::process::exit(error.exit_code())
@@ -219,7 +220,7 @@ fn exit(mut error: clap::Error, typed: &[OsString]) -> ! {
     process::report::exit_with(&error, typed)
 }
 
-/// Removes suggestions of synonyms, and of commands that only programs use.
+/// Removes synonyms and hidden internal commands from an error's suggestions.
 fn leave_out_hidden(error: &mut clap::Error) {
     let Some(ContextValue::Strings(suggested)) = error.remove(ContextKind::SuggestedSubcommand) else {
         return;

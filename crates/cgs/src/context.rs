@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// Time limit for updating the pin after Ctrl-C.
+/// Timeout for updating the pinned receipt after Ctrl-C.
 const PIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Global options.
@@ -43,16 +43,17 @@ pub(crate) struct Global {
 }
 
 impl Global {
-    /// The options that follow-up commands repeat.
+    /// Returns the global options that suggested follow-up commands must repeat.
     pub(crate) fn follow_up(&self) -> FollowUp {
         FollowUp::new(self.profile_dir.as_deref(), self.profile.as_deref())
     }
 }
 
-/// State shared by all commands: profiles, output format and pin policy.
+/// State shared by all commands: profiles, output format and pinned receipt policy.
 #[derive(Debug)]
 pub(crate) struct Context {
-    /// `None` without a known directory. Commands that use no profile work all the same, for example a node.
+    /// The profile store, or `None` if its directory cannot be determined. Commands that need no profile, such as
+    /// running a node, still work.
     profiles: Option<Profiles>,
     pub(crate) output: Printer,
     /// Whether text output includes details. JSON output always does.
@@ -60,11 +61,11 @@ pub(crate) struct Context {
     profile: Option<String>,
     pin: PinPolicy,
     follow_up: FollowUp,
-    /// Returns the names, files and values on the command line.
+    /// Returns the command-line arguments that are neither subcommands nor options.
     typed: fn() -> Vec<String>,
 }
 
-/// An open connection to a service, with the name of the profile.
+/// An open connection to a service, and the name of the profile that it uses.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) service: Arc<Service>,
@@ -72,7 +73,7 @@ pub(crate) struct Session {
 }
 
 impl Context {
-    /// `typed` returns the words of the command line that are neither subcommands nor options.
+    /// Creates the context. `typed` returns the command-line arguments that are neither subcommands nor options.
     pub(crate) fn new(global: Global, typed: fn() -> Vec<String>) -> Self {
         let follow_up = global.follow_up();
         Self {
@@ -100,7 +101,7 @@ impl Context {
         self.profiles.as_ref().ok_or_else(nowhere)
     }
 
-    /// The name of the selected profile, or else of the last login.
+    /// Returns the name of the explicitly selected profile, or otherwise the profile from the last login.
     pub(crate) fn profile(&self) -> Result<String> {
         if let Some(name) = &self.profile {
             return Ok(name.clone());
@@ -123,60 +124,61 @@ impl Context {
         }))
     }
 
-    /// The name of the profile that the caller selected; `None` to use that of the last login.
+    /// Returns the name of the explicitly selected profile, or `None` if the profile from the last login applies.
     pub(crate) fn chosen_profile(&self) -> Option<&str> {
         self.profile.as_deref()
     }
 
-    /// Whether a service must have the last transaction that the profile has seen.
+    /// Returns the policy on whether the service must still contain the last transaction that the profile has seen.
     pub(crate) fn pin(&self) -> PinPolicy {
         self.pin
     }
 
-    /// The global options of the caller, for follow-up commands.
+    /// Returns the caller's global options, for use in suggested follow-up commands.
     pub(crate) fn follow_up(&self) -> &FollowUp {
         &self.follow_up
     }
 
-    /// A follow-up command that selects the same profile.
+    /// Formats a suggested follow-up command that selects the same profile.
     pub(crate) fn command(&self, words: &str) -> String {
         self.follow_up.command(words)
     }
 
-    /// The commands to vote yes and no, one line each. `words` name the proposal or contract.
+    /// Formats the commands to accept and to reject, one per line. `words` is the vote command for the proposal or
+    /// contract.
     pub(crate) fn votes(&self, words: &str) -> String {
         let vote = self.command(words);
         format!("{vote} --accept\n  or: {vote} --reject")
     }
 
-    /// A text whose follow-up commands select the same profile; see [`FollowUp::complete`].
+    /// Adds the profile options to the follow-up commands in `text`. See [`FollowUp::complete`].
     pub(crate) fn complete(&self, text: &str) -> String {
         self.follow_up.complete(text)
     }
 
-    /// Prints a result: `value` as JSON, or `text`.
+    /// Prints a command's result: `value` in JSON mode, and the output of `text` otherwise.
     pub(crate) fn show<T: Serialize>(&self, value: &T, text: impl FnOnce() -> String) -> Result {
         Ok(self.output.show(value, text)?)
     }
 
-    /// Prints a remark to standard error.
+    /// Prints a note to standard error.
     pub(crate) fn note(&self, text: impl Display) {
         self.output.remark(text);
     }
 
-    /// Prints a remark whose follow-up commands select the same profile.
+    /// Prints a note to standard error, adding the profile options to any follow-up commands in it.
     pub(crate) fn remark(&self, text: &str) {
         self.output.remark(self.complete(text));
     }
 
-    /// Opens the service of the profile, runs `work`, and stores the pin whether or not `work` succeeded.
+    /// Connects to the profile's service, runs `work`, and saves the pinned receipt whether or not `work` succeeded.
     pub(crate) async fn online<T>(&self, work: impl AsyncFnOnce(&Session) -> Result<T>) -> Result<T> {
         let profile = self.profile()?;
         let source = ProfileSource::new(self.profiles()?, &profile, self.pin);
         self.run(source, profile, work).await
     }
 
-    /// As [`Self::online`], for somebody whose key is lost.
+    /// Like [`Self::online`], but without the member's identity, for a member who has lost their key.
     pub(crate) async fn online_without_key<T>(&self, work: impl AsyncFnOnce(&Session) -> Result<T>) -> Result<T> {
         let profile = self.profile()?;
         let source = ProfileSource::new(self.profiles()?, &profile, self.pin).without_identity();
@@ -194,7 +196,8 @@ impl Context {
         self.tell_recovered(service.recovered());
         match service.report_rollback().await {
             Ok(report) => rollback_notice::tell_report(report, self),
-            // A withdrawal must still work. Requests that would confirm anything repeat the report, and fail without it.
+            // Only warn, so that withdrawing consent still works. Requests that would confirm anything retry the
+            // rollback report, and fail if it cannot be delivered.
             Err(why) => self.note(format!(
                 "warning: could not report the accepted rollback to the service yet: {why}"
             )),
@@ -211,13 +214,13 @@ impl Context {
             }
             Err(error) if error.is_about_unknown_caller() => Err(self.explain_unknown(error, &session).await),
             Err(error) if error.is_about_unknown_contract() => Err(self.suggest(error, &session).await),
-            // Programs take the full member IDs from the service's message.
+            // Leave the message unchanged in JSON mode, because programs read the full member IDs from it.
             Err(error) if self.output.is_json() => Err(error),
             Err(error) => Err(name_members(error, &session).await),
         };
         let kept = live.keep_pin();
         let kept = match &outcome {
-            // The user may have interrupted because the service does not answer.
+            // Limit the wait, because the user may have interrupted an unresponsive service.
             Err(CliError::Interrupted) => tokio::time::timeout(PIN_TIMEOUT, kept).await.unwrap_or(Ok(())),
             _ => kept.await,
         };
@@ -233,7 +236,7 @@ impl Context {
 }
 
 impl Context {
-    /// Says that a command whose last request was not answered has changed something before.
+    /// Warns that the command had already changed something before its last request went unanswered.
     fn tell_change(&self, session: &Session) {
         if session.service.connection().has_written() {
             let text = "the service had already accepted a change from this command. Check the current state \
@@ -242,7 +245,7 @@ impl Context {
         }
     }
 
-    /// Says after a change who has made it, and at which service.
+    /// After a change, prints who made it and on which service.
     async fn tell_speaker(&self, session: &Session) -> Result {
         let connection = session.service.connection();
         if self.output.is_json() || !connection.has_written() {
@@ -272,7 +275,8 @@ impl Context {
         Ok(())
     }
 
-    /// Adds to the refusal of an unknown caller that its certificate was renewed.
+    /// If the service rejected the caller as unknown because its certificate was renewed, adds that explanation to the
+    /// error.
     async fn explain_unknown(&self, error: CliError, session: &Session) -> CliError {
         let profile = self
             .profiles()
@@ -293,7 +297,7 @@ impl Context {
         }
     }
 
-    /// Adds the contract that was meant to the error about one that does not exist.
+    /// Adds a "did you mean" suggestion to an error about a contract that does not exist.
     async fn suggest(&self, error: CliError, session: &Session) -> CliError {
         let Ok(contracts) = session.service.contracts(None).await else {
             return error;
@@ -312,7 +316,7 @@ impl Context {
         }
     }
 
-    /// Tells once that the profile has moved to a recovered service.
+    /// Prints a one-time notice that the profile now trusts a recovered service.
     pub(crate) fn tell_recovered(&self, recoveries: &[Recovered]) {
         for Recovered {
             last_transaction_id,
@@ -329,7 +333,7 @@ impl Context {
     }
 }
 
-/// A session can do whatever its service can.
+/// Exposes the service's methods directly on the session.
 impl Deref for Session {
     type Target = Service;
 
@@ -339,12 +343,12 @@ impl Deref for Session {
 }
 
 impl Session {
-    /// The member id of the caller.
+    /// Returns the caller's member ID, or `None` if the caller has no member key.
     pub(crate) fn me(&self) -> Option<&str> {
         self.service.connection().identity().ok().map(client::Identity::id)
     }
 
-    /// Returns an error with the missing step unless a contract is accepted.
+    /// Fails unless the contract is accepted. The error suggests the next step.
     pub(crate) async fn require_accepted(&self, contract: &str) -> Result {
         let state = self.service.contract(contract).await?.state;
         let next = match state {
@@ -358,7 +362,7 @@ impl Session {
     }
 }
 
-/// Adds the names of members to a refusal that refers to them as `m[ID]`.
+/// Adds member names to a service error that refers to members as `m[ID]`.
 async fn name_members(error: CliError, session: &Session) -> CliError {
     let text = error.to_string();
     if error.code().is_none() || !text.contains("m[") {
@@ -373,7 +377,7 @@ async fn name_members(error: CliError, session: &Session) -> CliError {
     }
 }
 
-/// Explains that a command was successful, though the latest receipt could not be fetched or stored.
+/// Builds the error for a command that succeeded, but whose latest receipt could not be fetched or saved.
 fn not_kept(why: &CliError) -> CliError {
     let text = format!(
         "the command succeeded, so do not run it again. However, the latest receipt could not be saved to your \

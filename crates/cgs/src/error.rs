@@ -1,4 +1,4 @@
-//! Errors of commands, whose texts name the next step, and the exit codes.
+//! Command errors and exit codes. Error messages tell the user what to do next.
 
 mod spelling;
 
@@ -11,54 +11,48 @@ use ledger::{LedgerError, receipt::ReceiptError, verify::VerifyError};
 use process::report::with_advice;
 use sidecar::SidecarError;
 
-/// Result of a command, or of a part of one.
 pub(crate) type Result<T = (), E = CliError> = std::result::Result<T, E>;
 
-/// Errors of commands. Each text names the next step.
+/// An error from a command. Each message suggests the next step.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum CliError {
     /// A request to the service failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A request about an object failed, and `cgs {command} {id}` shows details.
+    /// A request concerning one object failed. The message suggests `cgs {command} {id}` for details.
     #[error("{}", with_id(source, command, id))]
     About {
-        /// The cause.
         source: Box<ClientError>,
-        /// The command, without the id.
+        /// The suggested command, without the object's ID.
         command: &'static str,
-        /// The id of the object.
         id: String,
     },
-    /// A name does not exist, and a similar one does.
+    /// A name was not found, but a similar name exists.
     #[error("{}{question}", source.to_string().trim_end_matches('.'))]
     Misspelt {
-        /// The cause.
         source: Box<CliError>,
-        /// The question whether the other one was meant.
+        /// The "Did you mean …?" suggestion to append to the message.
         question: String,
     },
-    /// The service does not know the caller, and the reason is on this side.
+    /// The service does not recognise the caller, and the cause is in the local configuration.
     #[error("{why}")]
     Unknown {
-        /// The cause.
         source: Box<CliError>,
-        /// The reason, with the remedy.
+        /// An explanation of the local cause and how to fix it.
         why: String,
     },
     /// A refusal whose message was made more helpful, for example by replacing member IDs with names.
     #[error("{text}")]
     Named {
-        /// The cause.
         source: Box<CliError>,
         /// The message to show instead of the original.
         text: String,
     },
-    /// A copy of the ledger cannot be updated.
+    /// A ledger backup could not be updated.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// A request of a clean room failed.
+    /// A clean room's request failed.
     #[error(transparent)]
     CleanRoom(#[from] SidecarError),
     /// A key or certificate is invalid.
@@ -70,76 +64,72 @@ pub(crate) enum CliError {
     /// A file could not be read or written.
     #[error("{}: {source}", path.display())]
     File {
-        /// The file.
         path: PathBuf,
-        /// The cause.
         source: io::Error,
     },
     /// Printing or starting a process failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// More than one record matches; the text has the commands to choose from.
+    /// More than one record matches. The message lists a command for each candidate.
     #[error("{0}")]
     Ambiguous(String),
-    /// An argument has no valid value, or does not fit the files that it is used with.
+    /// An argument's value is invalid, or is inconsistent with the files that it is used with.
     #[error("{0}")]
     Argument(String),
-    /// A ledger is not that of the expected service, as far as its signatures tell.
+    /// A ledger's signatures show that it belongs to a different service than expected.
     #[error("{0}")]
     OtherService(String),
-    /// The service has done what was asked, and this machine could not store that. The text says so, since a repeated command would
-    /// do it again.
+    /// The service carried out the request, but the outcome could not be saved locally. The message says so, because
+    /// rerunning the command would repeat the request.
     #[error("{text}")]
     Done {
-        /// The consequence, and what to do instead.
+        /// A message that explains the consequence and what to do instead of retrying.
         text: String,
-        /// The exit code of the cause.
+        /// The exit code of the underlying error.
         exit: Exit,
     },
     /// A document changed since the caller read it.
     #[error("{0}")]
     Conflict(String),
-    /// The state differs from the assessed or promised one.
+    /// The service's state differs from the state that was assessed or promised.
     #[error("{0}")]
     NotAsExpected(String),
-    /// A receipt does not verify.
+    /// A receipt failed verification.
     #[error("{}: receipt verification failed: {source}", path.display())]
     Receipt {
-        /// The file.
         path: PathBuf,
-        /// The cause.
         source: ReceiptError,
     },
-    /// A signed statement that the service has sent does not verify.
+    /// A signed statement returned by the service failed verification.
     #[error("the service returned a statement that failed verification: {0}")]
     Statement(ReceiptError),
-    /// A ledger does not verify.
+    /// A ledger failed verification.
     #[error("ledger verification failed. {0}")]
     Ledger(VerifyError),
-    /// A ledger lacks what an earlier copy, a receipt or a pin proves.
+    /// A ledger is missing transactions that a previous copy, a receipt or a pinned receipt proves.
     #[error("{0}")]
     Rewritten(String),
     /// A ledger cannot be read.
     #[error("failed to read the ledger: {0}")]
     ReadLedger(#[from] LedgerError),
-    /// The node did not start, or ended with an error.
+    /// The node failed to start, or exited with an error.
     #[error("{0}")]
     Node(String),
-    /// The program of the caller ended with another status than success.
+    /// The user's workload exited unsuccessfully.
     #[error("{text}")]
     Program {
-        /// Its name and status.
+        /// A message with the workload's name and exit status.
         text: String,
-        /// Its exit code, which is that of this process, too.
+        /// The workload's exit code, which this process also exits with.
         code: u8,
     },
-    /// A step of the demonstration had an unexpected result.
+    /// A demo step had an unexpected result.
     #[error("the demo failed: {0}")]
     Demo(String),
     /// An audit could not run.
     #[error("{0}")]
     Audit(String),
-    /// A negative verdict, which is already printed.
+    /// A check reached a negative verdict, which has already been printed.
     #[error("the verdict is {0:?}")]
     Verdict(Exit),
     /// Interrupted by a signal.
@@ -171,7 +161,7 @@ impl From<cgs_node::CommandError> for CliError {
 }
 
 impl From<VerifyError> for CliError {
-    /// A file that cannot be read is no evidence against a ledger.
+    /// Reports I/O errors as read failures, because an unreadable file is not evidence that the ledger is invalid.
     fn from(error: VerifyError) -> Self {
         match error.source {
             LedgerError::Io { .. } => Self::ReadLedger(error.source),
@@ -180,21 +170,21 @@ impl From<VerifyError> for CliError {
     }
 }
 
-/// Makes an error about invalid arguments or input, from a text as `format!` takes it.
+/// Creates a `CliError::Usage` error for invalid arguments or input. Takes the same arguments as `format!`.
 macro_rules! usage {
     ($($text:tt)+) => {
         $crate::error::CliError::Usage(format!($($text)+))
     };
 }
 
-/// Makes an error about an option whose value cannot be right, so that the command ends as for an unknown option.
+/// Creates a `CliError::Argument` error for an invalid option value, which has the same exit code as an unknown option.
 macro_rules! argument {
     ($($text:tt)+) => {
         $crate::error::CliError::Argument(format!($($text)+))
     };
 }
 
-/// Ends a function with an error about invalid arguments or input.
+/// Returns early with a `CliError::Usage` error.
 macro_rules! bail {
     ($($text:tt)+) => {
         return Err($crate::error::usage!($($text)+))
@@ -206,18 +196,17 @@ pub(crate) use {argument, bail, usage};
 pub(crate) use spelling::question;
 
 impl CliError {
-    /// Invalid arguments or input.
     pub(crate) fn usage(text: impl Into<String>) -> Self {
         Self::Usage(text.into())
     }
 
-    /// A file could not be read or written.
+    /// Returns a closure for `map_err` that attaches `path` to an I/O error.
     pub(crate) fn file(path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Self {
         let path = path.into();
         move |source| Self::File { path, source }
     }
 
-    /// The command has done its work, and something after it failed.
+    /// Creates an error for a command that completed its work before a later step failed with `why`.
     pub(crate) fn done(text: impl Into<String>, why: &Self) -> Self {
         Self::Done {
             text: text.into(),
@@ -225,7 +214,8 @@ impl CliError {
         }
     }
 
-    /// A request about an object failed. `command` is one that the client's error text may offer, without the id.
+    /// Returns a closure for `map_err` that attaches an object's ID to a client error. If the error message suggests
+    /// `command`, the ID is appended to that command.
     pub(crate) fn about(command: &'static str, id: &str) -> impl FnOnce(ClientError) -> Self {
         let id = id.to_owned();
         move |error| Self::About {
@@ -235,7 +225,7 @@ impl CliError {
         }
     }
 
-    /// The text for standard error; `None` if there is nothing to add to the output.
+    /// Returns the message for standard error, or `None` if the output already says everything.
     pub(crate) fn to_show(&self) -> Option<String> {
         match self {
             Self::Verdict(_) => None,
@@ -248,12 +238,12 @@ impl CliError {
         }
     }
 
-    /// Whether the service has refused a request since there is no such contract.
+    /// Whether the service refused the request because the contract does not exist.
     pub(crate) fn is_about_unknown_contract(&self) -> bool {
         self.code() == Some("ContractNotFound")
     }
 
-    /// Whether the service has refused a request since it does not know the caller.
+    /// Whether the service refused the request because it does not recognise the caller.
     pub(crate) fn is_about_unknown_caller(&self) -> bool {
         matches!(self.code(), Some("InvalidAuthenticationInfo" | "CallerNotAuthorized"))
     }
@@ -263,7 +253,7 @@ impl CliError {
         self.code() == Some(code)
     }
 
-    /// The error code of the service.
+    /// The error code in the service's response, if there is one.
     pub(crate) fn code(&self) -> Option<&str> {
         match self {
             Self::Client(error) => error.code(),
@@ -273,12 +263,13 @@ impl CliError {
         }
     }
 
-    /// Whether the reader of standard output has left, so that nothing more is wanted.
+    /// Whether the process reading standard output has closed the pipe, so no further output is needed.
     pub(crate) fn is_end_of_reader(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }
 
-    /// The text of the service with the trace of the constitution's script, for authors of a constitution.
+    /// Returns the service's error message including the constitution script's stack trace, which helps constitution
+    /// authors.
     pub(crate) fn with_script_trace(&self) -> Option<&str> {
         let source = match self {
             Self::Client(error) => error,
@@ -292,7 +283,7 @@ impl CliError {
         }
     }
 
-    /// The status with which the process ends.
+    /// The status that the process should exit with, which is the workload's own code if a workload failed.
     pub(crate) fn exit_code(&self) -> ExitCode {
         match self {
             Self::Program { code, .. } => ExitCode::from(*code),
@@ -300,7 +291,7 @@ impl CliError {
         }
     }
 
-    /// The exit code of a command.
+    /// Maps this error to one of the documented exit codes.
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Client(error) | Self::CleanRoom(SidecarError::Service(error)) => exit_of_client(error),
@@ -319,7 +310,7 @@ impl CliError {
         }
     }
 
-    /// The status with which the service has refused a request.
+    /// The HTTP status with which the service refused the request.
     pub(crate) fn status(&self) -> Option<u16> {
         match self {
             Self::Client(ClientError::Refused { status, .. }) => Some(*status),
@@ -329,14 +320,13 @@ impl CliError {
     }
 }
 
-/// The text of an error, with the id added to the command that it offers.
+/// Formats an error, appending `id` to the command that its message suggests.
 fn with_id(error: &ClientError, command: &str, id: &str) -> String {
     error
         .to_string()
         .replace(&format!("`cgs {command}`"), &format!("`cgs {command} {id}`"))
 }
 
-/// Returns the exit code of an error of a copy.
 fn exit_of_copy(error: &BackupError) -> Exit {
     match error {
         BackupError::Missing { .. } => Exit::Forked,

@@ -1,15 +1,18 @@
-//! The command line of the Clean Room Governance Service. It decides nothing: what a command does, other programs can do with the
-//! crates `client` and `ledger`.
+//! The command-line interface of the Clean Room Governance Service. It contains no governance logic: other programs can
+//! do everything that a command does by using the `client` and `ledger` crates.
 //!
-//! The way of a command, and the order in which to read:
+//! A command passes through these modules, which is also a good order in which to read them:
 //!
-//! 1. [`args`] has a variant of [`Command`] for each group. [`command_line`] parses the arguments.
-//! 2. `run`, below, calls the module of the group, such as [`commands::contract`]. Its doc comments are the help of its commands.
-//! 3. [`context`] opens the profile and its service, as a [`context::Session`].
-//! 4. [`output`] prints the result as text or JSON. [`error`] has the exit codes, and [`support::suggested_commands`] the commands that come next.
+//! 1. [`args`] defines a [`Command`] variant for each command group. [`command_line`] parses the arguments.
+//! 2. `run`, below, dispatches to the group's module, such as [`commands::contract`]. That module's doc comments are
+//!    the help text for its commands.
+//! 3. [`context`] opens the profile and connects to its service as a [`context::Session`].
+//! 4. [`output`] prints the result as text or JSON. [`error`] defines the exit codes, and
+//!    [`support::suggested_commands`] formats suggested next commands.
 //!
-//! Commands share [`support::voting`] for all proposals and ballots, [`support::draft`] for texts that several members write, [`support::review`], which has
-//! texts read before they are signed, and [`support::members`] for names of members. [`commands::demo`] and [`commands::dev`] play whole services, by [`support::local_service`].
+//! Commands share [`support::voting`] for proposals and ballots, [`support::draft`] for texts that several members
+//! edit, [`support::review`] to ensure that texts are read before they are signed, and [`support::members`] for member
+//! names. [`commands::demo`] and [`commands::dev`] run complete local services using [`support::local_service`].
 
 mod args;
 mod command_line;
@@ -50,11 +53,11 @@ fn dispatch() -> ExitCode {
     let follow_up = cli.global.follow_up();
     match run(cli) {
         Ok(()) => ExitCode::SUCCESS,
-        // Programs such as `head` and `grep -m1` have all that they need.
+        // A closed pipe is not an error: readers such as `head` and `grep -m1` already have what they need.
         Err(error) if error.is_end_of_reader() => ExitCode::SUCCESS,
         Err(error) => {
             if let Some(text) = error.to_show() {
-                // Texts of several lines may quote documents, and their commands are complete already.
+                // Multi-line messages may quote documents, and their commands already include the global options.
                 let text = if text.contains('\n') {
                     text
                 } else {
@@ -77,7 +80,7 @@ fn run(cli: Cli) -> Result {
         return Ok(online()?.block_on(cgs_sidecar::run(args, Printer::new(cli.global.output)))?);
     }
     if let Command::Complete(args) = &cli.command {
-        // Never asks for a passphrase.
+        // Shell completion must never prompt for a passphrase.
         return online()?.block_on(commands::completions::complete(
             args,
             Cli::command(),

@@ -1,4 +1,4 @@
-//! Output of commands: results as text, tables or JSON, remarks, and progress.
+//! Command output: results as text, tables or JSON, as well as notes and progress.
 
 mod progress;
 mod table;
@@ -15,8 +15,8 @@ use crate::error::{CliError, Result};
 pub(crate) use progress::Line;
 pub(crate) use table::{Columns, Table, cut};
 
-/// Prints a text that is usually redirected to a file. Without one, the reason goes to standard error as an error, so that
-/// the file does not look complete.
+/// Prints content that is usually redirected to a file. If there is no content in text mode, returns the reason as an
+/// error, so that the file is not mistaken for a complete one.
 pub(crate) fn show_file<T: Serialize>(output: Printer, value: &T, text: Result<&str, String>) -> Result {
     match text {
         Err(why) if !output.is_json() => Err(CliError::Usage(why)),
@@ -24,11 +24,11 @@ pub(crate) fn show_file<T: Serialize>(output: Printer, value: &T, text: Result<&
     }
 }
 
-/// The prefix of a long id that commands accept in its place.
+/// Returns the 12-character prefix of an ID, which commands accept in place of the full ID.
 pub(crate) fn short(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
-/// Formats a time as `YYYY-MM-DD`.
+/// Formats a Unix time as `YYYY-MM-DD`.
 pub(crate) fn date(seconds: i64) -> String {
     let date = time::OffsetDateTime::from_unix_timestamp(seconds).map(time::OffsetDateTime::date);
     date.map_or_else(|_| seconds.to_string(), |date| date.to_string())
@@ -38,7 +38,8 @@ pub(crate) fn moment() -> String {
     let form = time::macros::format_description!("[year]-[month]-[day] [hour]:[minute]:[second]");
     time::OffsetDateTime::now_utc().format(&form).unwrap_or_default()
 }
-/// Bytes of the chunk files. The verifier reports files that cannot be read.
+/// Returns the total size of the ledger chunks in bytes. Unreadable files are skipped here and reported by the
+/// verifier.
 fn size(directory: &Path) -> u64 {
     let names = files::names(directory).unwrap_or_default();
     let chunks = names.iter().filter(|name| name.parse::<ChunkName>().is_ok());

@@ -4,12 +4,13 @@ use std::ops::Deref;
 
 use clap::{Arg, ArgMatches, Command, FromArgMatches, Subcommand, builder::Resettable};
 
-/// The end of the help of each command but `cgs` itself.
+/// Footer of the help for every command except `cgs` itself.
 pub(crate) const GLOBAL_OPTIONS: &str = "\
 Global options: --profile NAME, --profile-dir DIR, --output json, --verbose, --accept-rollback
 Run `cgs --help` for details and a list of exit codes.";
 
-/// Words that other programs use for a subcommand. They are not listed, and stand back where a subcommand has that name.
+/// Hidden aliases that match the subcommand names of other tools. An alias is not added where a real subcommand already
+/// has that name.
 const SYNONYMS: [(&str, &[&str]); 9] = [
     ("list", &["ls"]),
     ("show", &["get", "describe", "view"]),
@@ -22,8 +23,8 @@ const SYNONYMS: [(&str, &[&str]); 9] = [
     ("use", &["select", "switch", "set"]),
 ];
 
-/// The subcommands of a noun. They are defined once the noun is typed, or by [`Command::build`]: to define those of all nouns takes
-/// longer than most commands.
+/// Lazily defined subcommands of a top-level command (a noun). They are defined only when the noun is typed or by
+/// [`Command::build`], because defining them all takes longer than running most commands.
 #[derive(Debug)]
 pub(crate) struct Noun<V>(pub(crate) V);
 
@@ -63,13 +64,15 @@ impl<V: FromArgMatches> FromArgMatches for Noun<V> {
     }
 }
 
-/// Defines the subcommands of a noun that is typed, or shown in the manual.
+/// Defines a noun's subcommands, when the noun is typed or the manual is generated.
 fn define<V: Subcommand>(noun: Command) -> Command {
     let about = Resettable::from(noun.get_about().cloned());
     let long_about = Resettable::from(noun.get_long_about().cloned());
-    // This also sets the text of their type, which is for programmers.
+    // `augment_subcommands` overwrites the help with the enum's doc comment, which is meant for programmers, so restore
+    // it.
     let noun = V::augment_subcommands(noun).about(about).long_about(long_about);
-    // As `refine` has left it. The manual has all options and no synonyms.
+    // `refine` sets the help footer, so its presence shows that the subcommands need refining too. The manual uses the
+    // unrefined definition, with all options and no synonyms.
     let is_refined = noun.get_after_help().is_some();
     if is_refined { refine_subcommands(noun) } else { noun }
 }

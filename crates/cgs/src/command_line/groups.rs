@@ -1,10 +1,10 @@
-//! The help of `cgs` itself, which lists the top-level commands in groups.
+//! The top-level help of `cgs`, which lists the commands in groups.
 
 use std::fmt::Write as _;
 
 use clap::{Command, builder::StyledStr};
 
-/// The headings with their commands, in the order in which they are shown.
+/// Group headings and their commands, in display order.
 const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Get started",
@@ -61,8 +61,8 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ),
 ];
 
-/// Returns the help template for `root`. It reads only names and summaries, so subcommands stay undefined until
-/// they are typed.
+/// Returns the help template for `root`. It reads only names and summaries, so it does not force the lazily defined
+/// subcommands to be built.
 pub(super) fn help_template(root: &Command) -> StyledStr {
     let styles = root.get_styles();
     let (header, literal) = (styles.get_header(), styles.get_literal());

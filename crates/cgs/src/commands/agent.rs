@@ -1,4 +1,4 @@
-//! `cgs agent`: holds the key of a member or user, and serves the REST API of cgs-client to their programs.
+//! `cgs agent`, which holds a member's or user's key and serves the cgs-client REST API to their programs.
 
 mod desk;
 
@@ -21,9 +21,9 @@ use crate::{
     support::{files, query_engine::PageTrials},
 };
 
-/// Directory of the agent beside the profiles. No profile can have this name.
+/// Directory, inside the profile store, of an agent that has no profile. It is not a valid profile name.
 const CONFIGURED: &str = ".agent";
-/// Directory of an agent in the directory of its profile.
+/// Subdirectory of a profile that holds the state of that profile's agent.
 const OF_PROFILE: &str = "agent";
 
 #[derive(Debug, Subcommand)]
@@ -138,12 +138,12 @@ async fn serve(args: &AgentArgs, context: &Context) -> Result {
     until_stopped(listener, agent, docker).await
 }
 
-/// Serves until a signal arrives, and then until all responses are sent or a second signal arrives.
+/// Serves until a signal arrives, then drains in-flight requests unless a second signal arrives.
 pub(crate) async fn until_stopped(listener: TcpListener, agent: Agent, docker: Option<DockerApi>) -> Result {
     serve_with_trials(listener, agent, docker, PageTrials::default()).await
 }
 
-/// As [`until_stopped`], with a program that tries analyses.
+/// Like [`until_stopped`], but with the given program for test-running analyses.
 pub(crate) async fn serve_with_trials(
     listener: TcpListener,
     agent: Agent,
@@ -171,7 +171,7 @@ pub(crate) async fn serve_with_trials(
 }
 
 impl AgentArgs {
-    /// Adds how the agent watches the service.
+    /// Applies the watch interval and webhook options to `settings`.
     fn watching(&self, settings: Settings) -> Settings {
         let settings = settings.with_watch_interval(Duration::from_secs(self.watch_interval));
         match given(self.webhook.as_ref()) {
@@ -221,7 +221,7 @@ impl AgentArgs {
     }
 }
 
-/// Returns the directory of the agent of a profile, or of the one without.
+/// Returns the agent directory for a profile, or for the agent without a profile.
 pub(crate) fn directory_of(profiles: &Profiles, profile: Option<&str>) -> PathBuf {
     match profile {
         Some(name) => profiles.directory().join(name).join(OF_PROFILE),
@@ -241,7 +241,7 @@ pub(crate) fn failed(why: AgentError) -> CliError {
     }
 }
 
-/// Parses an address. `localhost` is the loopback address.
+/// Parses a socket address, treating `localhost` as 127.0.0.1.
 fn address(text: &str) -> Result<SocketAddr, String> {
     let port = text.strip_prefix("localhost:").and_then(|port| port.parse().ok());
     let local = port.map(|port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port));

@@ -104,7 +104,7 @@ pub(crate) fn run(verb: &AttestationCommand, context: &Context) -> Result {
 }
 
 impl VerifyArgs {
-    /// Arguments for evidence with policies.
+    /// Creates the arguments for verifying evidence against the given policies.
     pub(crate) fn with_policies(file: PathBuf, beside: Beside, policy: Vec<PathBuf>, software: SignedSoftware) -> Self {
         Self {
             file,
@@ -142,8 +142,9 @@ pub(crate) fn verify(args: &VerifyArgs, context: &Context) -> Result {
     verdict.exit().map_or(Ok(()), |exit| Err(CliError::Verdict(exit)))
 }
 
-/// Compares claims with the policies for this kind of evidence. Policy claims that only other kinds have belong to another
-/// alternative (D10). Unknown claim names stay, so that a typing error is reported.
+/// Compares claims with the policies for this kind of evidence. Policy claims that exist only for other kinds of
+/// evidence belong to a different alternative and are ignored (D10). Unknown claim names are retained, so that a typo
+/// is reported.
 fn explain(policies: &[Named], kind: &EvidenceKind, claims: &::attestation::Claims) -> Result<Option<Explanation>> {
     let others = |name: &str| EvidenceKind::of_policies().any(|other| other != kind && other.has(name));
     let wanted = |(name, all): &Named| {

@@ -1,4 +1,4 @@
-//! `cgs audit`: audits a ledger offline, on the command line and for the page.
+//! `cgs audit`, which audits a ledger offline. Also provides audit reports for the web UI.
 
 pub(crate) mod web;
 
@@ -94,13 +94,13 @@ pub(crate) struct ReportArgs {
 }
 
 impl ReportArgs {
-    /// Returns the files for the report, without that for all entries.
+    /// Returns the report output files, excluding the `.jsonl` file that lists all entries.
     fn reports(&self) -> impl Iterator<Item = &PathBuf> {
         self.files.iter().filter(|file| !is(file, "jsonl"))
     }
 }
 
-/// Returns a checklist of this program, or that of a file.
+/// Loads a built-in checklist by name, or otherwise reads a checklist from the file at that path.
 fn checklist(name: &str) -> Result<Checklist, String> {
     if let Some(list) = Checklist::named(name) {
         return Ok(list);
@@ -192,14 +192,14 @@ pub(crate) fn run(verb: &AuditCommand, context: &Context) -> Result {
     }
 }
 
-/// The file for all entries. It has its name once it is complete.
+/// The `.jsonl` file that lists all entries. It is written under a temporary name and renamed when complete.
 struct EntriesFile<'a> {
     file: &'a Path,
     unfinished: PathBuf,
 }
 
 impl<'a> EntriesFile<'a> {
-    /// Returns the file of the arguments; `None` if there is none.
+    /// Returns the `.jsonl` file requested in the arguments, if any.
     fn of(args: &'a ReportArgs) -> Result<Option<Self>> {
         let mut files = args.files.iter().filter(|file| is(file, "jsonl"));
         let Some(file) = files.next() else { return Ok(None) };
@@ -223,16 +223,17 @@ impl<'a> EntriesFile<'a> {
 
 impl Drop for EntriesFile<'_> {
     fn drop(&mut self) {
-        // It is there after a failure only.
+        // The partial file still exists only if the audit failed.
         let _ = fs::remove_file(&self.unfinished);
     }
 }
 
-/// Starts the processes for scripts, one for each processor.
+/// Starts a pool of script processes, one per CPU.
 fn script_pool() -> Result<Pool, String> {
     let options = script_hosts();
     let size = std::thread::available_parallelism().map_or(options.size, usize::from);
-    // Nobody waits for a single script here, and a decision that could not be repeated spoils the report.
+    // Use a generous timeout. An audit is not latency-sensitive, and a decision that cannot be replayed spoils the
+    // report.
     let patience = Duration::from_secs(60);
     Pool::new(PoolOptions {
         size,
@@ -242,7 +243,7 @@ fn script_pool() -> Result<Pool, String> {
     .map_err(|why| why.to_string())
 }
 
-/// Writes the report as HTML or JSON, as the file name says.
+/// Writes the report as HTML or JSON, depending on the file extension.
 fn save(file: &Path, report: &Report, zone: &TimeZone) -> Result {
     let text = if is(file, "json") {
         json(report)?
@@ -276,7 +277,7 @@ fn summary(report: &Report, args: &ReportArgs) -> serde_json::Value {
     })
 }
 
-/// Most contradictions that are printed; the report has more.
+/// Maximum number of inconsistencies printed to the terminal. The report lists more.
 const MAX_SHOWN: usize = 10;
 
 fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
@@ -332,7 +333,7 @@ fn text(report: &Report, args: &ReportArgs, verbose: bool) -> String {
     table.to_string()
 }
 
-/// Says which part of a ledger is covered by the acknowledgements, votes and restart confirmations of members.
+/// Describes how much of a ledger is covered by members' acknowledgements, votes and restart confirmations.
 fn vouched(signed: u64, last: u64) -> String {
     match signed {
         0 => "none, so only the service vouches for this ledger".into(),
@@ -376,7 +377,7 @@ fn add_problems(report: &Report, table: &mut Table) {
     }
 }
 
-/// Describes a budget: `privacy: 3.345 of 9.000 spent, 5.655 left (2 charges)`.
+/// Describes a budget, such as `privacy: 3.345 of 9.000 spent, 5.655 left (2 charges)`.
 fn spent(budget: &Budget, has_others: bool) -> String {
     let Budget {
         contract,
@@ -398,7 +399,7 @@ fn spent(budget: &Budget, has_others: bool) -> String {
     )
 }
 
-/// Lists the answers to a checklist, and counts them. The report has their evidence.
+/// Lists the outcome of each checklist item, followed by totals. The supporting evidence appears only in the report.
 fn answers(list: &Answers) -> String {
     let rows = list.rows.iter();
     let row = |row: &AnsweredRow| format!("{:9}  {}: {}", row.answer.words(), row.number, row.asks);

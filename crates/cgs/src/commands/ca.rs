@@ -1,4 +1,4 @@
-//! `cgs ca`: the certificate authority of a contract.
+//! `cgs ca`, which manages a contract's certificate authority.
 
 use client::{Action, Authority};
 use serde_json::json;
@@ -123,7 +123,8 @@ async fn propose(action: &str, change: &CaChange, session: &Session, context: &C
     propose_and_make(action, change.proposing, make, &next, session, context).await
 }
 
-/// Warns of a certificate from before the authority wrote a keyUsage extension, which strict verifiers require.
+/// Returns a warning if the CA certificate is an older one without the keyUsage extension, which strict verifiers
+/// require.
 fn outdated(contract: &str, authority: &Authority) -> Option<String> {
     let bundle = crypto::certificates_from_pem(authority.certificate.as_deref()?).ok()?;
     let certificate = bundle.first()?;
@@ -136,7 +137,7 @@ fn outdated(contract: &str, authority: &Authority) -> Option<String> {
     (!certificate.may_sign_certificates()).then(text)
 }
 
-/// The certificates, or the missing step.
+/// Returns the CA certificates, or a message that explains which setup step is missing.
 fn certificate<'a>(contract: &str, authority: &'a Authority) -> Result<&'a str, String> {
     match (
         &authority.certificate,

@@ -1,4 +1,4 @@
-//! `cgs ca-bundle`: CA certificates for the servers of token issuers.
+//! `cgs ca-bundle`, which manages the CA certificates used to verify token issuers' servers.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Shell completion: the scripts for the shells, and the words that they ask for.
+//! Shell completion: the scripts for each shell, and the candidates that those scripts request.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use crate::{
     support::known_names::{Known, KnownNames},
 };
 
-/// How long the known names are used without asking the service.
+/// How long cached names are used before the service is queried again.
 const RECENT: Duration = Duration::from_secs(10);
 
-/// Time limit for asking the service: the user waits.
+/// Timeout for querying the service. It is short because the user is waiting at the prompt.
 const TIMEOUT: Duration = Duration::from_millis(700);
 
-/// Time limit for the descriptions of new proposals.
+/// Timeout for fetching the descriptions of new proposals.
 const DESCRIPTIONS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Generate a shell completion script
@@ -45,7 +45,7 @@ pub(crate) struct CompleteArgs {
     words: Vec<std::ffi::OsString>,
 }
 
-/// `command` is the definition of the whole command line.
+/// Prints the completion script for a shell. `command` is the definition of the whole command line.
 pub(crate) fn run(args: &CompletionsArgs, mut command: clap::Command, context: &Context) -> Result {
     let script = match args.shell {
         Shell::Bash => include_str!("completions/cgs.bash"),
@@ -60,8 +60,9 @@ pub(crate) fn run(args: &CompletionsArgs, mut command: clap::Command, context: &
     Ok(context.output.line(script.trim_end())?)
 }
 
-/// Prints the candidates for the unfinished word: one in a line, with a description after a tab. The exit code
-/// [`Exit::Failed`] asks the shell to complete the name of a file. Nothing else is ever printed, since the user is typing.
+/// Prints the completions for the current word, one per line, each followed by a tab and a description. The exit code
+/// [`Exit::Failed`] tells the shell to complete a file name instead. Nothing else is ever printed, because the user is
+/// typing.
 pub(crate) async fn complete(args: &CompleteArgs, mut command: clap::Command, context: &Context) -> Result {
     command.build();
     let words: Vec<String> = args
@@ -84,9 +85,9 @@ pub(crate) async fn complete(args: &CompleteArgs, mut command: clap::Command, co
     Ok(())
 }
 
-// Names that complete a word, from the profile and its service.
+// Completion of names that come from the profile and its service.
 
-/// Kinds of names.
+/// The kinds of names that can be completed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum NameKind {
     Contracts,
@@ -96,7 +97,8 @@ enum NameKind {
 }
 
 impl NameKind {
-    /// The kind of the names that an argument takes. `path` are the names of its subcommand.
+    /// Returns the kind of name that an argument takes. `path` is the sequence of subcommands that leads to the
+    /// argument.
     fn of(path: &[&str], argument: &str) -> Option<Self> {
         match (path, argument) {
             (["contract", "create"], "id") => None,
@@ -111,7 +113,7 @@ impl NameKind {
     }
 }
 
-/// The names of a kind, from the service if it answers in time, or else as they were known last.
+/// Returns the names of the given kind, from the service if it responds in time and otherwise from the cache.
 async fn candidates(kind: NameKind, cursor: &Cursor<'_>, context: &Context) -> Vec<Candidate> {
     let given = cursor
         .value_of("profile-dir")
@@ -160,7 +162,8 @@ fn profile_candidate(profiles: &Profiles, name: String) -> Candidate {
     Candidate::new(name, url)
 }
 
-/// Requests the current names. They stay as they are if the service does not answer in time; it is asked again after [`RECENT`].
+/// Refreshes the cached names. If the service does not respond in time, the cache is left unchanged and the next
+/// attempt waits for [`RECENT`].
 async fn refresh(names: &mut KnownNames, profile: &Profile) {
     names.note_attempt();
     let anonymous = || {
@@ -171,8 +174,8 @@ async fn refresh(names: &mut KnownNames, profile: &Profile) {
         }
         .connection()
     };
-    // Nobody can enter a passphrase here, and a key in a token or vault is not used for a completion. Members and proposals are
-    // public.
+    // Completion cannot prompt for a passphrase, and does not use a key in a hardware token or vault. Members and
+    // proposals are public, so an anonymous connection can list them.
     let has_file = profile.member_key_file.as_ref().is_none_or(|key| key.is_file());
     let own = if has_file { profile.connection().ok() } else { None };
     let Some(connection) = own.or_else(|| anonymous().ok()) else {
@@ -183,12 +186,12 @@ async fn refresh(names: &mut KnownNames, profile: &Profile) {
     let is_answered = tokio::time::timeout(TIMEOUT, fresh.refresh(&service)).await.is_ok();
     if is_answered && service.connection().highest_seen().is_some() {
         *names = fresh;
-        // The descriptions that come in time are kept.
+        // Descriptions that arrive before the timeout are retained.
         let _ = tokio::time::timeout(DESCRIPTIONS_TIMEOUT, names.describe_proposals(&service)).await;
     }
 }
 
-/// A member by name, or by id if the name could be anything but a word in a shell.
+/// Completes a member by name, or by ID if the name is not a plain shell word.
 fn member_candidate(known: &Known) -> Candidate {
     let is_word = known
         .name
@@ -201,9 +204,9 @@ fn member_candidate(known: &Known) -> Candidate {
     }
 }
 
-// The place of the unfinished word in a command line.
+// Locating the word being completed within a command line.
 
-/// A word that completes the unfinished one.
+/// A possible completion of the current word.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Candidate {
     word: String,
@@ -218,7 +221,8 @@ impl Candidate {
         }
     }
 
-    /// The line for the shell. Descriptions can be texts of other members.
+    /// Formats the candidate as one line for the shell. The description is sanitised because other members may have
+    /// written it.
     fn line(&self, before: &str) -> String {
         let description = self.description.lines().next().unwrap_or_default();
         match visible(&one_line(description)).trim() {
@@ -228,28 +232,28 @@ impl Candidate {
     }
 }
 
-/// Words that can complete the unfinished one.
+/// What can complete the current word.
 #[derive(Debug, PartialEq, Eq)]
 enum Expected {
-    /// One of these words.
+    /// One of a fixed list of candidates.
     Words(Vec<Candidate>),
-    /// A name of this kind.
+    /// The name of a contract, member, proposal or profile.
     Names(NameKind),
-    /// A file.
+    /// A file name, which the shell completes.
     File,
 }
 
-/// The unfinished word, and what was typed before it.
+/// The word being completed, and the parser state from the preceding words.
 #[derive(Debug)]
 struct Cursor<'a> {
-    /// The innermost subcommand, with the names that lead to it.
+    /// The innermost subcommand so far. `path` holds the subcommand names that lead to it.
     command: &'a Command,
     path: Vec<&'a str>,
-    /// Number of positional arguments before the word.
+    /// Number of positional arguments before the current word.
     position: usize,
     /// The option whose value is expected.
     option: Option<&'a Arg>,
-    /// Whether only positional arguments can follow: after `--`.
+    /// Whether `--` has been seen, after which only positional arguments can follow.
     is_escaped: bool,
     /// Global options that select the profile, with their values.
     selected: Vec<(&'a str, &'a str)>,
@@ -257,7 +261,8 @@ struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// Finds the place of the last word. `command` must be built, so that subcommands have the global options.
+    /// Parses the command line up to its last word. `command` must already be built, so that subcommands have the
+    /// global options.
     fn at(command: &'a Command, words: &'a [String]) -> Self {
         let (word, before) = words
             .split_last()
@@ -274,7 +279,7 @@ impl<'a> Cursor<'a> {
         for word in before {
             cursor.pass(word);
         }
-        // Shells pass an unfinished quotation as it is typed.
+        // Shells pass a word with an unclosed quote exactly as typed, including the quote.
         cursor.word = word.trim_start_matches(['"', '\'']);
         if let Some((flag, _)) = cursor
             .word
@@ -286,10 +291,10 @@ impl<'a> Cursor<'a> {
         cursor
     }
 
-    /// Moves over a complete word.
+    /// Advances the parser state past a complete word.
     fn pass(&mut self, word: &'a str) {
         if let Some(option) = self.option {
-            // bash splits `--option=value` into three words.
+            // bash splits `--option=value` into three words, so skip the `=`.
             if word != "=" {
                 self.option = None;
                 self.select(option, word);
@@ -325,7 +330,7 @@ impl<'a> Cursor<'a> {
         self.selected.extend(option.get_long().map(|name| (name, value)));
     }
 
-    /// The option of this name, if it takes a value.
+    /// Looks up a long option by its flag, if that option takes a value.
     fn long(&self, flag: &str) -> Option<&'a Arg> {
         let name = flag.strip_prefix("--")?;
         self.command
@@ -333,7 +338,7 @@ impl<'a> Cursor<'a> {
             .find(|arg| arg.get_long() == Some(name) && takes_value(arg))
     }
 
-    /// The value of an option that was typed before.
+    /// Returns the last value given for an option earlier in the command line.
     fn value_of(&self, option: &str) -> Option<&'a str> {
         self.selected
             .iter()
@@ -342,7 +347,7 @@ impl<'a> Cursor<'a> {
             .map(|(_, value)| *value)
     }
 
-    /// The part of the unfinished word that stays, as `--option=`.
+    /// Returns the prefix of the current word that is left unchanged, such as `--option=`.
     fn before(&self) -> &'a str {
         let end = self
             .word
@@ -351,7 +356,7 @@ impl<'a> Cursor<'a> {
         end.and_then(|end| self.word.get(..=end)).unwrap_or_default()
     }
 
-    /// The part of the unfinished word that is completed.
+    /// Returns the part of the current word that is being completed.
     fn typed(&self) -> &'a str {
         self.word.strip_prefix(self.before()).unwrap_or(self.word)
     }

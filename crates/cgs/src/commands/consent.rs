@@ -1,4 +1,4 @@
-//! `cgs consent`: consent to the execution of a contract.
+//! `cgs consent`, which manages consent to execute a contract.
 
 use client::{Status, Switch};
 use serde_json::json;
@@ -97,12 +97,12 @@ async fn show(one: &ContractArgs, has_withdrawn: bool, session: &Session, contex
         ),
     };
     let value = json!({ "consent": status.status == Switch::Enabled, "reason": status.reason });
-    // The reason has the ids of the members who do not consent.
+    // The reason lists non-consenting members by ID, so fetch the members to display their names.
     let people = match &status.reason {
         Some(_) if !context.output.is_json() => People::new(session.members().await?),
         _ => People::new(Vec::new()),
     };
-    // A hold after a recovery replaces the reason, which then does not mention the withdrawal.
+    // A hold after a recovery replaces the reason, which then no longer mentions a withdrawal of consent.
     let is_held = status
         .reason
         .as_ref()
@@ -118,7 +118,7 @@ async fn show_withdrawn_documents(contract: &str, session: &Session, context: &C
     match withdrawn_documents(contract, session).await {
         Ok(lines) if lines.is_empty() => {}
         Ok(lines) => context.output.show(&lines, || lines.join("\n"))?,
-        // Any member can make the document list too long to read, which must not fail the command.
+        // Any member can make the document list too long to read, so only warn instead of failing the command.
         Err(why) => context.note(format!(
             "warning: could not check consent for tables and analyses: {why}"
         )),

@@ -1,7 +1,7 @@
-//! `cgs plan`, `cgs apply` and `cgs export`: the consortium as one text, `DIR/consortium.yaml`.
+//! `cgs plan`, `cgs apply` and `cgs export`, which manage the consortium declaratively through `DIR/consortium.yaml`.
 //!
-//! `text` reads it, `export` writes it from a living service, and `workflows::consortium` compares both. The service is the only
-//! state: nothing is kept between two runs.
+//! `text` parses the file, `export` generates it from a running service, and `workflows::consortium` compares the file
+//! with the service. The service holds all state, and nothing is stored between runs.
 
 pub(crate) mod apply;
 pub(crate) mod export;

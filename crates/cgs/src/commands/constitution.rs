@@ -1,4 +1,4 @@
-//! `cgs constitution`: the rules of the consortium.
+//! `cgs constitution`, which shows and changes the consortium's rules.
 
 use std::path::{Path, PathBuf};
 
@@ -130,7 +130,7 @@ async fn show(args: &ShowArgs, session: &Session, context: &Context) -> Result {
     })
 }
 
-/// Whether writing `text` to the file would lose something.
+/// Returns `true` if writing `text` would overwrite different, non-empty content in the file.
 fn has_other_content(file: &Path, text: &str) -> bool {
     let has_content = file.metadata().is_ok_and(|found| found.is_file() && found.len() > 0);
     has_content && !std::fs::read(file).is_ok_and(|content| content == text.as_bytes())
@@ -147,7 +147,7 @@ async fn difference(args: &DiffArgs, session: &Session, context: &Context) -> Re
     })
 }
 
-/// Returns the text of a constitution and its name: that in the files, or the shipped one.
+/// Returns a constitution and its display name, read from `paths`, or the default constitution if `paths` is empty.
 fn chosen(paths: &[PathBuf]) -> Result<(String, String)> {
     Ok(match paths {
         [] => (sandbox::DEFAULT_CONSTITUTION.to_owned(), "shipped with cgs".to_owned()),
@@ -193,7 +193,8 @@ async fn propose(args: &ProposeArgs, session: &Session, context: &Context) -> Re
     outcome.check()
 }
 
-/// Concatenates files as a node does when it creates a service, or the shipped parts in a directory.
+/// Concatenates files as a node does when creating a service. A single directory is read as the parts of the default
+/// constitution.
 fn read(paths: &[PathBuf]) -> Result<String> {
     match paths {
         [directory] if directory.is_dir() => read_parts(directory),
@@ -201,7 +202,8 @@ fn read(paths: &[PathBuf]) -> Result<String> {
     }
 }
 
-/// Concatenates the parts in a directory in their shipped order. Other files have no defined place.
+/// Concatenates the constitution parts in a directory, in the order of the default constitution. Any other `.js` file
+/// is an error, because its position is undefined.
 fn read_parts(directory: &Path) -> Result<String> {
     let mut there = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(CliError::file(directory))? {
@@ -236,7 +238,7 @@ fn read_parts(directory: &Path) -> Result<String> {
     Ok(text)
 }
 
-/// Loads the constitution in a sandboxed process, as the service would (D3).
+/// Validates the constitution by loading it in a sandboxed process, as the service would (D3).
 fn check(text: &str) -> Result {
     let wrong = |why: String| usage!("the constitution is invalid and was not proposed: {why}");
     let pool = Pool::new(script_hosts()).map_err(|why| wrong(why.to_string()))?;

@@ -1,4 +1,4 @@
-//! `cgs contract`: drafts, proposals and votes.
+//! `cgs contract`, which drafts, proposes and votes on contracts.
 
 mod evidence;
 mod read;

@@ -1,6 +1,6 @@
-//! `cgs data`: data of an owner, encrypted with a key that stays hers, and opened by clean rooms.
+//! `cgs data`, which encrypts a data owner's files for clean rooms, using a key that the owner controls.
 //!
-//! Files are in the age format, which other tools read and write; a folder is a tar archive in it.
+//! Files use the age format, so other tools can read and write them. A folder is encrypted as a tar archive.
 
 mod copy;
 mod decrypt;
@@ -35,10 +35,10 @@ use crate::{
 };
 use copy::{Place, Progress};
 
-/// Name of a key file, unless another is given.
+/// Default name of the key file.
 const DEFAULT: &str = "data.key";
 
-/// The first bytes of a file that is encrypted in the age format.
+/// Magic bytes at the start of an age-encrypted file.
 const AGE_START: &[u8; 19] = b"age-encryption.org/";
 
 /// Subcommands.
@@ -191,12 +191,12 @@ struct KeyOption {
 }
 
 impl KeyOption {
-    /// Reads the keys of the file.
+    /// Reads the keys from the key file.
     fn read(&self, context: &Context) -> Result<Vec<Identity>> {
         self.read_with_text(context).map(|(keys, _)| keys)
     }
 
-    /// Reads the keys of the file, and its text.
+    /// Reads the key file, and returns its keys and its raw contents.
     fn read_with_text(&self, context: &Context) -> Result<(Vec<Identity>, Zeroizing<String>)> {
         let file = self.key.display();
         let text = files::text(&self.key).map(Zeroizing::new).map_err(|why| {
@@ -261,7 +261,7 @@ fn generate(args: &KeygenArgs, context: &Context) -> Result {
     })
 }
 
-/// Reads a file until a signal arrives.
+/// A file reader that fails once the command is interrupted by a signal.
 struct Checked<'a> {
     file: std::fs::File,
     work: &'a Work,

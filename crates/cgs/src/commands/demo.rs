@@ -25,7 +25,7 @@ use environment::Environment;
 use narration::Timeline;
 use parties::{ADA, BIRCH, HELIO};
 
-/// The end of a demonstration that leaves nothing running.
+/// Closing message for a demo that leaves nothing running.
 const TRY_NEXT: &str = "\
 What to try next:
   cgs demo --keep      Keep the service running and explore it in the web UI
@@ -99,7 +99,7 @@ pub(crate) async fn run(args: &DemoArgs, context: &Context) -> Result {
     timeline.say(TRY_NEXT)
 }
 
-/// The commands that the reader can try at the running node.
+/// Returns suggested commands to try against the running node.
 fn next_steps(environment: &Environment, node: u32) -> Result<String> {
     let program = std::env::current_exe().unwrap_or_else(|_| "cgs".into());
     let text = format!(
@@ -113,8 +113,8 @@ fn next_steps(environment: &Environment, node: u32) -> Result<String> {
     Ok(text.trim_end().to_owned())
 }
 
-/// Serves a page for each party until the node ends, and returns the names with the addresses. A page that does not open is
-/// left out: `cgs ui` says why.
+/// Starts a web UI for each party that runs until the node exits, and returns each party's name and URL. A web UI that
+/// fails to start is omitted; running `cgs ui` shows the reason.
 async fn open_pages(environment: &Environment, node: u32) -> Result<Vec<(&'static str, String)>> {
     let node = node.to_string();
     let profiles = utf8(environment.profiles.directory())?;

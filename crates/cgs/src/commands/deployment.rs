@@ -1,4 +1,4 @@
-//! `cgs deployment`: the deployment of a contract, generated, checked and voted.
+//! `cgs deployment`: generates, checks and proposes a contract's deployment.
 
 mod answers;
 mod generate;
@@ -26,10 +26,11 @@ use crate::{
 use release_files::Source;
 use standalone_images::Found;
 
-/// Most proposals that a sentence names.
+/// Maximum number of proposals to list in one message.
 const MAX_NAMED: usize = 5;
 
-/// Warns if a contract describes a clean room that cannot be deployed: once it is accepted, its text never changes.
+/// Warns if a contract describes a clean room that cannot be deployed, because the contract's text cannot change once
+/// it is accepted.
 pub(crate) fn warn_of_mistake(id: &str, data: &Value, context: &Context) {
     if let Some(finding) = workflows::check::undeployable(id, data) {
         context.note(finding);
@@ -85,7 +86,7 @@ pub(crate) struct ProposeArgs {
     proposing: Proposing,
 }
 
-/// The two documents about a deployment.
+/// The two deployment documents that members vote on.
 #[derive(Debug, Clone, Copy)]
 enum Kind {
     Spec,
@@ -293,16 +294,18 @@ fn report(judged: &[Judged], verbose: bool) -> String {
     )
 }
 
-// Judgements about deployments, as text and as JSON.
+// Deployment check results, formatted as text and as JSON.
 
-/// A deployment with its findings.
+/// A deployment plan with the findings from checking it.
 pub(crate) struct Judged {
     pub(crate) plan: Plan,
     pub(crate) findings: Vec<Finding>,
 }
 
-/// Judges the deployments that an open proposal would make; none if it is not about deployments. Whether they fit never
-/// decides about a vote, so a refusal of the service only leaves a remark.
+/// Checks the deployments that an open proposal would create. Returns an empty list if the proposal does not affect a
+/// deployment.
+///
+/// The findings are advisory and never block a vote, so a refusal from the service only prints a note.
 pub(crate) async fn of_proposal(
     id: &str,
     actions: &[Action],
@@ -325,13 +328,12 @@ impl Judged {
         Self { plan, findings }
     }
 
-    /// Adds findings, the most urgent first.
+    /// Adds findings, keeping the list sorted with the most severe first.
     pub(crate) fn add(&mut self, findings: Vec<Finding>) {
         self.findings.extend(findings);
         self.findings.sort_by_key(|finding| finding.level);
     }
 
-    /// Whether any finding has this level.
     pub(crate) fn has(&self, level: Level) -> bool {
         self.findings.iter().any(|finding| finding.level == level)
     }
@@ -343,7 +345,7 @@ impl Judged {
         json!({ "contractId": self.plan.contract, "proposalIds": self.plan.proposals, "findings": findings })
     }
 
-    /// All findings by urgency, each on its own line.
+    /// Formats all findings, one per line, with the most severe first.
     pub(crate) fn text(&self) -> String {
         self.missing_template().unwrap_or_else(|| self.text_of(|_| true))
     }
@@ -360,7 +362,8 @@ impl Judged {
         })
     }
 
-    /// The findings that speak against the deployment, with the number of the others; `None` without any.
+    /// Formats the findings that cast doubt on the deployment, followed by a count of the other findings. Returns
+    /// `None` if there is nothing to warn about.
     pub(crate) fn warning(&self) -> Option<String> {
         let is_doubt = |level: Level| level <= Level::Unknown;
         let others = self.findings.iter().filter(|finding| !is_doubt(finding.level)).count();

@@ -1,4 +1,4 @@
-//! `cgs dev`: everything that the program of a clean room needs, on one machine.
+//! `cgs dev`: runs everything that a clean room workload needs on a single machine.
 
 mod options;
 mod program;
@@ -42,13 +42,13 @@ use crate::{
     },
 };
 
-/// The contract of the clean room.
+/// ID of the contract that the simulated clean room runs under.
 const CONTRACT: &str = "trial";
-/// The party, if none is named.
+/// The party to create if the command line specifies none.
 const PARTY: &str = "ada";
-/// Port of `cgs agent serve`, which programs try first, as that of `cgs sidecar`.
+/// Default port of `cgs agent serve`. Client programs try this port first, just as they try the default port of
+/// `cgs sidecar`.
 const AGENT_PORT: u16 = 8290;
-/// Validity of the members' certificates in days.
 const DAYS: u32 = 30;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const WARNING: &str =
@@ -114,7 +114,7 @@ pub(crate) async fn run(args: &DevArgs, context: &Context) -> Result {
         answers: None,
         program: None,
     };
-    // A terminal that is closed.
+    // SIGHUP arrives when the terminal is closed.
     let mut hangup = signal(SignalKind::hangup())?;
     let ended = tokio::select! {
         ended = machine.serve(args, &parties, context) => ended,
@@ -125,23 +125,23 @@ pub(crate) async fn run(args: &DevArgs, context: &Context) -> Result {
     ended
 }
 
-/// The directory and the processes.
+/// The working directory and child processes of a `cgs dev` run.
 struct Machine {
     place: Workplace,
     node: Option<TrialNode>,
     sidecar: Option<Sidecar>,
-    /// The program that answers questions.
+    /// The query engine's process.
     answers: Option<Process>,
     program: Option<Program>,
 }
 
-/// A party with its connection.
+/// A party and its connection to the local service.
 struct Party {
     name: String,
     service: Service,
 }
 
-/// An agent that listens.
+/// A party's member agent with its bound listener.
 struct Listening {
     party: String,
     address: SocketAddr,
@@ -150,7 +150,7 @@ struct Listening {
 }
 
 impl Machine {
-    /// Starts everything, and returns once a part of it or the program has ended.
+    /// Starts all components, and returns once one of them or the workload exits.
     async fn serve(&mut self, args: &DevArgs, parties: &[String], context: &Context) -> Result {
         let is_for_program = !args.program.is_empty();
         let port = match args.port {
@@ -158,7 +158,7 @@ impl Machine {
             None if is_for_program => local_service::free_port()?,
             None => local_api::PORT,
         };
-        // A port that is taken is noticed before the service starts.
+        // Detect a port conflict before starting the service.
         drop(listen(port).await.map_err(|why| {
             usage!(
                 "cannot listen on port {port}: {why}. Check whether another clean room is running, or choose a \
@@ -201,12 +201,13 @@ impl Machine {
         }
     }
 
-    /// Starts the node, whose founders are the parties, and has them agree on the contract.
+    /// Starts a node with the parties as founding members, and has them accept the contract.
     async fn start_service(&mut self, parties: &[String], args: &DevArgs) -> Result<Agreed> {
         let keys = self.place.path.join("keys");
         let mut files = Vec::new();
         for (number, party) in parties.iter().enumerate() {
-            // One recovery share is enough, and its key takes longest.
+            // Only the first party gets an encryption key: one recovery share is enough, and this key is the slowest to
+            // generate.
             files.push(generate_files(party, &keys, number == 0, DAYS)?);
         }
         let founders: Vec<Founder<'_>> = parties
@@ -240,7 +241,8 @@ impl Machine {
         Ok(agreed)
     }
 
-    /// Encrypts the data, and stores their keys and the secrets at the service. Returns the folder with the encrypted files.
+    /// Encrypts the data, and stores the data keys and secrets in the service. Returns the directory containing the
+    /// encrypted files.
     async fn bring(&self, args: &DevArgs, agreed: &Agreed) -> Result<PathBuf> {
         let folder = self.data_directory();
         make_directory(&folder)?;
@@ -249,7 +251,8 @@ impl Machine {
             let end = if data.value.is_dir() { "tar.age" } else { "age" };
             let is_shared = args.data.iter().filter(|other| other.name == data.name).count() > 1;
             let name = if is_shared {
-                // The key tells them apart.
+                // Several owners use this name, so add the owner to the file name. The clean room distinguishes the
+                // files by their keys.
                 format!("{}.{}", data.name, data.owner)
             } else {
                 data.name.clone()
@@ -268,7 +271,7 @@ impl Machine {
         Ok(folder)
     }
 
-    /// Opens an agent for each party, at the usual port and those after it if they are free.
+    /// Opens a member agent for each party, on consecutive ports from the default port if they are free.
     async fn agents(&self, agreed: &Agreed, is_for_program: bool) -> Result<Vec<Listening>> {
         let mut agents = Vec::new();
         for (party, usual) in agreed.parties.iter().zip(AGENT_PORT..) {
@@ -292,17 +295,17 @@ impl Machine {
         Ok(agents)
     }
 
-    /// Returns the folder with encrypted data, from which the clean room reads, and to which pages write.
+    /// Returns the directory of encrypted data, which the clean room reads and the web UI writes to.
     fn data_directory(&self) -> PathBuf {
         self.place.path.join("data")
     }
 
-    /// Returns the working directory of the program that answers questions.
+    /// Returns the query engine's working directory.
     fn room_directory(&self) -> PathBuf {
         self.place.path.join("answers")
     }
 
-    /// Returns the variables by which a program finds everything.
+    /// Returns the environment variables that a workload uses to find the sidecar, profiles, data and member agent.
     fn settings(&self, port: u16, agents: &[Listening]) -> Vec<(&'static str, String)> {
         let profiles = self.place.path.join("profiles").display().to_string();
         let mut settings = vec![
@@ -318,7 +321,7 @@ impl Machine {
         settings
     }
 
-    /// Prints the lines to paste, and the way to the rest.
+    /// Prints code snippets to paste and where to find further details.
     fn tell(&self, port: u16, agents: &[Listening], context: &Context) -> Result {
         let profiles = self.place.path.join("profiles");
         let sidecar = format!("http://127.0.0.1:{port}");
@@ -331,7 +334,7 @@ impl Machine {
             "warning": WARNING,
         });
         if context.output.is_json() {
-            // One line, since programs read it while this process goes on.
+            // Print a single line, because other programs read it while this process keeps running.
             return Ok(context.output.line(value)?);
         }
         let room = if port == local_api::PORT {
@@ -365,7 +368,7 @@ impl Machine {
         Ok(context.output.line(text)?)
     }
 
-    /// Returns once the program has ended, or fails if the node or the sidecar has.
+    /// Waits for the workload to exit. Fails if the node, the sidecar or the query engine exits first.
     async fn until_ended(&mut self) -> Result {
         loop {
             if let Some(program) = &mut self.program
@@ -418,9 +421,9 @@ async fn listen(port: u16) -> std::io::Result<TcpListener> {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await
 }
 
-// What the parties agree on.
+// Setting up the parties' contract.
 
-/// The service with the connections of its members.
+/// The parties of the local service, with their connections and profiles.
 struct Agreed {
     parties: Vec<Party>,
     profiles: Profiles,
@@ -441,7 +444,7 @@ impl Agreed {
         Ok(&party.service)
     }
 
-    /// Proposes actions, for which all parties vote.
+    /// Proposes `actions` and casts every party's vote for them. Fails unless the proposal is accepted.
     async fn pass(&self, actions: &[Action]) -> Result {
         let proposal = self.first()?.propose(actions).await?;
         let parties: Vec<&Service> = self.parties.iter().map(|party| &party.service).collect();
@@ -459,7 +462,8 @@ impl Agreed {
         local_service::until_open(self.first()?, CliError::Node).await
     }
 
-    /// Accepts the contract with everything that a clean room can ask for. One party has to approve a result, and all receive it.
+    /// Accepts the contract and enables everything that a clean room can request. Results need one party's approval and
+    /// go to all parties.
     async fn agree(&self, files: &[MemberFiles], args: &DevArgs) -> Result {
         let first = self.first()?;
         let people = People::new(first.members().await?);

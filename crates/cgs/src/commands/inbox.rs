@@ -37,7 +37,7 @@ pub(crate) async fn run(_: &InboxArgs, context: &Context) -> Result {
         .await
 }
 
-/// Says what an item means for the clean rooms of contracts, where its summary does not.
+/// Prints notes and warnings about an inbox item's effect on clean rooms that its summary does not mention.
 async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> Result {
     if item.kind == InboxKind::ServiceCertificate {
         context.remark(&format!("note: {}", workflows::PODS_AFTER_RENEWAL));
@@ -53,7 +53,7 @@ async fn warn_about(item: &InboxItem, session: &Session, context: &Context) -> R
     Ok(())
 }
 
-/// An item as JSON, with the next commands.
+/// Converts an inbox item to JSON, including the suggested next commands.
 pub(crate) fn value(item: &InboxItem, context: &Context) -> Value {
     let mut value = json!(item);
     if let Some(members) = value.as_object_mut() {
@@ -64,7 +64,7 @@ pub(crate) fn value(item: &InboxItem, context: &Context) -> Value {
     value
 }
 
-/// The first items with their commands, newest first.
+/// Formats up to `most` inbox items with their suggested commands, newest first.
 pub(crate) fn text(inbox: &Inbox, most: usize, context: &Context) -> String {
     let mut text: String = inbox
         .items
@@ -134,7 +134,7 @@ fn describe(item: &InboxItem, context: &Context) -> String {
     format!("{}\n{next}", one_line(&head))
 }
 
-/// The commands that come next. They select the profile of the caller.
+/// Returns the suggested next commands for an inbox item, using the caller's profile.
 fn commands(item: &InboxItem, context: &Context) -> Vec<String> {
     let show = item.command();
     let other = |from: &str, to: &str| show.replacen(from, to, 1);

@@ -159,7 +159,8 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
             if !is_known && entry.audiences.is_empty() && !entry.any_audience {
                 ask_for_audience(issuer, context)?;
             }
-            // A new issuer has no audiences, and constitutions of other services do not know the action.
+            // Set audiences only when needed: a new issuer has none to clear, and other services' constitutions do not
+            // define this action.
             if !entry.audiences.is_empty() || (is_known && entry.any_audience) {
                 actions.push(audiences_action(issuer, &entry.audiences));
             }
@@ -176,7 +177,8 @@ async fn add(args: &AddArgs, context: &Context) -> Result {
         .await
 }
 
-/// Refuses a new issuer without audiences. Scripts of earlier releases go on with a warning.
+/// Rejects a new issuer that has no audience. Non-interactive callers only get a note, so that scripts written for
+/// older versions keep working.
 fn ask_for_audience(issuer: &str, context: &Context) -> Result {
     const CHOICE: &str = "pass --audience with the `aud` claim that identifies this service, or --any-audience to also \
                           accept tokens issued for other services";
@@ -190,7 +192,7 @@ fn ask_for_audience(issuer: &str, context: &Context) -> Result {
 }
 
 impl IssuerEntry {
-    /// Returns an error for an issuer whose keys the service could not fetch.
+    /// Returns an error if the service would be unable to fetch the issuer's keys automatically.
     pub(crate) fn check(&self, issuer: &str) -> Result {
         if self.auto_refresh && !issuer.starts_with("https://") {
             bail!("{issuer:?} must start with https:// for the service to fetch its keys");
@@ -213,7 +215,7 @@ fn arguments(issuer: &str, entry: &IssuerEntry, context: &Context) -> Result<Val
     })))
 }
 
-/// Proposes a change of an issuer that is trusted already.
+/// Proposes a change to an issuer that is already trusted.
 async fn change(action: Action, issuer: &str, proposing: Proposing, context: &Context) -> Result {
     context
         .online(async |session| {
@@ -272,7 +274,6 @@ fn table(known: &TokenIssuers, audiences: &BTreeMap<String, Vec<String>>, contex
     table.to_string()
 }
 
-/// The action that sets the audiences of an issuer.
 fn audiences_action(issuer: &str, audiences: &[String]) -> Action {
     Action::new(
         "set_jwt_issuer_audiences",
@@ -280,10 +281,11 @@ fn audiences_action(issuer: &str, audiences: &[String]) -> Action {
     )
 }
 
-// Requirements for a token issuer. They are printed with the proposal, since otherwise the first refused user would discover
-// them.
+// Requirements for a token issuer. They are printed with the proposal, because otherwise they would only come to light
+// when the first user is rejected.
 
-/// The requirements for an issuer. `bundle` is the CA bundle if the service fetches the keys.
+/// Describes the requirements that an issuer and its tokens must meet. `bundle` is the CA bundle's name if the service
+/// fetches the keys automatically.
 fn requirements(issuer: &str, bundle: Option<&str>, audiences: &[String]) -> String {
     let mut lines = vec![
         format!(
@@ -327,7 +329,8 @@ fn requirements(issuer: &str, bundle: Option<&str>, audiences: &[String]) -> Str
     lines.join("\n")
 }
 
-/// The other audience of an Entra application, whose URI is `api://ID` unless it was changed; `None` if it was voted too.
+/// Returns the alternative form of an Entra application's audience (`ID` or its default URI, `api://ID`), or `None` if
+/// that form is already in `voted`.
 fn other_name(audience: &str, voted: &[String]) -> Option<String> {
     let other = audience
         .strip_prefix("api://")

@@ -1,4 +1,4 @@
-//! `cgs key-release`: secrets, tokens and certificates that clean rooms received.
+//! `cgs key-release`: lists the secrets, tokens and certificates that were released to clean rooms.
 
 use client::Release;
 

@@ -30,7 +30,7 @@ use crate::{
 };
 use checkpoint::Roots;
 
-/// Most names of unrelated files that are printed.
+/// Maximum number of unrelated file names to print.
 const MAX_NAMED: usize = 10;
 
 /// Subcommands.
@@ -151,7 +151,7 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
         secrets: None,
         incomplete_tail: !args.strict,
     };
-    // A copy of the ledger has its snapshots beside it.
+    // A ledger backup keeps its snapshots next to the ledger directory.
     let beside = (directory != args.dir).then(|| args.dir.join("snapshots"));
     let others: Vec<&Path> = args.snapshots.iter().chain(&beside).map(PathBuf::as_path).collect();
     let mut line = Line::for_directory(&directory);
@@ -215,7 +215,8 @@ fn verify(args: &VerifyArgs, context: &Context) -> Result {
     Ok(())
 }
 
-/// Returns how often the service was recovered since it had a certificate, in words, if it is that of the named successor now.
+/// Describes how many recoveries have happened since the service used the certificate `earlier`, for example "2
+/// recoveries". Returns `None` unless the current service certificate is `successor`.
 fn successions(report: &Report, earlier: &Certificate, successor: Option<&str>) -> Option<String> {
     let present = report.services.last().map(|seen| seen.certificate.id());
     if present.as_deref() != Some(successor?) {
@@ -231,7 +232,7 @@ fn successions(report: &Report, earlier: &Certificate, successor: Option<&str>) 
     }
 }
 
-/// Checks that a verified ledger ends with the service of a certificate file.
+/// Checks that the latest service identity in a verified ledger matches the certificate read from `file`.
 pub(crate) fn check_service(report: &Report, file: &Path, service: &Certificate, directory: &Path) -> Result {
     report.check_signers()?;
     report
@@ -239,8 +240,9 @@ pub(crate) fn check_service(report: &Report, file: &Path, service: &Certificate,
         .map_err(|wrong| wrong_service(&wrong, file, service, directory))
 }
 
-/// Explains a certificate that is not the present one of the service. A wrong argument is no verdict on the ledger; a ledger of
-/// another service is found all the same.
+/// Returns the error for a certificate that is not the ledger's current service certificate. Passing the wrong
+/// certificate is reported as an argument error rather than a verdict on the ledger, but a ledger from a different
+/// service is still detected.
 pub(crate) fn wrong_service(wrong: &WrongService, file: &Path, given: &Certificate, directory: &Path) -> CliError {
     let name = file.display();
     if matches!(wrong, WrongService::Earlier { .. }) {
@@ -257,7 +259,7 @@ pub(crate) fn wrong_service(wrong: &WrongService, file: &Path, given: &Certifica
     }
 }
 
-/// Returns whom a certificate belongs to that a ledger names, other than the service.
+/// Searches the ledger for a member, user or node that owns `certificate`, and returns the kind of owner.
 fn owner(directory: &Path, certificate: &Certificate) -> Option<&'static str> {
     const OWNERS: [(&str, &str); 3] = [
         (tables::MEMBERS_CERTS, "a member"),
@@ -286,7 +288,8 @@ fn owner(directory: &Path, certificate: &Certificate) -> Option<&'static str> {
     read.ok().and(found)
 }
 
-/// Returns the directory of a ledger, or of that in a copy. Receipts and statements are files, and have another command.
+/// Resolves the ledger directory from a path to either a ledger or a backup. Rejects files, because receipts and
+/// statements are verified by a different command.
 pub(crate) fn in_directory(given: &Path) -> Result<PathBuf> {
     if given.is_file() {
         let file = given.display();
@@ -299,9 +302,9 @@ pub(crate) fn in_directory(given: &Path) -> Result<PathBuf> {
     Ok(ledger_in(given))
 }
 
-/// Notes the files in a ledger directory that do not belong to the ledger, and were ignored.
+/// Prints a note about files in a ledger directory that were ignored because they are not part of the ledger.
 pub(crate) fn note_strays(directory: &Path, context: &Context) {
-    // A directory that cannot be read is reported by the command itself.
+    // Ignore errors here, because the command itself reports an unreadable directory.
     let others = files::others(directory).unwrap_or_default();
     if others.is_empty() {
         return;
@@ -321,7 +324,7 @@ pub(crate) fn note_strays(directory: &Path, context: &Context) {
     ));
 }
 
-/// Counts the recovery files that the selection leaves out.
+/// Counts the recovery files that `selection` excludes.
 fn left_out(directory: &Path, selection: Selection) -> Result<usize> {
     let names = if selection.recovery {
         Vec::new()
@@ -357,7 +360,7 @@ fn value(report: &Report) -> serde_json::Value {
     })
 }
 
-/// The name of the evidence for a snapshot.
+/// Returns the JSON label for the source that vouches for a snapshot.
 fn by(voucher: Voucher) -> Option<&'static str> {
     match voucher {
         Voucher::Ledger => Some("ledger"),
@@ -366,7 +369,8 @@ fn by(voucher: Voucher) -> Option<&'static str> {
     }
 }
 
-/// Says which part of a ledger members have acknowledged. An audit also verifies votes, so it can report a longer part.
+/// Describes which part of a ledger members have acknowledged. An audit also verifies votes, so it may confirm a longer
+/// part.
 fn acknowledged(signed: u64, last: u64) -> String {
     let (part, rest) = match signed {
         0 => ("no transactions".into(), "This result relies"),
@@ -424,13 +428,13 @@ fn text(report: &Report, verbose: bool) -> Table {
     table
 }
 
-/// Describes each identity of the service: its certificate, its first transaction, and its last status.
+/// Describes each service identity by its certificate, its first transaction and its last status.
 fn identities(services: &[ServiceSeen]) -> Vec<String> {
     let same = |a: &ServiceSeen, b: &ServiceSeen| a.certificate.spki_der() == b.certificate.spki_der();
     let describe = |seen: &[ServiceSeen]| {
         let first = seen.first()?;
         let last = seen.last()?;
-        // The status stays when the certificate is renewed.
+        // A certificate renewal does not change the status, so look back for the transaction that set it.
         let since = seen
             .iter()
             .rev()
@@ -472,7 +476,7 @@ fn show(args: &ShowArgs, context: &Context) -> Result {
     Ok(printed?)
 }
 
-/// Explains an empty result: the seqnos or the table do not exist.
+/// Returns an error that explains an empty result: the sequence numbers are out of range, or no table matches.
 fn nothing_to_show(args: &ShowArgs) -> Result<CliError> {
     let Some(there) = seqnos_of(&in_directory(&args.dir)?, Selection::default())? else {
         return Ok(usage!("{}: this ledger has no transactions yet", args.dir.display()));
@@ -529,12 +533,12 @@ fn readable_value(value: &Shown) -> String {
     }
 }
 
-// Reports private keys in the public part of a ledger: their places, never their values.
+// Reports private keys found in the public part of a ledger. Only their locations are shown, never their values.
 
-/// Most records in the text output. The JSON output has all of them.
+/// Maximum number of exposed keys to list in text output. JSON output lists all of them.
 const EXPOSED_KEYS_MAX_NAMED: usize = 20;
 
-/// Adds the records to a report as `privateKeys`.
+/// Adds the locations of exposed private keys to a JSON report as `privateKeys`.
 pub(crate) fn in_value(mut report: Value, exposed: &[ExposedRecord]) -> Value {
     let record = |record: &ExposedRecord| {
         json!({
@@ -550,7 +554,7 @@ pub(crate) fn in_value(mut report: Value, exposed: &[ExposedRecord]) -> Value {
     report
 }
 
-/// A warning for the end of a report; empty without exposed keys.
+/// Returns a warning about exposed private keys to append to a report, or an empty string if there are none.
 pub(crate) fn exposed_keys_text(exposed: &[ExposedRecord]) -> String {
     if exposed.is_empty() {
         return String::new();

@@ -1,4 +1,4 @@
-//! `cgs log`: what happened, newest first.
+//! `cgs log`: lists the service's activity, newest first.
 
 use std::{str::FromStr, time::SystemTime};
 
@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// Entries without `--since` and `--count`.
+/// Number of entries to show if neither `--since` nor `--count` is given.
 const DEFAULT_COUNT: usize = 50;
 
 /// Show the service's activity log, newest first
@@ -43,12 +43,12 @@ pub(crate) struct LogArgs {
     count: Option<u32>,
 }
 
-/// Start of a period.
+/// The start of the period selected by `--since`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Since {
-    /// Seconds ago.
+    /// This many seconds before now.
     Ago(i64),
-    /// Seconds since 1970.
+    /// A Unix time in seconds.
     At(i64),
 }
 
@@ -77,7 +77,7 @@ impl FromStr for Since {
 }
 
 impl Since {
-    /// Returns seconds since 1970.
+    /// Returns the start of the period as a Unix time in seconds.
     fn seconds(self) -> i64 {
         match self {
             Self::At(seconds) => seconds,
@@ -89,7 +89,7 @@ impl Since {
     }
 }
 
-/// An entry with the name of the member who caused it.
+/// A log entry with the name of the member that caused it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Row {
@@ -97,7 +97,7 @@ struct Row {
     entry: LogEntry,
     #[serde(skip_serializing_if = "Option::is_none")]
     by_name: Option<String>,
-    /// The entry in words, with the names of members.
+    /// A human-readable description of the entry, with member IDs replaced by names.
     #[serde(skip)]
     what: String,
 }
@@ -158,7 +158,7 @@ pub(crate) async fn run(args: &LogArgs, context: &Context) -> Result {
         .await
 }
 
-/// Names the cause of an entry without a member or user.
+/// Returns a label for the actor of an entry that no member or user caused.
 fn actor(entry: &LogEntry) -> &'static str {
     match entry.kind.as_str() {
         "release" | "charge" | "question" | "result" | "event" | "delegation" => "(clean room)",

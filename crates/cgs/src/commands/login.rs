@@ -88,7 +88,7 @@ pub(crate) struct LoginArgs {
 }
 
 impl LoginArgs {
-    /// Certificate and key of the member: absolute paths or references.
+    /// Returns the member's certificate and key, each as an absolute path or a key reference.
     fn member(&self) -> Result<(Option<PathBuf>, Option<PathBuf>)> {
         let key = self.member_key.as_deref();
         let certificate = match (&self.member_cert, key) {
@@ -102,8 +102,9 @@ impl LoginArgs {
         Ok((absolute(certificate)?, absolute(key)?))
     }
 
-    /// Reads the identity of a profile. One that was named now is stored with its version in the vault: a vault makes new versions of
-    /// keys and certificates by itself, and each is another identity.
+    /// Loads a profile's identity. If the key was given on this command line, the returned profile pins its vault
+    /// version. A vault creates new versions of keys and certificates automatically, and each version is a different
+    /// identity.
     fn identity(&self, profile: Profile) -> Result<(Option<Identity>, Profile)> {
         let identity = profile.identity()?;
         if self.member_key.is_none() {
@@ -135,7 +136,8 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
     }
     let mut profile = profile(args, context)?;
     if let Some(before) = before(args, context, &profile)? {
-        // Otherwise a man in the middle could have the client require less than was promised.
+        // Keep the existing node policy. Otherwise, a man-in-the-middle could make the client require less than was
+        // promised.
         profile.nodes = profile.nodes.or(before.nodes);
         if profile.member_key_file.is_none() && profile.token_file.is_none() {
             profile.member_certificate_file = before.member_certificate_file;
@@ -144,8 +146,8 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
         }
     }
     warn_of_readable(&profile, context);
-    // A service that cannot be used now gets no profile: every later command would fail, and the selected profile may be one that
-    // works.
+    // Do not save a profile for a service that is currently unusable. Every later command would fail, and the currently
+    // selected profile may still work.
     let refused = |error: ClientError| {
         context.note(format!(
             "could not connect to {}, so no profile was saved or selected",
@@ -213,8 +215,8 @@ pub(crate) async fn run(args: &LoginArgs, context: &Context) -> Result {
     })
 }
 
-/// Changes the address of an existing profile, and what else is given. The service there must continue the one that the
-/// profile knows.
+/// Updates an existing profile's URL and any other given settings. The service at the new URL must be a continuation of
+/// the service that the profile already trusts.
 async fn change(args: &LoginArgs, url: &str, context: &Context) -> Result {
     let profiles = context.profiles()?;
     let name = &args.name;
@@ -257,7 +259,7 @@ async fn change(args: &LoginArgs, url: &str, context: &Context) -> Result {
             (service.network().await?.service_status, "service info")
         }
         Err(error @ ClientError::Recovering { .. }) => (error.to_string(), "member recover"),
-        // The node may start later.
+        // An unreachable node is acceptable here, because it may be started later.
         Err(error @ ClientError::Unreachable { .. }) => (error.to_string(), "service info"),
         Err(error) => {
             profiles.save(name, &before)?;
@@ -278,8 +280,8 @@ async fn change(args: &LoginArgs, url: &str, context: &Context) -> Result {
     })
 }
 
-/// Has a profile trust the service again that it knew before a recovery, if that one answers at the new address. This is right after the
-/// rehearsal of a recovery, whose copy the profile has followed.
+/// Makes a profile trust its pre-recovery service identity again if that service responds at the new URL. This is
+/// needed after a recovery drill in which the profile followed the recovered copy.
 async fn return_from_rehearsal(name: &str, profile: &Profile, context: &Context) -> Result<bool> {
     let profiles = context.profiles()?;
     for earlier in profiles.earlier_services(name)? {
@@ -302,7 +304,8 @@ async fn return_from_rehearsal(name: &str, profile: &Profile, context: &Context)
     Ok(false)
 }
 
-/// Whether an error means that the address is wrong, or that the service there is another one or does not answer.
+/// Whether an error means that the URL is wrong, or that the service at the URL is a different service or is
+/// unreachable.
 fn is_unusable(error: &ClientError) -> bool {
     matches!(
         error,
@@ -314,7 +317,8 @@ fn is_unusable(error: &ClientError) -> bool {
     )
 }
 
-/// Trust on first use: without a promise, reads the voted node policy from the service, whose nodes must meet it.
+/// Trust on first use: if no node policy was promised, fetches the voted node policy from the service, whose nodes must
+/// then satisfy it.
 async fn first_sight(profile: &Profile, context: &Context) -> Result<Option<NodePolicy>, ClientError> {
     match client::trust_on_first_use(&profile.url, &profile.service()?).await {
         Err(error) if is_unusable(&error) => Err(error),
@@ -370,7 +374,7 @@ fn profile(args: &LoginArgs, context: &Context) -> Result<Profile> {
     })
 }
 
-/// Reads the file of `--service-cert`, which must not be the member's own certificate.
+/// Reads the `--service-cert` file, and rejects it if it is the member's own certificate.
 fn service_certificate(file: &Path, args: &LoginArgs) -> Result<crypto::Certificate> {
     let certificate = key_files::of_service(file)?;
     // The member's file may need a passphrase or be a key reference, so only PEM is compared.
@@ -386,7 +390,7 @@ fn service_certificate(file: &Path, args: &LoginArgs) -> Result<crypto::Certific
     Ok(certificate)
 }
 
-/// Makes a path independent of the directory. References are already.
+/// Makes a path absolute. Key references are validated and returned unchanged.
 fn absolute(path: Option<&Path>) -> Result<Option<PathBuf>> {
     let absolute = |path: &Path| match KeyReference::parse(path) {
         Some(reference) => reference
@@ -397,8 +401,8 @@ fn absolute(path: Option<&Path>) -> Result<Option<PathBuf>> {
     path.map(absolute).transpose()
 }
 
-/// The existing profile of this name, unless it is to be replaced. A profile for another service is not replaced silently,
-/// since its pin would be lost.
+/// Returns the existing profile with this name, or `None` if there is none or `--replace` was given. Fails if the
+/// profile is for a different service, because replacing it silently would lose its pinned receipt.
 fn before(args: &LoginArgs, context: &Context, profile: &Profile) -> Result<Option<Profile>> {
     let before = match context.profiles()?.load(&args.name) {
         Err(ClientError::NoProfile { .. }) => return Ok(None),
@@ -419,7 +423,7 @@ fn before(args: &LoginArgs, context: &Context, profile: &Profile) -> Result<Opti
     ))
 }
 
-/// Warns of files with the caller's secrets that others can read.
+/// Warns if the profile's key file or token file is readable by other users.
 fn warn_of_readable(profile: &Profile, context: &Context) {
     for secret in [&profile.member_key_file, &profile.token_file].into_iter().flatten() {
         warn_if_readable(secret, context);

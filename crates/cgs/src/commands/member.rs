@@ -1,4 +1,4 @@
-//! `cgs member`: keys, proposals and invitations of members.
+//! `cgs member`: manages members' keys, membership proposals and invitations.
 
 pub(crate) mod activate;
 mod add;
@@ -122,7 +122,7 @@ async fn invite(args: &InviteArgs, context: &Context) -> Result {
             let member = people.find(&args.who)?;
             let mut invitation = Invitation::of(session, &member.id).await?;
             if let Some(url) = &args.url {
-                // Validates the URL without connecting: the invited party could not correct it.
+                // Validate the URL without connecting, because the invited party cannot correct it later.
                 let connection = Connection::new(url, session.connection().service().clone(), None)?;
                 connection.url().clone_into(&mut invitation.url);
             }

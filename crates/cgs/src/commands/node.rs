@@ -1,4 +1,4 @@
-//! `cgs node`: runs a node, and administers the nodes of a service.
+//! `cgs node`: runs a node and administers a service's nodes.
 
 mod admin;
 pub(crate) mod health;
@@ -48,7 +48,8 @@ enum NodeCommand {
 }
 
 impl NodeArgs {
-    /// Whether the command connects to a service. A running node has its own runtime.
+    /// Whether the subcommand connects to a service, and so needs the CLI's async runtime. Running a node does not,
+    /// because the node has its own runtime.
     pub(crate) fn is_online(&self) -> bool {
         !matches!(self.verb, None | Some(NodeCommand::Init(_) | NodeCommand::Check(_)))
     }

@@ -1,4 +1,4 @@
-//! `cgs oidc`: the service as the issuer of ID tokens for clean rooms.
+//! `cgs oidc`: manages the service as the issuer of ID tokens for clean rooms.
 
 #![allow(rustdoc::bare_urls, reason = "the help shows examples as they are typed")]
 
@@ -23,7 +23,7 @@ use crate::{
 /// Path of the discovery document (OpenID Connect Discovery 1.0, section 4).
 const DISCOVERY: &str = ".well-known/openid-configuration";
 
-/// Path of the key set, which the discovery document names.
+/// Path of the JWKS that the discovery document links to.
 const KEYS: &str = "keys";
 
 /// Subcommands.
@@ -236,7 +236,8 @@ async fn show(session: &Session, context: &Context) -> Result {
     context.show(&value, || context.complete(&text(&issuer, &voted, has_key)))
 }
 
-/// Checks an issuer URL (OpenID Connect Discovery 1.0, section 2), to which the paths of the documents are appended.
+/// Validates an issuer URL (OpenID Connect Discovery 1.0, section 2). The paths of the discovery document and JWKS are
+/// appended to this URL.
 fn check(url: &str) -> Result<(), &'static str> {
     if !url.starts_with("https://") {
         Err("it must start with https://")
@@ -249,7 +250,7 @@ fn check(url: &str) -> Result<(), &'static str> {
     }
 }
 
-/// Formats the issuer. `voted` has the names and values of its settings.
+/// Formats the issuer's status. `voted` holds the name and value of each setting.
 fn text(issuer: &Issuer, voted: &[(&str, Option<String>)], has_key: bool) -> String {
     if !issuer.enabled {
         return "ID tokens are not enabled. To propose enabling them, run `cgs oidc enable`".into();
@@ -284,7 +285,7 @@ async fn export(args: &ExportArgs, session: &Session, context: &Context) -> Resu
     make_directory(&args.directory.join(".well-known"))?;
     files::write(&args.directory.join(DISCOVERY), &discovery)?;
     files::write(&args.directory.join(KEYS), &keys)?;
-    // GitHub Pages leaves out names that begin with a point, unless this file is there.
+    // GitHub Pages omits paths that start with a dot, such as `.well-known`, unless `.nojekyll` exists.
     files::save(&args.directory.join(".nojekyll"), "")?;
     let directory = args.directory.display();
     let value = json!({ "issuer": issuer, "directory": args.directory, "files": [DISCOVERY, KEYS] });
@@ -301,7 +302,7 @@ fn known(issuer: Issuer) -> Result<String> {
     url.ok_or_else(|| CliError::usage("no issuer URL is set. Run `cgs oidc issuer set URL`, or pass --issuer"))
 }
 
-/// Adapts the discovery document to another issuer URL, with the same keys.
+/// Rewrites the discovery document for a different issuer URL that serves the same keys.
 fn for_issuer(mut discovery: Value, issuer: &str) -> Value {
     let own = json!({ "issuer": issuer, "jwks_uri": format!("{issuer}/{KEYS}") });
     files::extend(&mut discovery, "", own);

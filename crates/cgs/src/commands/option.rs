@@ -1,4 +1,4 @@
-//! `cgs option`: options that members switch on and off by vote.
+//! `cgs option`: options that members enable and disable by vote.
 
 use client::{Action, Status, Switch};
 use serde_json::json;
@@ -10,7 +10,7 @@ use crate::{
     support::voting::{self, Proposing},
 };
 
-/// Options of contracts.
+/// Options that apply to a single contract rather than the whole service.
 pub(crate) const OF_CONTRACT: [&str; 2] = ["logging", "telemetry"];
 
 /// Subcommands.
@@ -76,7 +76,8 @@ pub(crate) async fn run(verb: &OptionCommand, context: &Context) -> Result {
 }
 
 impl OptionArgs {
-    /// Returns an error that names the valid choices, before the service refuses with a less specific one.
+    /// Validates the option locally, so that the error can list the valid choices. The service's own error is less
+    /// specific.
     fn check(&self) -> Result {
         let option = self.option.as_str();
         let why = match (&self.contract, OF_CONTRACT.contains(&option)) {

@@ -187,7 +187,7 @@ struct ClaimSource {
     statement: Option<PathBuf>,
 }
 
-/// Names of the kinds of evidence that policies can admit.
+/// Returns an argument parser for the kinds of evidence that attestation policies can admit.
 fn kinds() -> PossibleValuesParser {
     let kinds = EvidenceKind::of_policies().map(|kind| PossibleValue::new(kind.name).help(kind.summary));
     PossibleValuesParser::new(kinds)
@@ -247,7 +247,6 @@ pub(crate) struct TestArgs {
 }
 
 impl PolicyCommand {
-    /// Whether the command connects to a service.
     pub(crate) fn is_online(&self) -> bool {
         !matches!(self, Self::Test(_))
     }
@@ -357,14 +356,14 @@ async fn run_replace(args: &ReplaceArgs, session: &Session, context: &Context) -
 }
 
 impl FirstPolicy {
-    /// Returns the actions that set the policy, none if none was given.
+    /// Returns the actions that set the attestation policy, or an empty list if no policy was given.
     pub(crate) fn actions(&self, contract: &str, context: &Context) -> Result<Vec<Action>> {
         let parts = self.parts(context.output)?;
         Ok(parts.into_iter().map(|part| part.action(contract)).collect())
     }
 
-    /// Returns the policy, a part for each kind of evidence; none if none was given. It may be one that the service has since long, so
-    /// its gaps are no errors here.
+    /// Returns the attestation policy as one part per kind of evidence, or an empty list if no policy was given. Gaps
+    /// in the policy are not errors here, because the service may have been using this policy for a long time.
     pub(crate) fn parts(&self, output: Printer) -> Result<Vec<PolicyChange>> {
         let Self {
             policy,
@@ -389,7 +388,7 @@ impl FirstPolicy {
     }
 }
 
-/// Reads a whole policy.
+/// Reads a complete attestation policy. If only host data was given, fills in the remaining claims.
 fn whole(from: &Claims, kind: &str, operation: Operation, output: Printer) -> Result<PolicyChange> {
     let wanted = Wanted::read(from, kind, operation)?;
     if let Some(note) = wanted.note {
@@ -402,14 +401,14 @@ fn whole(from: &Claims, kind: &str, operation: Operation, output: Printer) -> Re
     })
 }
 
-/// Names whom a policy trusts, and warns of its mistakes.
+/// Prints a note about whom an attestation policy trusts, and warnings about any mistakes in it.
 fn remark_claims(policy: &Map<String, Value>, context: &Context) {
     for (level, text) in remarks(policy) {
         context.note(format!("{level}: {text}"));
     }
 }
 
-/// Returns the notes and warnings about a policy, each with its level.
+/// Returns the notes and warnings about an attestation policy, each with its level.
 fn remarks(policy: &Map<String, Value>) -> Vec<(&'static str, String)> {
     let trust = policy_lint::trust(policy).map(|text| ("note", text));
     let warnings = policy_lint::check_policy(policy).into_iter();

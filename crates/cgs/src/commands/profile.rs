@@ -63,7 +63,7 @@ fn select(name: &str, context: &Context) -> Result {
     Ok(())
 }
 
-/// Says that the default profile has changed, which other terminals use too. `before` is the earlier one.
+/// Prints a note if the default profile has changed from `before`, because other terminals use the default too.
 pub(crate) fn tell_switch(context: &Context, before: Option<&str>, now: &str) {
     if let Some(before) = before.filter(|before| *before != now) {
         context.note(format!(

@@ -1,4 +1,4 @@
-//! `cgs proposal`: lists, shows, creates, decides and withdraws proposals.
+//! `cgs proposal`: lists, shows, creates, votes on and withdraws proposals.
 
 mod ballot_script;
 mod show;
@@ -24,7 +24,7 @@ use crate::{
 };
 use target::{Default, Target};
 
-/// Most resolved proposals whose actions are fetched for the list.
+/// Maximum number of resolved proposals whose actions are fetched for the list.
 const MAX_RESOLVED: usize = 100;
 
 /// Subcommands.
@@ -198,7 +198,7 @@ async fn create(args: &CreateArgs, session: &Session, context: &Context) -> Resu
     recorded.map_err(|why| voting::not_recorded(&why))
 }
 
-/// Checks the structure that every constitution requires.
+/// Checks that a proposal has the basic structure that every constitution requires.
 fn check(proposal: &Value) -> Result<(), String> {
     let Value::Object(members) = proposal else {
         return Err(format!("expected an object, but found {}", files::kind_of(proposal)));
@@ -216,7 +216,7 @@ fn check(proposal: &Value) -> Result<(), String> {
     Ok(())
 }
 
-/// A proposal in the list.
+/// A row in the list of proposals.
 struct Row {
     proposal: Proposal,
     actions: Vec<Action>,
@@ -233,7 +233,7 @@ async fn list(session: &Session, context: &Context) -> Result {
     let people = People::new(members?);
     let mut proposals = proposals?;
     let dates = dates?;
-    // Newest first.
+    // Open proposals first, then newest first.
     proposals.sort_by(|a, b| (!a.is_open(), dates.rank(&a.id), &a.id).cmp(&(!b.is_open(), dates.rank(&b.id), &b.id)));
     let mut rows = Vec::new();
     for proposal in proposals {

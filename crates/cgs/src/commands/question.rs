@@ -1,4 +1,5 @@
-//! `cgs ask` and `cgs question`: approved analyses with values, which a clean room answers.
+//! `cgs ask` and `cgs question`: submit and list questions. A question is an approved analysis with parameter values,
+//! which a clean room answers.
 
 pub(crate) mod answer;
 
@@ -21,9 +22,9 @@ use crate::{
     support::members::People,
 };
 
-/// Time between two looks at a question.
+/// Interval between checks of a question's state.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Longest beginning of an id, from the name of its analysis.
+/// Maximum number of characters of the analysis name to use as a question ID's prefix.
 const MAX_NAME_CHARS: usize = 40;
 
 /// Run an approved analysis with the given parameters
@@ -97,7 +98,7 @@ async fn list(contract: &str, session: &Session, context: &Context) -> Result {
     })
 }
 
-/// Returns the state of a question, and why it has failed.
+/// Formats a question's state, including the failure code if it failed.
 fn state_in_words(question: &Question) -> String {
     match &question.failure {
         Some(code) => format!("{:?}: {code}", question.state),
@@ -105,7 +106,7 @@ fn state_in_words(question: &Question) -> String {
     }
 }
 
-/// Returns an analysis with its values, as `cgs ask` takes them.
+/// Formats a question's analysis and parameter values as `cgs ask` arguments.
 pub(crate) fn in_words(question: &Question) -> String {
     let values = question.parameters.iter().map(|(name, value)| match value {
         Value::String(text) => format!(" {}", shell_word(&format!("{name}={text}"))),
@@ -147,13 +148,13 @@ pub(crate) async fn ask(args: &AskArgs, context: &Context) -> Result {
         .await
 }
 
-/// Returns the document with an analysis of a contract.
+/// Fetches the user document that defines an analysis. The contract prefix in `named` is optional.
 async fn analysis(contract: &str, named: &str, session: &Session) -> Result<UserDocument> {
     let is_unknown = |why: &ClientError| matches!(why, ClientError::Refused { status: 404, .. });
     let found = match session.user_document(named).await {
         Err(why) if is_unknown(&why) => {
             let found = session.user_document(&format!("{contract}.{named}")).await;
-            // The error names what was typed.
+            // If neither ID exists, report the error for the ID that the user typed.
             found.map_err(|other| if is_unknown(&other) { why } else { other })
         }
         found => found,
@@ -182,7 +183,8 @@ async fn analysis(contract: &str, named: &str, session: &Session) -> Result<User
     Ok(found)
 }
 
-/// Lists the approved analyses of a contract for the end of an error message; empty if they cannot be read.
+/// Lists a contract's approved analyses, for appending to an error message. Returns an empty string if they cannot be
+/// fetched.
 async fn approved_analyses(contract: &str, session: &Session) -> String {
     let Ok(documents) = user_document::accepted(contract, session).await else {
         return String::new();
@@ -200,7 +202,7 @@ async fn approved_analyses(contract: &str, session: &Session) -> String {
     format!(". The approved analyses in {contract} are: {}", ids.join(", "))
 }
 
-/// Warns of each table of a question whose owner has withdrawn consent.
+/// Warns about each table used by the question whose owner has withdrawn consent.
 async fn warn_of_withdrawn_tables(
     document: &UserDocument,
     values: &Map<String, Value>,
@@ -227,7 +229,8 @@ async fn warn_of_withdrawn_tables(
     Ok(())
 }
 
-/// Converts the given values to the types of the open places. The service checks them, and explains their ranges.
+/// Converts `NAME=VALUE` arguments to the types of the analysis's parameters. The service validates the values and
+/// explains their allowed ranges.
 fn parameters(document: &UserDocument, given: &[String]) -> Result<Map<String, Value>> {
     let places = document.data.pointer("/analysis/parameters");
     let mut parameters = BTreeMap::new();
@@ -252,8 +255,8 @@ fn parameters(document: &UserDocument, given: &[String]) -> Result<Map<String, V
     Ok(parameters.into_iter().collect())
 }
 
-/// Returns the first question with this analysis and these values that has an answer or can still get one. The id proves nothing
-/// about a question's content, because the asker chooses it.
+/// Returns the earliest question with this analysis and these parameter values that has not failed or expired.
+/// Questions are matched by content, because the asker chooses the ID and it proves nothing.
 fn same_question<'a>(
     questions: &'a [Question],
     analysis: &str,
@@ -278,7 +281,8 @@ fn unused_id(questions: &[Question], preferred: &str) -> String {
     id
 }
 
-/// Derives an id from the analysis and its values, so that a request that is sent twice creates one question.
+/// Derives a question ID from the analysis and its parameter values, so that sending a request twice creates only one
+/// question.
 fn id_of(document: &str, parameters: &Map<String, Value>) -> String {
     let name = document.rsplit('.').next().unwrap_or(document);
     let is_allowed = |c: &char| c.is_ascii_alphanumeric() || "-_".contains(*c);
@@ -287,7 +291,7 @@ fn id_of(document: &str, parameters: &Map<String, Value>) -> String {
     format!("{name}-{}", digest.get(..12).unwrap_or(&digest))
 }
 
-/// Returns what an answer charges, with what is left of each budget.
+/// Returns the amount that an answer charges to each budget, along with the budget's remaining balance.
 async fn charge(contract: &str, document: &UserDocument, session: &Session) -> Result<Vec<Value>> {
     let amounts = document.data.pointer("/analysis/amounts").and_then(Value::as_object);
     let Some(amounts) = amounts.filter(|amounts| !amounts.is_empty()) else {
@@ -302,7 +306,7 @@ async fn charge(contract: &str, document: &UserDocument, session: &Session) -> R
     Ok(charged.collect())
 }
 
-/// Says that a question is asked, and what it costs.
+/// Formats the confirmation for a submitted or previously asked question, including its cost.
 fn said(question: &Question, is_new: bool, charge: &[Value]) -> String {
     let Question { id, state, .. } = question;
     let mut text = if is_new {
@@ -322,7 +326,7 @@ fn said(question: &Question, is_new: bool, charge: &[Value]) -> String {
     text
 }
 
-/// Returns the command that shows how far a question is, or its answer.
+/// Returns the command that shows a question's answer or, if there is none yet, its progress.
 fn follow_up(contract: &str, question: &Question) -> String {
     match question.state {
         QuestionState::Answered => format!("cgs result show {contract} {}", question.id),
@@ -377,7 +381,7 @@ fn is_approved_by_caller(approvals: &[String], session: &Session) -> bool {
     session.me().is_some_and(|me| approvals.iter().any(|id| id == me))
 }
 
-/// Explains why a question will have no answer.
+/// Explains why a question will not be answered.
 fn why_not(question: &Question) -> String {
     let id = &question.id;
     let Some(code) = &question.failure else {

@@ -147,7 +147,8 @@ async fn get(args: &GetArgs, session: &Session, context: &Context) -> Result {
     })
 }
 
-/// Returns the transaction with this id, or that of the present version of a contract.
+/// Parses `named` as a transaction ID or, if it is a contract ID, returns the transaction of the contract's current
+/// version.
 async fn transaction(named: &str, session: &Session) -> Result<TxId> {
     if let Ok(id) = named.parse() {
         return Ok(id);
@@ -164,11 +165,11 @@ async fn transaction(named: &str, session: &Session) -> Result<TxId> {
         .map_err(|_| usage!("version {version:?} of {named} is not a transaction ID"))
 }
 
-/// Shortest beginning of the id of a proposal that names it. This program prints as many digits.
+/// Minimum length of a proposal ID prefix, which matches the abbreviated IDs that cgs prints.
 const PRINTED_DIGITS: usize = 12;
 
-/// Returns the proposal that accepted the present version of a contract; that was decided in a transaction; or with this id, or its
-/// printed beginning.
+/// Resolves `named` to a proposal ID. It can be a transaction in which a proposal was decided, a contract whose current
+/// version was accepted, or a full or abbreviated proposal ID.
 async fn proposal(named: &str, session: &Session) -> Result<String> {
     if let Ok(transaction) = named.parse::<TxId>() {
         let entries = session.transaction_log(transaction).await?;
@@ -216,7 +217,7 @@ fn verify_file(args: &VerifyArgs, context: &Context) -> Result {
     print(&proven, &service, context)
 }
 
-/// The certificate of the service in the profile.
+/// Returns the service certificate stored in the current profile.
 fn of_profile(context: &Context) -> Result<Certificate> {
     let missing = |why: CliError| usage!("pass the service certificate with --service-cert ({why})");
     let profile = context.profile().map_err(missing)?;
@@ -286,7 +287,7 @@ fn print(proven: &Proven, service: &Certificate, context: &Context) -> Result {
     })
 }
 
-/// Adds the content of a transaction or statement to a table.
+/// Adds rows describing a transaction's or statement's content to `table`.
 fn describe(facts: &[Fact], table: &mut Table) {
     for fact in facts {
         let more = fact
@@ -296,12 +297,13 @@ fn describe(facts: &[Fact], table: &mut Table) {
     }
 }
 
-// Files with receipts.
+// Reading and verifying receipt files.
 
-/// Largest file in bytes. The client accepts entries of up to 16 MB, and a file has them twice.
+/// Maximum size of a receipt file. The client accepts ledger entries of up to 16 MB, and a file contains the entry
+/// twice.
 const MAX: u64 = 64 << 20;
 
-/// Verifies a file in either format. `whose` names the certificate in errors.
+/// Verifies a receipt file in either supported format. `whose` describes the certificate's source in error messages.
 fn verify(path: &Path, service: &Certificate, whose: &str) -> Result<Proven> {
     client::receipts::verify(read(path)?, service).map_err(|why| match why {
         VerifyError::Receipt(source) if source.is_of_other_service() => CliError::OtherService(format!(
@@ -346,9 +348,10 @@ fn read(path: &Path) -> Result<Vec<u8>> {
     read.map_err(CliError::file(path))?.ok_or_else(too_long)
 }
 
-/// Reads to the end; `None` if there are more than [`MAX`] bytes.
+/// Reads all of `input`, or returns `None` if it is longer than [`MAX`] bytes.
 fn read_at_most(input: impl Read) -> io::Result<Option<Vec<u8>>> {
-    // A vector that grows would take up to three times the memory. Unused capacity takes none.
+    // Allocate up front, because a growing vector could use up to three times the memory. Unused capacity costs no
+    // physical memory.
     let mut bytes = Vec::with_capacity(usize::try_from(MAX + 1).unwrap_or_default());
     let length = input.take(MAX + 1).read_to_end(&mut bytes)?;
     Ok((length as u64 <= MAX).then_some(bytes))

@@ -1,4 +1,4 @@
-//! Reference pages of the documentation for `cargo xtask docs`, and the manual pages.
+//! Generates the documentation's reference pages for `cargo xtask docs`, and the man pages.
 
 use std::{fmt::Write as _, path::PathBuf};
 
@@ -16,7 +16,8 @@ use crate::{
     support::new_file::make_directory,
 };
 
-/// The page, with placeholders such as `{slots: event streams}`, which name a bound and the limit that has it.
+/// Template for the limits page. A placeholder such as `{slots: event streams}` specifies a bound (`slots`) and the
+/// limit that it belongs to.
 const LIMITS_TEXT: &str = include_str!("reference/limits.md.in");
 
 /// Print one of the manual's reference pages as Markdown
@@ -53,7 +54,7 @@ pub(crate) struct ManArgs {
     dir: PathBuf,
 }
 
-/// `command` is the definition of the whole command line.
+/// Prints one reference page. `command` is the definition of the whole CLI.
 pub(crate) fn run(args: &ReferenceArgs, command: clap::Command, context: &Context) -> Result {
     let page = match args.page {
         Page::Commands => commands_page(command),
@@ -63,7 +64,7 @@ pub(crate) fn run(args: &ReferenceArgs, command: clap::Command, context: &Contex
     Ok(context.output.line(page.trim_end())?)
 }
 
-/// `command` is the definition of the whole command line.
+/// Writes the man pages. `command` is the definition of the whole CLI.
 pub(crate) fn write_manual(args: &ManArgs, command: clap::Command, context: &Context) -> Result {
     make_directory(&args.dir)?;
     clap_mangen::generate_to(command, &args.dir).map_err(CliError::file(&args.dir))?;
@@ -71,9 +72,8 @@ pub(crate) fn write_manual(args: &ManArgs, command: clap::Command, context: &Con
     context.show(&value, || format!("wrote man pages to {}", args.dir.display()))
 }
 
-// Limits: the text of `limits.md.in` with the bounds that the node enforces.
+// The limits page: `limits.md.in` filled in with the bounds that the node enforces.
 
-/// Returns the page.
 fn limits_page() -> String {
     node::limits::ALL.iter().fold(LIMITS_TEXT.to_owned(), |text, limit| {
         let slots = |slots: usize| with_commas(u64::try_from(slots).unwrap_or(u64::MAX));
@@ -92,11 +92,10 @@ fn with_commas(number: u64) -> String {
     String::from_utf8_lossy(&groups.join(&b',')).into_owned()
 }
 
-// Routes of the HTTP API, from the node's route table.
+// The HTTP API page, generated from the node's route table.
 
 const ROUTES_HEAD: &str = include_str!("reference/routes.md.in");
 
-/// Generates the page.
 fn routes_page() -> String {
     let table = RouteTable::new(all().collect::<Vec<_>>().into_iter());
     let mut text = ROUTES_HEAD.to_owned();
@@ -131,7 +130,7 @@ fn callers(route: &ApiRoute) -> String {
         AuthnPolicy::MemberCert => "member",
         AuthnPolicy::UserCert => "user",
         AuthnPolicy::Jwt => "token",
-        // A signed statement is proof enough.
+        // These routes need no caller authentication, because the publisher's signed statement is sufficient proof.
         AuthnPolicy::NoAuth if matches!(route.handler, RouteHandler::Waiting(_)) => "publisher",
         AuthnPolicy::NoAuth => "clean room",
     };
@@ -144,11 +143,10 @@ fn callers(route: &ApiRoute) -> String {
     }
 }
 
-// Commands, from their definition.
+// The commands page, generated from the CLI definition.
 
 const COMMANDS_HEAD: &str = include_str!("reference/commands.md.in");
 
-/// Generates the page.
 fn commands_page(mut root: Command) -> String {
     root.build();
     let mut text = COMMANDS_HEAD.to_owned();
@@ -215,7 +213,7 @@ fn section(path: &str, level: usize, command: &Command, text: &mut String) {
     }
 }
 
-/// Converts help to Markdown: lines that are indented by two characters are examples.
+/// Converts help text to Markdown. Lines indented by two spaces are examples, and become code blocks.
 fn prose(about: &str) -> String {
     let mut text = String::new();
     for (number, line) in about.lines().enumerate() {
@@ -248,7 +246,7 @@ fn options<'a>(arguments: impl Iterator<Item = &'a Arg>, text: &mut String) {
     }
 }
 
-/// The default value, as `--help` shows it.
+/// Formats an argument's default value as `--help` shows it.
 fn default(arg: &Arg) -> String {
     let values: Vec<_> = arg
         .get_default_values()
@@ -263,7 +261,7 @@ fn default(arg: &Arg) -> String {
     }
 }
 
-/// An argument as it is typed on the command line.
+/// Formats an argument as it is typed on the command line.
 fn name(arg: &Arg) -> String {
     let value = arg
         .get_value_names()
@@ -329,7 +327,7 @@ mod tests {
         assert!(!page.contains("cgs reference") && !page.contains("cgs help"));
     }
 
-    /// Returns why a command line in a text cannot be typed: it names an unknown command or option.
+    /// Returns an error message if a documented command line uses an unknown command or option.
     fn fault(root: &Command, line: &str) -> Option<String> {
         let mut command = root;
         for word in line
@@ -346,7 +344,7 @@ mod tests {
             } else if let Some(inner) = command.find_subcommand(name) {
                 command = inner;
             } else if command.get_positionals().next().is_none() && command.has_subcommands() {
-                // Placeholders are in capital letters, and the value of an option is not looked at.
+                // Skip placeholders, which are upper case, and words that may be an option's value.
                 let is_name = name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');
                 return (is_name && !line.contains(" --")).then(|| format!("{line}: no command {name}"));
             }

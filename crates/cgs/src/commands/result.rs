@@ -1,4 +1,4 @@
-//! `cgs result`: results of clean rooms, from the announcement to their recipients.
+//! `cgs result`: submits, reviews and opens clean room results.
 
 mod content;
 mod decrypt;
@@ -114,7 +114,7 @@ impl Entry for ResultStep {
 
 pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
     if let ResultCommand::Submit(args) = verb {
-        // Clean rooms have no profiles.
+        // `submit` runs inside a clean room, which has no profile.
         return submit::run(args, context).await;
     }
     context
@@ -135,21 +135,21 @@ pub(crate) async fn run(verb: &ResultCommand, context: &Context) -> Result {
         .await
 }
 
-// Results are named by their id, by its beginning, or by the name of their file.
+// Looking up a result by its ID, an ID prefix or its file name.
 
-/// Shortest accepted prefix of an id, in characters.
+/// Minimum length of a result ID prefix, in characters.
 const MIN_PREFIX_CHARS: usize = 4;
 
-/// Returns the result that `named` refers to.
+/// Fetches the result that `named` identifies by ID, ID prefix or file name.
 async fn find(contract: &str, named: &str, session: &Session) -> Result<CleanRoomResult> {
     let results = session.results(contract).await?;
-    // The service explains an unknown id.
+    // If nothing matches, pass the argument through so that the service reports the unknown ID.
     let id = id_of(contract, named, &results)?.unwrap_or(named);
     let found = session.result(contract, id).await;
     found.map_err(|error| explain_hidden_names(error.into(), contract, &results))
 }
 
-/// Explains why a file name was not found, if the caller cannot see the names of pending results.
+/// Adds a hint to a "not found" error if the caller cannot see the file names of pending results.
 fn explain_hidden_names(error: CliError, contract: &str, results: &[CleanRoomResult]) -> CliError {
     let is_hidden = |result: &CleanRoomResult| result.state == ResultState::Pending && result.name.is_none();
     if !error.is_refused_with("ResultNotFound") || !results.iter().any(is_hidden) {
@@ -164,7 +164,8 @@ fn explain_hidden_names(error: CliError, contract: &str, results: &[CleanRoomRes
     }
 }
 
-/// Clean rooms choose the names, so a name that equals the id of another result never wins over that.
+/// Resolves an ID, ID prefix or file name to a result ID. Clean rooms choose the file names, so an exact ID match
+/// always takes precedence over a name.
 fn id_of<'a>(contract: &str, named: &str, results: &'a [CleanRoomResult]) -> Result<Option<&'a str>> {
     if let Some(exact) = results.iter().find(|result| result.id == named) {
         return Ok(Some(&exact.id));
@@ -182,7 +183,8 @@ fn id_of<'a>(contract: &str, named: &str, results: &'a [CleanRoomResult]) -> Res
     }
 }
 
-/// Returns the arguments with which a result is opened: the service has the content of answers to questions.
+/// Returns the placeholder arguments needed to open a result. An answer to a question needs none, because the service
+/// stores its content.
 fn file_arguments(result: &CleanRoomResult) -> &'static str {
     if result.has_content {
         ""
@@ -191,7 +193,7 @@ fn file_arguments(result: &CleanRoomResult) -> &'static str {
     }
 }
 
-// Signed decisions of reviewers.
+// Reviewers' signed approvals and rejections.
 
 /// Arguments of `cgs result approve`.
 #[derive(Debug, clap::Args)]
@@ -241,7 +243,7 @@ async fn reject(args: &RejectArgs, session: &Session, context: &Context) -> Resu
     show(contract, &result, session, context).await
 }
 
-/// Prints the result after a decision.
+/// Fetches and prints a result's updated state after an approval or rejection.
 async fn show(contract: &str, decided: &CleanRoomResult, session: &Session, context: &Context) -> Result {
     let result = session.result(contract, &decided.id).await?;
     print(contract, &result, session, context).await
@@ -305,7 +307,7 @@ async fn show_result(args: &ShowArgs, session: &Session, context: &Context) -> R
     print(&args.contract, &result, session, context).await
 }
 
-/// Formats a result, with the next command.
+/// Formats a result, followed by the suggested next command.
 fn text(contract: &str, result: &CleanRoomResult, people: &People) -> String {
     let CleanRoomResult {
         id,

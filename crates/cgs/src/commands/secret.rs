@@ -21,7 +21,7 @@ use crate::{
     support::{dates::Dates, files, history::note_missing_contract, members::People},
 };
 
-/// Length of the shortest usual key, in bytes.
+/// Length of the shortest commonly used key, in bytes.
 const MIN_KEY: usize = 16;
 const LINE_BREAK: &str = "note: the value ends with a newline, which is stored as part of the secret";
 
@@ -93,7 +93,7 @@ pub(crate) struct PutArgs {
 }
 
 impl PutArgs {
-    /// Whether the value is typed at a hidden prompt.
+    /// Whether the value will be read from a hidden prompt.
     fn is_typed(&self) -> bool {
         self.value.is_none() && self.file.is_none() && io::stdin().is_terminal()
     }
@@ -127,7 +127,8 @@ pub(crate) async fn run(verb: &SecretCommand, context: &Context) -> Result {
 
 async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
     let contract = &args.contract;
-    // The service accepts secrets for contracts that do not exist, where no clean room would find them.
+    // Check that the contract exists. The service accepts secrets for unknown contracts, but no clean room would ever
+    // receive them.
     session.contract(contract).await?;
     let before = session.secrets(contract).await?;
     let is_there = session
@@ -177,7 +178,8 @@ async fn put(args: &PutArgs, session: &Session, context: &Context) -> Result {
     Ok(())
 }
 
-/// Stores a value and returns the id of the secret. Another value is replaced only if the caller wants that.
+/// Stores a secret and returns its ID. An existing secret with a different value is replaced only if `is_replacing` is
+/// set.
 pub(crate) async fn store(
     contract: &str,
     name: &str,
@@ -206,7 +208,7 @@ fn explain_conflict(contract: &str, name: &str, why: ClientError) -> CliError {
 }
 
 async fn delete(contract: &str, name: &str, session: &Session, context: &Context) -> Result {
-    // An id begins with that of the owner.
+    // Accept a full secret ID too, which is prefixed with the owner's member ID.
     let own = session.me().and_then(|me| name.strip_prefix(me)?.strip_prefix('_'));
     let id = session.delete_secret(contract, own.unwrap_or(name)).await?;
     context.show(&json!({ "secretId": id, "deleted": true }), || {
@@ -268,14 +270,15 @@ fn value(args: &PutArgs, context: &Context) -> Result<Zeroizing<String>> {
              store the secret again",
         );
     }
-    // Readers of key files do not mind.
+    // A trailing newline is harmless in an age key file, so do not mention it.
     if text.ends_with('\n') && !crypto::age::is_key_file(text) {
         context.note(LINE_BREAK);
     }
     Ok(Zeroizing::new(text.to_owned()))
 }
 
-/// Explains what clean rooms will get if a value looks encoded twice: by the caller, and again by the caller or by `--base64`.
+/// Returns a warning if a value appears to be encoded twice: once by the caller, and again by the caller or by
+/// `--base64`.
 fn encoded_twice(value: &[u8], is_encoded_here: bool) -> Option<String> {
     let (form, content) = decoded(value)?;
     if is_encoded_here {
@@ -295,11 +298,12 @@ fn encoded_twice(value: &[u8], is_encoded_here: bool) -> Option<String> {
     ))
 }
 
-/// Decodes a value that looks like the text form of a key or of other binary data, and names the encoding.
+/// Decodes a value that looks like a text encoding of a key or other binary data. Returns the encoding's name and the
+/// decoded bytes.
 fn decoded(value: &[u8]) -> Option<(&'static str, Zeroizing<Vec<u8>>)> {
     let text = std::str::from_utf8(value).ok()?.trim_end();
     let mut lines = text.lines().rev().skip(1);
-    // Tools break base64 after 64 or 76 characters.
+    // Common tools wrap base64 at 64 or 76 characters.
     if !lines.all(|line| matches!(line.len(), 64 | 76)) {
         return None;
     }
@@ -315,7 +319,8 @@ fn decoded(value: &[u8]) -> Option<(&'static str, Zeroizing<Vec<u8>>)> {
         ("base64", STANDARD_NO_PAD)
     };
     let bytes = Zeroizing::new(engine.decode(plain).ok()?);
-    // Some passwords can be decoded as well. They are short, seldom have both cases, and seldom the length of a key.
+    // Some passwords also happen to decode. Filter them out: they are short, rarely mix upper and lower case, and
+    // rarely decode to a key's length.
     let has_both_cases =
         plain.contains(|c: char| c.is_ascii_uppercase()) && plain.contains(|c: char| c.is_ascii_lowercase());
     let is_padded = plain.len() < text.len() && text.len().is_multiple_of(4);
@@ -364,7 +369,7 @@ mod tests {
         ] {
             let said = encoded_twice(text.as_bytes(), true).unwrap_or_default();
             assert!(said.contains(form) && !said.contains(&text), "{text}: {said}");
-            // Encoded once, which is what an application may want.
+            // A single layer of encoding is fine, since the application may expect it.
             assert_eq!(encoded_twice(text.as_bytes(), false), None, "{text}");
             let twice = encoded_twice(STANDARD.encode(&text).as_bytes(), false).unwrap_or_default();
             assert!(twice.contains("appears to be encoded twice"), "{text}: {twice}");

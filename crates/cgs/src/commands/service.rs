@@ -1,4 +1,4 @@
-//! `cgs service`: the state and the settings of the service.
+//! `cgs service`: shows and changes the service's state and settings.
 
 mod recover;
 mod rehearse;
@@ -109,7 +109,7 @@ async fn trigger(name: &str, proposing: Proposing, context: &Context) -> Result 
     .await
 }
 
-/// Prints the certificate of the authority that pods trust, which is made for the first member who asks.
+/// Prints the certificate of the CA that pods trust. The CA is created the first time that a member requests it.
 async fn pod_authority(session: &Session, context: &Context) -> Result {
     const PATH: &str = "/app/pods/authority";
     let connection = session.connection();
@@ -202,7 +202,7 @@ async fn info(session: &Session, context: &Context) -> Result {
     Ok(())
 }
 
-/// Certificates that expire soon, with the command that renews them (D38).
+/// Returns a warning for each certificate that expires soon, with the command that renews it (D38).
 fn warnings(service: &Certificate, node: Option<&Certificate>) -> Vec<String> {
     let now = client::now();
     let renew = |kind: &str, command: &str| {
@@ -234,7 +234,7 @@ async fn open(session: &Session, context: &Context) -> Result {
     Outcome::of(session, after).await?.print(context)
 }
 
-/// The action that opens the service with its certificate, which must be for the pinned key.
+/// Returns the action that opens the service. The service certificate in the action always has the pinned public key.
 async fn opening_action(session: &Session) -> Result<Action> {
     let pinned = session.connection().service();
     let shown = Certificate::from_pem(&session.service_info().await?.certificate)?;

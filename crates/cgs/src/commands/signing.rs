@@ -1,4 +1,4 @@
-//! `cgs signing`: the service's key for signing payloads of clean rooms.
+//! `cgs signing`: manages the key with which the service signs payloads for clean rooms.
 
 use client::Signing;
 
@@ -62,7 +62,7 @@ pub(crate) async fn run(verb: &SigningCommand, context: &Context) -> Result {
         .await
 }
 
-/// The public key, or the missing step.
+/// Returns the public key, or a message explaining the step needed to create it.
 fn public_key(signing: &Signing) -> Result<&str, String> {
     match (signing.enabled, signing.public_key_pem.as_str()) {
         (false, _) => Err("signing is not enabled. To propose enabling it, run `cgs signing enable`".into()),

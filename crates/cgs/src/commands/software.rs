@@ -1,4 +1,5 @@
-//! `cgs software`: releases of software that clean rooms run, and the ledgers that prove them.
+//! `cgs software`: manages the software versions that clean rooms run, and the transparency ledgers that vouch for
+//! them.
 
 use std::path::{Path, PathBuf};
 
@@ -171,7 +172,7 @@ pub(crate) struct TrustArgs {
     proposing: Proposing,
 }
 
-/// Parses a ledger with the file of its keys, `NAME=FILE`.
+/// Parses `NAME=FILE`: a transparency ledger's name and the file containing its keys.
 pub(crate) fn ledger(text: &str) -> Result<(String, PathBuf), String> {
     match text.split_once('=') {
         Some((name, file)) if !name.is_empty() && !file.is_empty() => Ok((name.to_owned(), file.into())),
@@ -179,7 +180,7 @@ pub(crate) fn ledger(text: &str) -> Result<(String, PathBuf), String> {
     }
 }
 
-/// Reads the keys of a ledger.
+/// Reads a transparency ledger's public keys from a file.
 pub(crate) fn read_keys(file: &Path) -> Result<Vec<LedgerKey>> {
     LedgerKey::read_all(&files::bytes(file)?).map_err(|why| usage!("{}: {why}", file.display()))
 }
@@ -283,7 +284,7 @@ impl Which {
     }
 }
 
-/// Returns the release to withdraw, as the action names it.
+/// Returns the action arguments that identify the software version to withdraw.
 async fn withdrawn(args: &WithdrawArgs, session: &Session, context: &Context) -> Result<Value> {
     let mut digest = args.which.digest()?;
     let mut line = None;
@@ -305,7 +306,8 @@ async fn withdrawn(args: &WithdrawArgs, session: &Session, context: &Context) ->
     })))
 }
 
-/// Refuses a version without digest where the policy names digests: clean rooms need not say there which version they run.
+/// Rejects a withdrawal by version number alone if the attestation policy admits software by digest, because clean
+/// rooms need not report their version under such a policy.
 async fn check_digests(
     args: &WithdrawArgs,
     version: u64,
@@ -340,7 +342,8 @@ async fn check_digests(
     Ok(())
 }
 
-/// Returns maker and product line of a version, and its digest if clean rooms of the contract have run it.
+/// Returns the publisher and product line of a software version, plus its digest if the contract's clean rooms have run
+/// that version.
 fn named(args: &WithdrawArgs, version: u64, status: &SoftwareStatus) -> Result<(String, String, Option<String>)> {
     let wanted = args.issuer.as_deref().map(did::canonical);
     let is_wanted = |one: &&SoftwareRelease| {
@@ -414,7 +417,8 @@ async fn ledgers(session: &Session, context: &Context) -> Result {
     })
 }
 
-/// Refuses another name for the keys of this service: its receipts have that of its configuration, so none would count.
+/// Rejects trusting this service's own keys under a different ledger name. The service's receipts carry its configured
+/// issuer name, so none of them would be accepted.
 async fn check_name(name: &str, keys: &[Value], session: &Session) -> Result {
     let connection = session.connection();
     let read = async |path: &str| connection.get(path).await.ok()?.json::<Value>("the response").ok();
@@ -434,7 +438,7 @@ async fn check_name(name: &str, keys: &[Value], session: &Session) -> Result {
     }
 }
 
-/// Returns the ledger to trust, with its keys, as the action names it.
+/// Returns the action arguments for trusting a transparency ledger: its name and its keys.
 async fn trusted(args: &TrustArgs, session: &Session) -> Result<Value> {
     let mut keys: Vec<Value> = read_keys(&args.keys)?.iter().map(LedgerKey::to_jwk).collect();
     if args.keep {

@@ -1,4 +1,4 @@
-//! `cgs statement`: signed statements about software, which the service registers as a transparency ledger.
+//! `cgs statement`: signed statements about software, which the service registers in its role as a transparency ledger.
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
@@ -31,7 +31,8 @@ use crate::{
     },
 };
 
-/// Days for which the authority of an issuer is valid: its statements name it.
+/// Validity of a publisher's CA certificate in days. The period is long because the publisher's statements identify it
+/// by this certificate.
 const AUTHORITY_DAYS: i64 = 3650;
 
 const DAY: i64 = 86_400;
@@ -292,7 +293,7 @@ fn sha256_of_file(path: &Path) -> Result<Vec<u8>> {
     Ok(digest.map_err(CliError::file(path))?.to_vec())
 }
 
-/// Signs with a key in a file, or in a token or vault.
+/// Signs a statement with a key from a file, a hardware token or a vault.
 fn sign_with(place: &Path, header: &StatementHeader<'_>, payload: &[u8]) -> Result<Vec<u8>> {
     let Some(reference) = KeyReference::parse(place) else {
         let key = key_files::of_signer(place)?;
@@ -330,7 +331,8 @@ pub(crate) async fn register(args: &RegisterArgs, session: &Session, context: &C
     )
 }
 
-/// Adds the receipts that a statement had from other ledgers before this service has registered it, which keeps none of them.
+/// Restores the receipts from other ledgers that a statement carried before registration, since this service does not
+/// keep them.
 fn with_other_receipts(registered: Vec<u8>, before: &[u8]) -> Result<Vec<u8>> {
     let message = Sign1::from_bytes(&registered)?;
     let before = Sign1::from_bytes(before)?;
@@ -351,7 +353,7 @@ fn with_other_receipts(registered: Vec<u8>, before: &[u8]) -> Result<Vec<u8>> {
     Ok(message.with_receipts(&receipts)?)
 }
 
-/// Returns the id of the key that has signed a receipt, as the receipt names it.
+/// Returns the signing key's ID (`kid`) from a receipt's header.
 fn key_id(receipt: &[u8]) -> Option<Vec<u8>> {
     let receipt = Sign1::from_bytes(receipt).ok()?;
     receipt.kid().map(<[u8]>::to_vec)

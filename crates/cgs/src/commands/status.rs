@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// Most items of the inbox that are shown.
+/// Maximum number of inbox items to show.
 const MAX_ITEMS: usize = 5;
 
 /// Show the service's status, your identity and your pending items
@@ -37,7 +37,7 @@ pub(crate) async fn run(_: &StatusArgs, context: &Context) -> Result {
                 service.resume_status()
             );
             let inbox = match inbox {
-                // Nothing awaits a caller who is nobody.
+                // An anonymous caller has no inbox.
                 Err(_) if session.me().is_none() => Inbox::default(),
                 inbox => inbox?,
             };
@@ -74,7 +74,7 @@ struct Status<'a> {
     people: People,
     nodes: Group,
     inbox: Inbox,
-    /// The last restart that the members confirm.
+    /// Status of the members' confirmation of the last restart.
     resume: Option<resume::Status>,
 }
 
@@ -84,12 +84,12 @@ impl Status<'_> {
         self.people.iter().find(|member| member.id == me)
     }
 
-    /// Returns the ids of the members for whom the service waits since its last restart.
+    /// Returns the IDs of the members that have yet to confirm the last restart.
     fn awaited(&self) -> Vec<&String> {
         self.resume.iter().flat_map(resume::Status::waits_for).collect()
     }
 
-    /// The caller in a few words.
+    /// Briefly describes the caller's identity, status and roles.
     fn who(&self) -> String {
         let has_token = || self.session.connection().has_token();
         match (self.me(), self.session.me()) {
@@ -171,7 +171,7 @@ impl Status<'_> {
         text
     }
 
-    /// Certificates of the service and of the caller that expire soon.
+    /// Returns a warning if the service certificate or the caller's certificate expires soon.
     fn warnings(&self) -> Vec<String> {
         let now = client::now();
         let service = expiry(self.session.connection().service(), now).map(|ends| {

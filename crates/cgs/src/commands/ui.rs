@@ -1,4 +1,4 @@
-//! `cgs ui`: opens the page for people in the browser.
+//! `cgs ui`: opens the web UI in a browser.
 
 mod founding;
 
@@ -24,13 +24,14 @@ use crate::{
 
 pub(crate) use founding::Founding;
 
-/// First of the ports of pages, and their number. Browsers open all of them, and systems use higher ones for other connections.
+/// Start of the port range for the web UI, which spans `PORTS` ports. Browsers allow every port in this range, and
+/// operating systems use higher ports for outgoing connections.
 const FIRST_PORT: u16 = 20_000;
 const PORTS: u16 = 10_000;
-/// Time for which an agent that is just starting is asked for its address.
+/// Maximum time to wait for a starting member agent to provide its URL.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Time between two looks at the process with which the page ends.
+/// Interval between checks on the process whose exit stops the web UI.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Open the web UI to review, vote and sign in your browser
@@ -83,12 +84,12 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
     if let Some(address) = page_address(&directory).await? {
         return args.tell(&address, profile.as_deref(), false, context);
     }
-    // Warnings only, unless `CGS_LOG` asks for more: the terminal has the address. A key that needs its passphrase is no warning, since
-    // the page asks for it.
+    // Log only warnings unless `CGS_LOG` asks for more, so that the URL stays visible in the terminal. The agent's
+    // warning about a locked key is suppressed, because the web UI prompts for the passphrase.
     let warnings = logging::from_environment_or("warn,agent::agent=error");
     logging::start(logging::LogFormat::Text, warnings);
     let agent = match Agent::open(settings).await {
-        // Another `cgs ui` was faster, or an agent is just starting.
+        // Another `cgs ui` started first, or a member agent is still starting.
         Err(why @ AgentError::InUse { .. }) => {
             return match address_soon(&directory).await {
                 Some(address) => args.tell(&address, profile.as_deref(), false, context),
@@ -123,7 +124,7 @@ pub(crate) async fn run(args: &UiArgs, context: &Context) -> Result {
     }
 }
 
-/// Returns the address of the page of an agent that is starting.
+/// Waits for a starting member agent to provide its web UI URL. Returns `None` on timeout.
 pub(crate) async fn address_soon(directory: &Path) -> Option<String> {
     let asking = async {
         loop {
@@ -136,7 +137,7 @@ pub(crate) async fn address_soon(directory: &Path) -> Option<String> {
     tokio::time::timeout(START_TIMEOUT, asking).await.ok()
 }
 
-/// Explains that there is no profile of a name, which may be mistyped.
+/// Returns an error for an unknown profile name, listing the available profiles in case of a typo.
 fn no_profile(profiles: &Profiles, name: &str) -> Result<CliError> {
     let others = match profiles.names()?.as_slice() {
         [] => "no profiles exist yet".to_owned(),
@@ -180,14 +181,14 @@ impl UiArgs {
             };
             return TcpListener::bind(at(port)).await.map_err(taken);
         }
-        // Links and bookmarks stay good.
+        // Prefer the directory's stable port, so that links and bookmarks keep working.
         match TcpListener::bind(at(usual_port(directory))).await {
             Err(_) => Ok(TcpListener::bind(at(0)).await?),
             listener => Ok(listener?),
         }
     }
 
-    /// Opens the browser, and prints the address.
+    /// Opens the web UI in the browser where possible, and prints its URL.
     fn tell(&self, address: &str, profile: Option<&str>, is_serving: bool, context: &Context) -> Result {
         let is_open = !self.no_browser && !context.output.is_json() && open_browser(address);
         let value = json!({ "url": address, "profile": profile, "serving": is_serving });
@@ -207,7 +208,7 @@ impl UiArgs {
     }
 }
 
-/// Waits for the end of a process, which nobody may have waited for since.
+/// Waits for a process to exit. A zombie process counts as exited, since its parent may never reap it.
 async fn end_of(process: u32) {
     let is_running = || {
         let status = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
@@ -220,14 +221,14 @@ async fn end_of(process: u32) {
     }
 }
 
-/// Returns the port of a directory: two are seldom the same, and it never changes.
+/// Derives a port from a directory's path. The port is stable for a given directory, and collisions are rare.
 fn usual_port(directory: &Path) -> u16 {
     let absolute = std::path::absolute(directory).unwrap_or_else(|_| PathBuf::from(directory));
     let [one, other, ..] = crypto::sha256(absolute.as_os_str().as_encoded_bytes());
     FIRST_PORT + u16::from_be_bytes([one, other]) % PORTS
 }
 
-/// Opens an address in the browser of the desktop. Returns false where there is none.
+/// Opens a URL in the desktop's browser. Returns `false` if no browser could be opened.
 fn open_browser(address: &str) -> bool {
     let opener = match cfg!(target_os = "macos") {
         true => "open",

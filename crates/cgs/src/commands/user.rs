@@ -1,4 +1,4 @@
-//! `cgs user`: users with certificates, and users with tokens.
+//! `cgs user`: manages users who authenticate with certificates or tokens.
 
 pub(crate) mod identity;
 

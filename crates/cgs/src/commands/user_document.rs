@@ -244,7 +244,8 @@ pub(crate) async fn accepted(contract: &str, session: &Session) -> Result<Vec<Us
     let mut accepted = Vec::new();
     for id in session.user_documents(None).await?.keys() {
         let document = match session.user_document(id).await {
-            // A draft can be deleted after it was listed, and other clients can store IDs that this one cannot request.
+            // Skip drafts that were deleted after being listed, and IDs stored by other clients that this client cannot
+            // request.
             Err(ClientError::Refused { status: 403 | 404, .. } | ClientError::Id { .. }) => continue,
             document => document?,
         };
@@ -255,7 +256,7 @@ pub(crate) async fn accepted(contract: &str, session: &Session) -> Result<Vec<Us
     Ok(accepted)
 }
 
-/// Parses approvers: the name or id of a member, or `user:ID`.
+/// Parses approvers, each given as a member's name or ID, or as `user:ID`.
 async fn approvers(named: &[String], session: &Session) -> Result<Vec<Approver>> {
     let people = People::new(session.members().await?);
     let approver = |who: &String| match who.strip_prefix("user:") {
@@ -272,7 +273,7 @@ async fn approvers(named: &[String], session: &Session) -> Result<Vec<Approver>>
 }
 
 impl More {
-    /// Returns the labels and approvers that were given.
+    /// Returns the labels and approvers from the command line.
     async fn read(&self, session: &Session) -> Result<DraftDetails> {
         let approvers = match self.approver.as_slice() {
             [] => None,
@@ -290,7 +291,7 @@ impl More {
     }
 }
 
-/// Parses a label, `NAME:VALUE`.
+/// Parses a `NAME:VALUE` label.
 fn label_of(typed: &str) -> Result<(&str, &str)> {
     let parts = typed
         .split_once(':')
@@ -362,7 +363,7 @@ async fn list(labels: &[String], session: &Session, context: &Context) -> Result
     })
 }
 
-/// Adds the labels and approvers of a document to its description. Returns the next step.
+/// Adds a user document's labels and approvers to `table`, and returns the suggested next step.
 fn describe(
     now: &CurrentText,
     people: &People,

@@ -4,17 +4,18 @@ use client::{PinPolicy, recovery::RollbackReport};
 
 use super::Context;
 
-/// File of the profile with the permissions that `cgs member review` has shown.
+/// File in the profile that stores the permissions that `cgs member review` last showed.
 pub(crate) const REVIEWED: &str = "reviewed.json";
 
 const HELD: &str = "you have accepted a rollback, so none of your data will be released until you confirm your \
                     consents. Once the service is open, run `cgs member review`";
 
-/// Tells the member whether the service holds back its data after a rollback.
+/// Reports whether the service is withholding the member's data after a rollback.
 pub(crate) fn tell_report(report: RollbackReport, context: &Context) {
     match report {
         RollbackReport::Held => {
-            // A review of an earlier rollback does not count. If the file stays, a confirmation is still limited to its entries.
+            // Discard any review of a previous rollback. Errors can be ignored, because a confirmation is still limited
+            // to the file's entries.
             if let (Ok(profiles), Ok(name)) = (context.profiles(), context.profile()) {
                 let _ = profiles.forget(&name, REVIEWED);
             }

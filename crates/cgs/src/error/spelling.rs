@@ -3,7 +3,7 @@
 use strsim::damerau_levenshtein;
 use text_diff::one_line;
 
-/// Returns the name that is most similar to a word, unless all differ too much. Nothing is similar to itself.
+/// Returns the name most similar to `word`, or `None` if no name is close enough. An exact match is never returned.
 fn closest<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let typed = word.to_lowercase();
     let length = typed.chars().count();
@@ -19,7 +19,7 @@ fn closest<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&
         .map(|(_, name)| name)
 }
 
-/// Returns a question for the end of an error text; empty without a similar name.
+/// Returns a "Did you mean …?" suffix for an error message, or an empty string if no name is similar.
 pub(crate) fn question<'a>(word: &str, names: impl IntoIterator<Item = &'a str>) -> String {
     closest(word, names)
         .map(|name| format!(". Did you mean {}?", one_line(name)))

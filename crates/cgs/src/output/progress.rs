@@ -7,12 +7,12 @@ use std::{
 
 use super::size;
 
-/// A progress line at the terminal for reading a ledger.
+/// A progress line on the terminal, shown while reading or downloading a ledger.
 pub(crate) struct Line {
-    /// Bytes of all chunk files; `None` without a terminal.
+    /// Total number of bytes to process, or `None` if standard error is not a terminal.
     total: Option<u64>,
     percent: Option<u64>,
-    /// Most characters that fit into one line.
+    /// Maximum number of characters that fit on one line.
     pub(super) width: usize,
 }
 
@@ -21,7 +21,7 @@ impl Line {
         Self::with_total(|| size(directory))
     }
 
-    /// A line for a download of so many bytes.
+    /// Creates a progress line for a download of `total` bytes.
     pub(crate) fn for_bytes(total: u64) -> Self {
         Self::with_total(|| total)
     }
@@ -37,12 +37,13 @@ impl Line {
         }
     }
 
-    /// Updates the line if the percentage changed. `done` is in bytes, `text` describes them.
+    /// Redraws the line if the percentage has changed. `done` is the number of bytes processed, and `text` is shown
+    /// next to the percentage.
     pub(crate) fn show(&mut self, done: u64, text: impl std::fmt::Display) {
         let Some(total) = self.total else { return };
         let percent = percent(done, total);
         if self.percent.replace(percent) != Some(percent) {
-            // A terminal that is gone misses nothing.
+            // Ignore errors, since progress output does not matter once the terminal is closed.
             let _ = write!(stderr(), "\r{}", fitted(&format!("{percent:3} % {text}"), self.width));
         }
     }
@@ -55,12 +56,12 @@ impl Line {
     }
 }
 
-/// Pads or truncates a text to `width` characters, so that it overwrites the previous one.
+/// Pads or truncates `text` to `width` characters, so that it fully overwrites the previous progress line.
 fn fitted(text: &str, width: usize) -> String {
     format!("{text:width$.width$}")
 }
 
-/// The percentage. It may end at 99, since the position tables of chunk files are not read.
+/// Returns the percentage completed. It may stop at 99, because the position tables in ledger chunks are not read.
 fn percent(done: u64, total: u64) -> u64 {
     (done.saturating_mul(100) / total.max(1)).min(100)
 }

@@ -5,17 +5,16 @@ use std::{borrow::Cow, fmt, io};
 use text_diff::{one_line, set_in, visible};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-/// A table whose columns are as wide as their widest cell. Only cells of the last column may have several lines. At a
-/// terminal, lines are truncated to its width.
+/// A text table whose columns are as wide as their widest cell. Only cells in the last column can span several lines.
+/// On a terminal, lines are truncated to its width.
 #[derive(Debug)]
 pub(crate) struct Table {
     rows: Vec<Vec<String>>,
-    /// Maximum characters in a line.
+    /// Maximum line width, or `None` for no limit.
     pub(super) width: Option<usize>,
 }
 
 impl Table {
-    /// Creates a table with a header.
     pub(crate) fn new<const N: usize>(head: [&str; N]) -> Self {
         Self {
             rows: vec![head.into_iter().map(str::to_owned).collect()],
@@ -23,7 +22,7 @@ impl Table {
         }
     }
 
-    /// Creates a table with a header that is known at run time only. Add its rows with [`Self::cells`].
+    /// Creates a table whose columns are known only at run time. Add rows with [`Self::cells`].
     pub(crate) fn with_head(head: Vec<String>) -> Self {
         let mut table = Self {
             rows: Vec::new(),
@@ -33,7 +32,7 @@ impl Table {
         table
     }
 
-    /// Returns a table with these rows, or the text for none.
+    /// Renders `rows` as a table, or returns the message `none` if there are no rows.
     pub(crate) fn list<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]>, none: &str) -> String {
         let mut table = Self::new(head);
         rows.for_each(|row| table.row(row));
@@ -52,22 +51,21 @@ impl Table {
         }
     }
 
-    /// Adds a row.
     pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         self.push(cells.into());
     }
 
-    /// Adds a name with its value.
+    /// Adds a `name: value` row.
     pub(crate) fn pair(&mut self, name: &str, value: impl fmt::Display) {
         self.push(vec![format!("{name}:"), value.to_string()]);
     }
 
-    /// Adds the rows of another table, so that the columns of both are aligned.
+    /// Appends another table's rows, so that the columns of both tables are aligned.
     pub(crate) fn append(&mut self, other: &Self) {
         self.rows.extend_from_slice(&other.rows);
     }
 
-    /// Adds a row whose length is known at run time only.
+    /// Adds a row whose length is known only at run time.
     pub(crate) fn cells(&mut self, cells: Vec<String>) {
         self.push(cells);
     }
@@ -75,7 +73,7 @@ impl Table {
     fn push(&mut self, mut cells: Vec<String>) {
         let others = cells.len().saturating_sub(1);
         for cell in cells.iter_mut().take(others) {
-            // Escapes are wider than the characters, which matters for the columns.
+            // Escape before measuring, because an escape sequence is wider than the character that it replaces.
             *cell = visible(&one_line(cell)).into_owned();
         }
         self.rows.push(cells);
@@ -110,20 +108,20 @@ fn terminal_width() -> Option<usize> {
     terminal_size::terminal_size_of(io::stdout()).map(|(width, _)| usize::from(width.0))
 }
 
-/// Widest column to which cells are padded. A longer cell is printed in full and does not widen the other rows.
+/// Maximum width to which cells are padded. A longer cell is printed in full and does not widen the other rows.
 const MAX_COLUMN_WIDTH: usize = 120;
 
-/// Fills a cell with blanks to a width in columns of a terminal. Characters of some scripts take two.
+/// Pads a cell with spaces to `width` terminal columns. Some characters, such as CJK, occupy two columns.
 fn pad(cell: &str, width: usize) -> String {
     cell.to_owned() + &" ".repeat(width.min(MAX_COLUMN_WIDTH).saturating_sub(cell.width()))
 }
 
-/// Column widths of a table that is printed row by row: each as wide as its widest cell so far.
+/// Column widths for a table that is printed row by row. Each column is as wide as its widest cell so far.
 #[derive(Debug, Default)]
 pub(crate) struct Columns(Vec<usize>);
 
 impl Columns {
-    /// Widens the columns for a row that is printed later.
+    /// Widens the columns to fit a row that will be printed later.
     pub(crate) fn fit<const N: usize>(&mut self, cells: &[String; N]) {
         self.0.resize(N, 0);
         for (cell, width) in cells.iter().zip(&mut self.0) {
@@ -146,7 +144,7 @@ impl Columns {
     }
 }
 
-/// Truncates a line to `width` columns of a terminal, with an ellipsis.
+/// Truncates a line to `width` terminal columns, ending it with an ellipsis.
 pub(crate) fn cut(line: &str, width: usize) -> Cow<'_, str> {
     if line.width() <= width {
         return line.into();

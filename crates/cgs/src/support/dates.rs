@@ -1,4 +1,4 @@
-//! Dates of the records in lists.
+//! Last-modified times and authors of the records that list commands show.
 
 use std::{cmp::Reverse, collections::HashMap, io::IsTerminal};
 
@@ -14,21 +14,22 @@ use crate::{
     support::files::extend,
 };
 
-/// The last changes of the records in a list.
+/// The most recent change to each record in a list.
 #[derive(Debug, Default)]
 pub(crate) struct Dates {
-    /// By id, with the position in the ledger, 0 for the latest change.
+    /// Maps a record ID to the change's rank in ledger order (0 is the most recent) and the change itself.
     changes: HashMap<String, (usize, Change)>,
 }
 
 impl Dates {
-    /// Requests the last changes of a kind. There are none at a service of an earlier version, or for a caller who may see the
-    /// list, but not the changes.
+    /// Fetches the most recent changes to records of one kind. The result is empty if the service runs an older
+    /// version, or if the caller can see the list but not its changes.
     pub(crate) async fn of(session: &Session, kind: ChangeKind) -> Result<Self> {
         Ok(Self::new(changes(session, kind).await?))
     }
 
-    /// Requests the last changes of records that are drafts first, and then something else.
+    /// Fetches and merges the most recent changes of two kinds, for records that start as drafts and later become
+    /// another kind.
     pub(crate) async fn of_either(session: &Session, one: ChangeKind, other: ChangeKind) -> Result<Self> {
         let (one, other) = tokio::join!(changes(session, one), changes(session, other));
         let mut all = one?;
@@ -46,27 +47,27 @@ impl Dates {
         Self { changes }
     }
 
-    /// Sorts records, the latest change first.
+    /// Sorts records so that the most recently changed comes first.
     pub(crate) fn sort<T>(&self, records: &mut [T], id: impl Fn(&T) -> &str) {
         records.sort_by_key(|record| self.rank(id(record)));
     }
 
-    /// The position of a record among the latest changes; records without a known change come last.
+    /// Returns a record's rank, with 0 for the most recently changed. Records without a known change rank last.
     pub(crate) fn rank(&self, id: &str) -> usize {
         self.changes.get(id).map_or(usize::MAX, |(rank, _)| *rank)
     }
 
-    /// The date for a table; `-` if it is unknown.
+    /// Formats a record's last-modified time for a table cell, or returns `-` if it is unknown.
     pub(crate) fn shown(&self, id: &str) -> String {
         self.time(id).map_or_else(|| "-".into(), minute)
     }
 
-    /// The name of the author of the last change; `-` if the ledger names none.
+    /// Returns the name of the last change's author, or `-` if the ledger does not record an author.
     pub(crate) fn author(&self, id: &str, names: &Names) -> String {
         self.by(id).map_or_else(|| "-".into(), |by| names.of(by).to_owned())
     }
 
-    /// Formats a list of ids: a table at a terminal, and otherwise one id in each line, as scripts expect it.
+    /// Formats a list of IDs as a table on a terminal, and otherwise as one ID per line for scripts.
     pub(crate) fn ids(&self, head: &str, ids: &[String], names: &Names) -> String {
         if !std::io::stdout().is_terminal() {
             return ids.join("\n");
@@ -85,7 +86,7 @@ impl Dates {
         self.changes.get(id)?.1.time
     }
 
-    /// The JSON of a record, with the time and the author of its last change.
+    /// Serialises a record to JSON, adding the time and author of its last change.
     pub(crate) fn with_change<T: Serialize>(&self, record: &T, id: &str) -> Value {
         let mut record = self.with_time(record, id, "changedAt");
         if let Some(by) = self.by(id) {
@@ -94,7 +95,7 @@ impl Dates {
         record
     }
 
-    /// The JSON of a record, with the time of its last change as `name`.
+    /// Serialises a record to JSON, adding the time of its last change in the field `name`.
     pub(crate) fn with_time<T: Serialize>(&self, record: &T, id: &str, name: &str) -> Value {
         let mut record = serde_json::to_value(record).unwrap_or_default();
         if let Some(time) = self.time(id) {
@@ -104,11 +105,11 @@ impl Dates {
     }
 }
 
-/// A list of records, those that changed last first.
+/// Describes how to list one kind of record, most recently changed first.
 pub(crate) struct RecordList<T, const N: usize> {
     pub(crate) kind: ChangeKind,
     pub(crate) id: fn(&T) -> &str,
-    /// What is said if there are no records, with the command that makes one.
+    /// The message for an empty list, including the command that creates a record.
     pub(crate) none: &'static str,
     pub(crate) head: [&'static str; N],
     /// Returns the cells for a record and the date of its last change.
@@ -116,7 +117,7 @@ pub(crate) struct RecordList<T, const N: usize> {
 }
 
 impl<T: Serialize, const N: usize> RecordList<T, N> {
-    /// Requests the records, and shows them as a table, or as JSON with the time and author of their last change.
+    /// Fetches the records and prints them as a table, or as JSON with the time and author of their last change.
     pub(crate) async fn show(
         self,
         records: impl Future<Output = client::Result<Vec<T>>>,

@@ -1,4 +1,5 @@
-//! The verbs that contracts and documents share: drafts with optimistic concurrency, and the checks before a proposal or a vote.
+//! Subcommands shared by contracts and documents: editing drafts with optimistic concurrency, and the checks that
+//! precede a proposal or vote.
 
 mod change;
 mod edit;
@@ -48,11 +49,12 @@ pub(crate) struct Base {
     merge: bool,
 }
 
-/// The contract or document that a command is about.
+/// The contract or document that a command operates on.
 pub(crate) struct TextTarget<'a> {
     pub(crate) kind: TextKind,
     pub(crate) id: &'a str,
-    /// What the caller gives beside the text. Everything else stays as it is.
+    /// Details that the caller supplies in addition to the text, such as terms and labels. Details that are not
+    /// supplied stay unchanged.
     pub(crate) given: DraftDetails,
     pub(crate) session: &'a Session,
     pub(crate) context: &'a Context,
@@ -76,17 +78,17 @@ impl<'a> TextTarget<'a> {
         }
     }
 
-    /// Adds what the caller gives beside the text.
+    /// Sets the details to write along with the text, such as terms and labels.
     pub(crate) fn with(self, given: DraftDetails) -> Self {
         Self { given, ..self }
     }
 
-    /// Reads the contract or document.
+    /// Fetches the current state of the contract or document.
     async fn now(&self) -> Result<CurrentText> {
         Ok(self.kind.read(self.session, self.id).await?)
     }
 
-    /// Writes a draft in place of `before`, or a new one, and records that the caller knows its text.
+    /// Writes a draft that replaces `before`, or a new draft, and records its text as reviewed by the caller.
     async fn put(&self, data: &Value, before: Option<&CurrentText>) -> Result<WrittenDraft> {
         let Self {
             kind,
@@ -116,7 +118,7 @@ impl<'a> TextTarget<'a> {
             data,
             terms: details.terms.as_ref(),
         };
-        // Members sign the commitment in place of a sealed text: see `settle`.
+        // For a sealed text, members sign the commitment instead of the text, so `settle` records it.
         if !is_sealed(text.terms) {
             text.record_version(&version.to_string(), session, context)?;
         }
@@ -127,7 +129,8 @@ impl<'a> TextTarget<'a> {
         })
     }
 
-    /// Writes the draft in place of `before`. Without that it writes a new one, unless there is one. Returns the text as it is now.
+    /// Replaces the draft `before`. If `before` is `None`, creates a draft unless the contract or document already
+    /// exists. Returns the current state.
     pub(crate) async fn ensure(&self, data: &Value, before: Option<&CurrentText>) -> Result<CurrentText> {
         if before.is_none()
             && let Some(now) = unless_removed(self.now().await)?
@@ -139,7 +142,8 @@ impl<'a> TextTarget<'a> {
         self.now().await
     }
 
-    /// Returns what is written beside the text. The version ensures that the rest is that of the draft which is replaced.
+    /// Merges the caller's details with those of the draft being replaced. The version check on write guarantees that
+    /// the retained details belong to that draft.
     fn details(&self, before: Option<&CurrentText>) -> DraftDetails {
         let kept = before.map(CurrentText::details).unwrap_or_default();
         let given = &self.given;
@@ -149,7 +153,7 @@ impl<'a> TextTarget<'a> {
         };
         DraftDetails {
             contract: kept.contract.or_else(|| given.contract.clone()),
-            // The service takes an empty object for no terms, and so does the record of what was read.
+            // The service treats an empty object as no terms, so the local review record must do the same.
             terms: terms.filter(|terms| terms.as_object().is_none_or(|terms| !terms.is_empty())),
             labels: if given.labels.is_empty() {
                 kept.labels
@@ -160,7 +164,8 @@ impl<'a> TextTarget<'a> {
         }
     }
 
-    /// Returns new terms, which keep the seal of a draft. Without it, all members would read the text because an option was left out.
+    /// Returns `terms` with the draft's existing seal preserved. Otherwise, omitting an option would expose the text to
+    /// all members.
     fn still_sealed(&self, terms: &Value, before: Option<&Value>) -> Value {
         let mut terms = terms.clone();
         if is_sealed(before)
@@ -177,7 +182,8 @@ impl<'a> TextTarget<'a> {
         terms
     }
 
-    /// Records a sealed text as it is signed, and returns an error if the draft was proposed before it was written.
+    /// Finishes a write by recording a sealed text as reviewed, in the form that members sign. Returns an error if the
+    /// draft was proposed before the write took effect.
     async fn settle(&self, written: &WrittenDraft) -> Result {
         let after = self.now().await?;
         if is_sealed(written.terms.as_ref()) && after.data == written.data && after.terms == written.terms {
@@ -195,7 +201,8 @@ impl<'a> TextTarget<'a> {
         Ok(())
     }
 
-    /// Returns an error unless the text is a draft: `result` is said during a vote, and `accepted` of an accepted text.
+    /// Returns an error unless the text is a draft. The error includes `result` if a vote is in progress, or `accepted`
+    /// if the text has been accepted.
     async fn require_draft(&self, now: &CurrentText, result: &str, accepted: &str) -> Result {
         match now.state {
             ContractState::Draft => Ok(()),
@@ -204,7 +211,7 @@ impl<'a> TextTarget<'a> {
         }
     }
 
-    /// Removes a draft that was never accepted, and prints how to get its text back.
+    /// Removes a draft that was never accepted, and prints how to recover its text.
     pub(crate) async fn remove(&self, at: &AtVersion) -> Result {
         let Self { id, context, .. } = self;
         let noun = self.kind.name();
@@ -234,7 +241,7 @@ impl<'a> TextTarget<'a> {
         })
     }
 
-    /// Returns the draft for a proposal, once it is clear that its text can be signed.
+    /// Returns the draft to propose, after checking that the caller can sign its text.
     pub(crate) async fn proposable(&self, at: &AtVersion) -> Result<CurrentText> {
         let now = self.now().await?;
         check_proposable(&now, at.version.as_deref())?;
@@ -242,20 +249,22 @@ impl<'a> TextTarget<'a> {
         Ok(now)
     }
 
-    /// Returns the text if it is proposed, by the `wanted` proposal.
+    /// Returns the current text if it is open for voting and, when `wanted` is given, its proposal ID starts with
+    /// `wanted`.
     pub(crate) async fn votable(&self, wanted: Option<&str>) -> Result<CurrentText> {
         let now = self.now().await?;
         check_votable(&now, wanted)?;
         Ok(now)
     }
 
-    /// Votes on the proposal of the text. It must have no other action, and a yes vote requires that the text was reviewed.
+    /// Votes on the proposal to accept this contract or document. The proposal must contain no other action, and a yes
+    /// vote requires that the caller has reviewed the text.
     pub(crate) async fn vote(&self, wanted: Option<&str>, choice: &Choice, unread: ReviewArgs) -> Result {
         let Self {
             id, session, context, ..
         } = self;
         let now = self.votable(wanted).await?;
-        // The proposal has the text itself, unless that is sealed.
+        // The proposal contains the text itself unless the text is sealed, so check a sealed text here.
         if choice.is_yes() && now.seal != Seal::None {
             deployment::warn_of_mistake(id, &now.data, context);
         }
@@ -274,7 +283,8 @@ impl<'a> TextTarget<'a> {
         voting::cast(proposal, &actions, &choice.ballot(), &choice.reason, session, context).await
     }
 
-    /// The text that the proposal asks the members to accept, unless it has other actions.
+    /// Returns the text that a proposal asks the members to accept, or `None` if the proposal also contains other
+    /// actions.
     fn text_in<'t>(&self, actions: &'t [Action]) -> Option<Text<'t>> {
         let mut actions = actions.iter().filter(|action| action.name != "assert_service_identity");
         let (Some(action), None) = (actions.next(), actions.next()) else {
@@ -283,7 +293,7 @@ impl<'a> TextTarget<'a> {
         Text::of(action).filter(|text| text.noun == self.kind.name() && text.id == self.id)
     }
 
-    /// Shows a document, or an earlier version of one. `end` is added to the present one.
+    /// Shows a document's current version or a previous `version`. For the current version, `end` adds further output.
     pub(crate) async fn show_document(
         &self,
         version: Option<&str>,
@@ -302,10 +312,10 @@ impl<'a> TextTarget<'a> {
         self.save(output, &now.data, false).await?;
         let value = match &now.user_document {
             Some(document) => json!(document),
-            // Without fields of a later version of the service.
+            // Round-trip through `MemberDocument` to drop fields added by newer service versions.
             None => json!(serde_json::from_value::<MemberDocument>(now.whole.clone()).ok()),
         };
-        // Users with tokens may not list the members.
+        // Users who authenticate with a token may not be allowed to list the members.
         let people = People::new(session.members().await.unwrap_or_default());
         context.show(&value, || {
             let mut table = describe(&now, &people);
@@ -315,7 +325,7 @@ impl<'a> TextTarget<'a> {
         text(&now).record_version(&now.version, session, context)
     }
 
-    /// Creates the draft, or replaces the version that was read, if there is a `base`.
+    /// Creates the draft or, if `base` is given, replaces that version.
     pub(crate) async fn write(&self, source: &Source, base: Option<&Base>) -> Result {
         change::write(self, source, base).await
     }
@@ -332,7 +342,7 @@ pub(crate) fn text(now: &CurrentText) -> Text<'_> {
     }
 }
 
-/// Describes a text, without the details of its kind.
+/// Returns a table of the fields common to contracts and documents.
 pub(crate) fn describe(now: &CurrentText, people: &People) -> Table {
     let mut table = Table::pairs();
     table.pair(now.kind.noun(), &now.id);
@@ -353,7 +363,7 @@ pub(crate) fn describe(now: &CurrentText, people: &People) -> Table {
     table
 }
 
-/// Returns an error unless this is a draft, and still at the `wanted` version.
+/// Returns an error unless the text is a draft and, if `wanted` is given, is still at that version.
 fn check_proposable(now: &CurrentText, wanted: Option<&str>) -> Result {
     let CurrentText { id, state, version, .. } = now;
     let noun = now.kind.name();
@@ -377,7 +387,7 @@ fn check_proposable(now: &CurrentText, wanted: Option<&str>) -> Result {
     }
 }
 
-/// Returns an error unless this is proposed, by the `wanted` proposal.
+/// Returns an error unless the text is open for voting and, if `wanted` is given, its proposal ID starts with `wanted`.
 fn check_votable(now: &CurrentText, wanted: Option<&str>) -> Result {
     let CurrentText {
         id, state, proposal, ..
@@ -394,7 +404,7 @@ fn check_votable(now: &CurrentText, wanted: Option<&str>) -> Result {
     }
 }
 
-/// Returns a text; `None` if there is none now.
+/// Converts a 404 error for a contract or document into `None`.
 fn unless_removed(found: Result<CurrentText>) -> Result<Option<CurrentText>> {
     match found {
         Err(why) if why.status() == Some(404) => Ok(None),
@@ -402,9 +412,9 @@ fn unless_removed(found: Result<CurrentText>) -> Result<Option<CurrentText>> {
     }
 }
 
-/// Says that all members read a document, if the text of its contract is sealed.
+/// If the contract's text is sealed, notes that all members can still read a document attached to it.
 async fn note_readers_of_document(contract: &str, session: &Session, context: &Context) {
-    // The service refuses a document of an unknown contract.
+    // Errors can be ignored here, because the service rejects a document for an unknown contract.
     let whole = session.contract_json(contract).await.unwrap_or_default();
     if is_sealed(terms::of_contract(&whole)) {
         context.note(format!(

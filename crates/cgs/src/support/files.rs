@@ -1,4 +1,4 @@
-//! Input and output files of commands.
+//! Reads and writes the input and output files of commands.
 
 use std::{
     ffi::OsStr,
@@ -18,7 +18,7 @@ pub(crate) use text_diff::editable;
 
 use crate::error::{CliError, Result, bail, usage};
 
-/// Bytes at the beginning of a file among which a private key is recognized.
+/// Number of leading bytes of a file that are scanned for a private key.
 const KEY_WITHIN: u64 = 16 << 10;
 
 /// Options that name a document.
@@ -42,9 +42,9 @@ impl Source {
     }
 }
 
-/// Parses the content of a file in the form that its name says.
+/// Parses a file's contents as JSON, or otherwise in the format that its extension indicates.
 pub(crate) fn document(file: &Path, text: &str) -> Result<Value> {
-    // JSON in other files stays JSON.
+    // Valid JSON is parsed as JSON regardless of the file extension.
     let document = Form::Json.parse(file, text).or_else(|why| {
         if is_yaml(file) {
             Form::Yaml.parse(file, text)
@@ -62,12 +62,12 @@ pub(crate) fn document(file: &Path, text: &str) -> Result<Value> {
     })
 }
 
-/// Reads the JSON document in a file, or on standard input for `-`.
+/// Reads a JSON document from a file, or from standard input if `path` is `-`.
 pub(crate) fn json(path: &Path) -> Result<Value> {
     parse(path, &text(path)?)
 }
 
-/// Reads the JSON object in a file, or on standard input for `-`.
+/// Reads a JSON object from a file, or from standard input if `path` is `-`.
 pub(crate) fn object(path: &Path) -> Result<Map<String, Value>> {
     match json(path)? {
         Value::Object(object) => Ok(object),
@@ -79,8 +79,8 @@ pub(crate) fn object(path: &Path) -> Result<Map<String, Value>> {
     }
 }
 
-/// Parses JSON that all readers interpret alike, since it is signed: no duplicate object members, and no numbers that
-/// JavaScript would round.
+/// Parses JSON strictly, so that every parser interprets the signed document identically. Duplicate keys and numbers
+/// that JavaScript would round are rejected.
 pub(crate) fn parse(path: &Path, text: &str) -> Result<Value> {
     strict_input::json::from_kept_json(text.as_bytes()).map_err(|why| {
         let file = input_name(path);
@@ -93,7 +93,7 @@ pub(crate) fn parse(path: &Path, text: &str) -> Result<Value> {
     })
 }
 
-/// The name of a JSON type with its article, for error texts.
+/// Returns the name of a value's JSON type for error messages, such as "a string".
 pub(crate) fn kind_of(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -113,39 +113,41 @@ pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>> {
     Ok(cli_support::files::bytes(path)?)
 }
 
-/// Converts text to UTF-8, as [`text`] does, and leaves other bytes as they are.
+/// Converts encoded text to UTF-8, as [`text`] does. Binary data is returned unchanged.
 pub(crate) fn plain(bytes: Vec<u8>) -> Vec<u8> {
     strict_input::text::decode(bytes.clone()).map_or(bytes, String::into_bytes)
 }
 
-/// Writes a document to a file for editing: a text as it is, anything else as JSON.
+/// Writes a document to a file for editing: a string verbatim, and anything else as JSON.
 pub(crate) fn write(file: &Path, document: &Value) -> Result {
     save(file, &editable(document).0)
 }
 
-/// As [`write()`], to a file that only the user can read.
+/// Like [`write()`], but makes the file readable only by its owner.
 pub(crate) fn write_private(file: &Path, document: &Value) -> Result {
     save_private(file, &editable(document).0)
 }
 
-/// Replaces a file atomically, so that no partial file is left. Devices like `/dev/stdout` are written to directly.
+/// Replaces a file atomically, so that no partial file is left behind. Devices such as `/dev/stdout` are written to
+/// directly.
 pub(crate) fn save(file: &Path, text: &str) -> Result {
     save_bytes(file, text.as_bytes())
 }
 
-/// As [`save`], for a file that is no text.
+/// Like [`save`], for binary content.
 pub(crate) fn save_bytes(file: &Path, content: &[u8]) -> Result {
     refuse_key(file)?;
     strict_input::text::replace(file, content, Access::Kept).map_err(CliError::file(file))
 }
 
-/// As [`save`], and takes the permissions of others away.
+/// Like [`save`], but makes the file readable only by its owner.
 pub(crate) fn save_private(file: &Path, text: &str) -> Result {
     refuse_key(file)?;
     strict_input::text::replace(file, text.as_bytes(), Access::Owner).map_err(CliError::file(file))
 }
 
-/// Refuses to replace a private key. Often nobody has another copy, and a wrong name is typed easily.
+/// Fails if the file contains a private key, to prevent overwriting it. The file is often the only copy, and a file
+/// name is easy to mistype.
 pub(crate) fn refuse_key(file: &Path) -> Result {
     if !file.is_file() {
         return Ok(());
@@ -153,7 +155,7 @@ pub(crate) fn refuse_key(file: &Path) -> Result {
     let mut beginning = Zeroizing::new(Vec::new());
     let read = File::open(file).and_then(|file| file.take(KEY_WITHIN).read_to_end(&mut beginning));
     let text = String::from_utf8_lossy(&beginning);
-    // A document may mention keys, but does not begin with one.
+    // Check how the file starts, because a document may mention keys but does not begin with one.
     let is_pem = ["-----BEGIN ", "Bag Attributes"]
         .iter()
         .any(|begin| text.starts_with(begin));
@@ -168,7 +170,7 @@ pub(crate) fn refuse_key(file: &Path) -> Result {
     Ok(())
 }
 
-/// Returns an object without the members that are null: options that were not given.
+/// Removes an object's null fields, which represent options that were not given.
 pub(crate) fn given(mut object: Value) -> Value {
     if let Some(members) = object.as_object_mut() {
         members.retain(|_, value| !value.is_null());
@@ -176,14 +178,14 @@ pub(crate) fn given(mut object: Value) -> Value {
     object
 }
 
-/// Adds members to the object at a JSON pointer, which is empty for the whole document.
+/// Adds fields to the object at a JSON pointer. An empty pointer refers to the whole document.
 pub(crate) fn extend(document: &mut Value, pointer: &str, members: Value) {
     if let (Some(Value::Object(object)), Value::Object(members)) = (document.pointer_mut(pointer), members) {
         object.extend(members);
     }
 }
 
-/// A document as text, or the name of the file that it was written to.
+/// Formats a document for display, or reports the file that it was written to.
 pub(crate) fn shown(file: Option<&Path>, document: &Value) -> String {
     match file {
         Some(file) => format!("data written to {}", file.display()),
@@ -191,15 +193,15 @@ pub(crate) fn shown(file: Option<&Path>, document: &Value) -> String {
     }
 }
 
-/// Hex SHA-256 of a text.
+/// Returns the hex-encoded SHA-256 digest of a string.
 pub(crate) fn digest(text: &str) -> String {
     hex::encode(crypto::sha256(text.as_bytes()))
 }
 
-// Formats of input files, and why a file is not JSON.
+// Input file formats, and diagnostics for invalid JSON.
 
-/// Explains a JSON syntax error. Word processors insert characters that resemble those of JSON, and related formats allow more
-/// syntax.
+/// Explains a JSON syntax error, with hints for typographic characters from word processors and for syntax from related
+/// formats.
 fn explain(text: &str, why: &serde_json::Error) -> String {
     if text.trim().is_empty() {
         return "the file is empty".into();
@@ -228,7 +230,7 @@ fn explain(text: &str, why: &serde_json::Error) -> String {
     format!("{why} ({hint})")
 }
 
-/// Whether the extension of a file says that it is YAML.
+/// Returns `true` if the path has a YAML extension.
 fn is_yaml(path: &Path) -> bool {
     has_extension(path, &["yaml", "yml"])
 }
@@ -238,7 +240,7 @@ fn has_extension(path: &Path, names: &[&str]) -> bool {
     path.extension().is_some_and(is_one)
 }
 
-/// Advice for a file whose extension names another format; empty for others.
+/// Returns a hint if the file extension suggests a format other than JSON, and an empty string otherwise.
 fn other_format(path: &Path) -> &'static str {
     if is_yaml(path) {
         " (the file has a YAML extension; convert it to JSON)"
@@ -247,7 +249,8 @@ fn other_format(path: &Path) -> &'static str {
     }
 }
 
-/// Whether invalid JSON was meant as JSON: by the file's extension, its first character, or since a lenient parser accepts it.
+/// Guesses whether invalid JSON was intended as JSON, based on the file extension, the first character, or whether a
+/// lenient parser accepts it.
 fn is_meant_as_json(path: &Path, text: &str) -> bool {
     let is_named = has_extension(path, &["json"]);
     let begins = text
@@ -258,7 +261,7 @@ fn is_meant_as_json(path: &Path, text: &str) -> bool {
     is_named || begins || serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
-/// Forms of documents. YAML and plain text are kept as they are.
+/// The format of a document. YAML and plain text are stored verbatim as strings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Form {
     Json,
@@ -267,7 +270,7 @@ pub(crate) enum Form {
 }
 
 impl Form {
-    /// The form of a stored document. A text with members or items is YAML.
+    /// Detects the format of a stored document. A string that parses as a YAML mapping or sequence counts as YAML.
     pub(crate) fn of(document: &Value) -> Self {
         match document.as_str() {
             Some(text) if yaml::check(text) == Ok(true) => Self::Yaml,
@@ -276,7 +279,7 @@ impl Form {
         }
     }
 
-    /// The name of the form; `None` for JSON, which is the usual one.
+    /// Returns the format's display name, or `None` for JSON, which is the default.
     pub(crate) fn name(self) -> Option<&'static str> {
         match self {
             Self::Json => None,
@@ -285,7 +288,7 @@ impl Form {
         }
     }
 
-    /// The usual extension of files.
+    /// Returns the conventional file extension for this format.
     pub(crate) fn extension(self) -> &'static str {
         match self {
             Self::Json => "json",
@@ -294,7 +297,7 @@ impl Form {
         }
     }
 
-    /// Parses a text of this form. `file` is named in errors.
+    /// Parses `text` in this format. `file` is used only in error messages.
     pub(crate) fn parse(self, file: &Path, text: &str) -> Result<Value> {
         let document = match self {
             Self::Json => parse(file, text)?,
@@ -394,7 +397,7 @@ mod tests {
         }
     }
 
-    /// Editors on Windows add a byte order mark, or save UTF-16.
+    /// Editors on Windows may add a byte order mark or save as UTF-16.
     #[test]
     fn the_encoding_of_a_file_does_not_change_its_document() {
         let directory = tempfile::tempdir().unwrap();
@@ -468,7 +471,7 @@ mod tests {
         }
     }
 
-    /// The hint must not lead to a contract whose text is invalid JSON.
+    /// Suggesting `--text` for malformed JSON would produce a contract whose text is invalid JSON.
     #[test]
     fn the_text_option_is_suggested_only_for_plain_text() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Lists and follows the audit events and releases of a contract.
+//! Lists and follows a contract's audit events and key releases.
 
 use std::io;
 
@@ -46,14 +46,14 @@ impl RangeArgs {
 
 /// An entry that is printed as a table row or as JSON.
 pub(crate) trait Entry: Serialize {
-    /// The header of the table.
+    /// The table's column headings.
     const HEAD: [&'static str; 4];
-    /// The entry as a row.
+    /// Formats the entry as a table row.
     fn row(&self) -> [String; 4];
 }
 
-/// Prints entries page by page, so that memory use does not grow with the list. `none` is the text for an empty list. After an
-/// error the JSON array stays open, so that a partial list does not parse.
+/// Prints entries one page at a time, so that memory use does not grow with the list. `none` is the message for an
+/// empty list. After an error, the JSON array is left unterminated so that a partial list fails to parse.
 pub(crate) async fn list<T: Entry + DeserializeOwned>(
     mut pages: Pages<'_, T>,
     contract: &str,
@@ -71,7 +71,7 @@ pub(crate) async fn list<T: Entry + DeserializeOwned>(
     Ok(listing.end(none)?)
 }
 
-/// The state of a printed list: a JSON array with one entry per line, or a table.
+/// Prints a list incrementally, as a table or as a JSON array with one entry per line.
 pub(crate) struct Listing {
     output: Printer,
     columns: Columns,
@@ -87,7 +87,7 @@ impl Listing {
         }
     }
 
-    /// Whether nothing was printed yet.
+    /// Whether no entries have been printed yet.
     pub(crate) fn is_empty(&self) -> bool {
         self.is_empty
     }
@@ -111,7 +111,7 @@ impl Listing {
             .try_for_each(|row| self.output.row(visible(&self.columns.line(row))))
     }
 
-    /// Prints the end, or `none` for an empty list.
+    /// Finishes the list. If the list is empty, prints `none` (or `[]` for JSON).
     pub(crate) fn end(self, none: &str) -> io::Result<()> {
         match (self.output.is_json(), self.is_empty) {
             (true, true) => self.output.line("[]"),
@@ -122,12 +122,13 @@ impl Listing {
     }
 }
 
-/// Returns an error if the contract does not exist: otherwise an empty list would have no explanation.
+/// Returns an error if the contract does not exist, to distinguish a missing contract from an empty list.
 pub(crate) async fn require_contract(contract: &str, session: &Session) -> Result {
     Ok(session.contract(contract).await.map(drop)?)
 }
 
-/// Notes that a contract does not exist: what belongs to one is empty for any name, so a misspelt one would look right.
+/// Prints a note if the contract does not exist. A contract's resources appear empty for any ID, so a misspelt ID would
+/// otherwise go unnoticed.
 pub(crate) async fn note_missing_contract(contract: &str, session: &Session, context: &Context) -> Result {
     match require_contract(contract, session).await {
         Err(why) if why.is_about_unknown_contract() => {
@@ -146,7 +147,7 @@ pub(crate) async fn follow<T: Entry + DeserializeOwned>(
     how: FollowOptions,
     context: &Context,
 ) -> Result {
-    // Entries go on if nobody reads the remarks.
+    // Keep printing entries even if standard error is not being read.
     logging::detach();
     let mut columns = Columns::default();
     if !context.output.is_json() {

@@ -1,5 +1,5 @@
-//! Files with certificates and keys, in any usual form, and keys in tokens and vaults. Only the public part that a command needs is
-//! read from them: private keys stay where they are.
+//! Reads certificates and keys from files in any common format, and from hardware tokens and vaults. Commands extract
+//! only the public part that they need; private keys stay where they are.
 
 mod renewed_certificates;
 
@@ -26,10 +26,10 @@ use crate::{
 };
 pub(crate) use renewed_certificates::{explain_earlier, explain_renewal, login_command, without_number};
 
-/// Cache of typed passphrases, so that each is asked for once.
+/// Passphrases entered at the terminal, cached so that each is prompted for only once.
 static TYPED: Mutex<Vec<(PathBuf, Zeroizing<String>)>> = Mutex::new(Vec::new());
 
-/// Asks for the passphrase of a file at the terminal.
+/// Prompts at the terminal for a key file's passphrase or a token's PIN, unless it is cached.
 pub(crate) fn ask_passphrase(file: &Path) -> Result<Zeroizing<String>, String> {
     let mut typed = TYPED.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some((_, passphrase)) = typed.iter().find(|(path, _)| path == file) {
@@ -53,7 +53,8 @@ fn prompt(question: &str) -> Result<Zeroizing<String>, String> {
     typed.map_err(|why| format!("cannot prompt for it without a terminal ({why})"))
 }
 
-/// Returns the passphrase for a new key, from the same places as that of an existing one. A typed one is asked for twice.
+/// Obtains a passphrase for a new key from the same sources as for an existing key. A passphrase typed at the terminal
+/// must be entered twice.
 pub(crate) fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
     let needed = |why: String| usage!("{} requires a passphrase: {why}", file.display());
     let passphrase = client::passphrase_for(file).map_err(needed)?;
@@ -72,7 +73,7 @@ pub(crate) fn new_passphrase(file: &Path) -> Result<Zeroizing<String>> {
     }
 }
 
-/// Extracts an item that will be sent, and notes a private key in the file.
+/// Extracts a public item to send to the service, and prints a note if the file also contains a private key.
 fn take_public<T>(
     file: &Path,
     expected: &str,
@@ -93,19 +94,18 @@ pub(crate) fn of_service(file: &Path) -> Result<Certificate> {
     Ok(cli_support::key_files::of_service(file)?)
 }
 
-/// Reads the certificate of a member, whose key must be able to sign requests.
+/// Reads a member certificate, whose key must be suitable for signing requests.
 pub(crate) fn of_member(file: &Path, output: Printer) -> Result<Certificate> {
     take_public(file, "a member certificate", output, |keys| {
         keys.member_certificate().cloned()
     })
 }
 
-/// Reads the certificate of a user.
 pub(crate) fn of_user(file: &Path, output: Printer) -> Result<Certificate> {
     take_public(file, "a certificate", output, |keys| keys.certificate().cloned())
 }
 
-/// Reads all certificates of a file as concatenated PEM.
+/// Reads all certificates in a file and returns them as concatenated PEM.
 pub(crate) fn bundle(file: &Path, output: Printer) -> Result<String> {
     take_public(file, "a certificate bundle", output, |keys| {
         keys.certificate()
@@ -114,12 +114,12 @@ pub(crate) fn bundle(file: &Path, output: Printer) -> Result<String> {
     })
 }
 
-/// Reads the public key that encrypts a recovery share, PEM.
+/// Reads the public key used to encrypt a recovery share, and returns it as PEM.
 pub(crate) fn for_share(file: &Path, output: Printer) -> Result<String> {
     take_public(file, "an encryption key", output, KeyFile::encryption_key)
 }
 
-/// Reads the private key of a member.
+/// Reads a member's private signing key.
 pub(crate) fn of_signer(file: &Path) -> Result<SigningKey> {
     take(file, "a member's private key", |keys| {
         keys.signing_key(&|| client::passphrase_for(file))
@@ -128,7 +128,7 @@ pub(crate) fn of_signer(file: &Path) -> Result<SigningKey> {
     .map_err(CliError::from)
 }
 
-/// Reads the private key that decrypts a recovery share, PEM.
+/// Reads the private key used to decrypt a recovery share, and returns it as PEM.
 pub(crate) fn of_share(file: &Path) -> Result<Zeroizing<String>> {
     take(file, "a private key for decrypting recovery shares", |keys| {
         keys.decryption_key(&|| client::passphrase_for(file))
@@ -137,7 +137,8 @@ pub(crate) fn of_share(file: &Path) -> Result<Zeroizing<String>> {
     .map_err(CliError::from)
 }
 
-/// Writes a new file, which is on the disk when this returns: a service may rely on its key from then on. A failure leaves nothing.
+/// Creates a file and syncs it to disk before returning, because a service may rely on the key from then on. Removes
+/// the file on failure.
 pub(crate) fn write_new(path: &Path, content: &[u8], mode: u32) -> Result {
     let mut options = std::fs::OpenOptions::new();
     let opened = options.write(true).create_new(true).mode(mode).open(path);
@@ -147,7 +148,7 @@ pub(crate) fn write_new(path: &Path, content: &[u8], mode: u32) -> Result {
         .map_err(CliError::file(path))
         .and_then(|()| sync_directory(directory(path)));
     if written.is_err() {
-        // The first error says more.
+        // Ignore a cleanup failure, because the write error is more informative.
         let _ = std::fs::remove_file(path);
     }
     written
@@ -161,13 +162,14 @@ pub(crate) fn write_private(path: &Path, pem: &str, passphrase: Option<&str>) ->
     }
 }
 
-/// Returns whether the private key in a file has a passphrase; `None` if the file is no text that can be read.
+/// Returns whether the private key in a file is encrypted with a passphrase, or `None` if the file cannot be read as
+/// text.
 pub(crate) fn has_passphrase(file: &Path) -> Option<bool> {
     let content = std::fs::read_to_string(file).map(Zeroizing::new).ok()?;
     Some(content.contains("ENCRYPTED"))
 }
 
-/// Adds the present version to a reference to a vault. Paths and other references stay as they are.
+/// Pins a vault reference to the key's current version. File paths and other references are returned unchanged.
 pub(crate) fn with_version(path: &Path) -> Result<PathBuf> {
     let Some(reference) = KeyReference::parse(path) else {
         return Ok(path.to_path_buf());
@@ -176,18 +178,18 @@ pub(crate) fn with_version(path: &Path) -> Result<PathBuf> {
     Ok(resolved.map_err(ClientError::from)?.to_string().into())
 }
 
-/// A key that stays in a token or vault.
+/// A key that never leaves its hardware token or vault.
 #[derive(Debug)]
 pub(crate) struct PlacedKey {
     pub(crate) key: Arc<dyn ExternalKey>,
-    /// Reference for profiles.
+    /// The key's reference, as stored in profiles.
     pub(crate) place: PathBuf,
-    /// Whether the key was generated now.
+    /// Whether the key was newly generated rather than opened.
     pub(crate) is_new: bool,
 }
 
 impl PlacedKey {
-    /// Opens the key that a reference names, or generates it if there is none.
+    /// Opens the key that `place` refers to, or generates it if it does not exist.
     pub(crate) fn open_or_generate(place: &Path) -> Result<Self> {
         let reference = KeyReference::parse(place).ok_or_else(|| {
             let file = place.display();
@@ -211,7 +213,8 @@ impl PlacedKey {
         })
     }
 
-    /// Creates the certificate of a member for this key. A later one names the id that the member has from its first.
+    /// Creates a member certificate for this key. A replacement certificate includes `member_id`, the ID derived from
+    /// the member's first certificate.
     pub(crate) fn certify(&self, name: &str, member_id: Option<&str>, validity: Validity) -> Result<Certificate> {
         let failure = Cell::new(None);
         let sign = |data: &[u8]| self.key.sign(data).map_err(|why| failure.set(Some(why))).ok();

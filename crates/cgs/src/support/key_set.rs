@@ -1,4 +1,4 @@
-//! Key sets of token issuers (RFC 7517).
+//! Token issuers' JSON Web Key Sets (RFC 7517).
 
 use std::path::Path;
 
@@ -19,9 +19,9 @@ use crate::{
     support::files,
 };
 
-/// Members with secret values (RFC 7518, section 6), which the public ledger must not have.
+/// JWK parameters that hold private values (RFC 7518, section 6), which must never reach the public ledger.
 const SECRETS: [&str; 8] = ["d", "p", "q", "dp", "dq", "qi", "oth", "k"];
-/// Validity of the certificates that carry a bare key. Nothing checks their dates.
+/// Validity in days of the certificates that wrap a bare key. Their dates are never checked.
 const DAYS: u32 = 3650;
 
 /// Reads the keys that can verify tokens of `issuer`, in a form that every constitution accepts. Skips the other keys with a
@@ -55,7 +55,7 @@ pub(crate) fn read(file: &Path, issuer: &str, output: Printer) -> Result<Value> 
     Ok(json!({ "keys": keys }))
 }
 
-/// Returns the keys that a service has of an issuer, in the form that [`read`] accepts.
+/// Returns the keys that the service holds for an issuer, in the format that [`read`] accepts.
 pub(crate) fn of_service(known: &TokenIssuers, issuer: &str) -> Result<Value> {
     let mut keys = Vec::new();
     for (id, with_id) in &known.keys {
@@ -66,7 +66,7 @@ pub(crate) fn of_service(known: &TokenIssuers, issuer: &str) -> Result<Value> {
                 KeyParts::Ec { curve, x, y } => {
                     json!({ "kty": "EC", "crv": curve.name(), "x": number(&x), "y": number(&y) })
                 }
-                // No service accepts one.
+                // Skip OKP keys, which no service accepts.
                 KeyParts::Okp { .. } => continue,
             };
             let mut key = files::given(json!({ "kid": id, "issuer": key.constraint }));
@@ -77,7 +77,7 @@ pub(crate) fn of_service(known: &TokenIssuers, issuer: &str) -> Result<Value> {
     Ok(json!({ "keys": keys }))
 }
 
-/// Accepts a single key as a set of one.
+/// Normalises a JSON object to a key set, wrapping a single key in a list.
 fn with_list(file: &Path, set: Map<String, Value>) -> Result<Value> {
     if set.get("keys").is_some_and(Value::is_array) {
         return Ok(set.into());

@@ -1,4 +1,5 @@
-//! Names of contracts, members and proposals, kept beside the profile for completion and confirmations.
+//! A cache of contract, member and proposal names, stored with the profile and used for shell completion and
+//! confirmations.
 
 use std::time::Duration;
 
@@ -7,35 +8,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::output::short;
 
-/// File in the profile.
+/// Name of the cache file in the profile's directory.
 const FILE: &str = "names.json";
 
-/// Most names of a kind that are kept.
+/// Maximum number of cached names of each kind.
 const MAX_NAMES: usize = 2000;
 
-/// How long the names of members are used without requesting them again.
+/// How long cached member names are used before they are fetched again.
 const MEMBERS_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
-/// A name with a description.
+/// A cached ID and its description.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Known {
     pub(crate) id: String,
-    /// The display name of a member, or the subject of a proposal; empty if it is not known.
+    /// A member's display name or a proposal's summary. Empty if unknown.
     #[serde(default)]
     pub(crate) name: String,
 }
 
-/// The names of a service, as they were when it was last asked.
+/// A service's names, cached from the last time they were fetched.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct KnownNames {
-    /// Id of the service certificate. Names of another service are ignored.
+    /// ID of the service certificate. A cache for a different service is ignored.
     service: String,
-    /// Time of the last request or attempt, in seconds since 1970.
+    /// Time of the last refresh attempt, in Unix seconds.
     asked_at: i64,
-    /// Time of the last request for the members.
+    /// Time at which the members were last fetched, in Unix seconds.
     members_at: i64,
-    /// The caller, once it is a member.
+    /// The caller's entry, if the caller is a member.
     pub(crate) me: Option<Known>,
     pub(crate) members: Vec<Known>,
     pub(crate) contracts: Vec<Known>,
@@ -44,7 +45,7 @@ pub(crate) struct KnownNames {
 }
 
 impl KnownNames {
-    /// Reads the names of a profile; none if there are none, or if they cannot be read.
+    /// Loads a profile's name cache. Returns an empty cache if it is missing or unreadable.
     pub(crate) fn read(profiles: &Profiles, name: &str, profile: &Profile) -> Self {
         let service = profile
             .service()
@@ -57,27 +58,28 @@ impl KnownNames {
         })
     }
 
-    /// Stores the names. An error has no consequence but a slower completion.
+    /// Saves the cache. Errors are ignored, because they only make completion slower.
     pub(crate) fn keep(&self, profiles: &Profiles, name: &str) {
         let _ = profiles.remember(name, FILE, self);
     }
 
-    /// Records that the service is asked now, so that a silent one does not delay each completion.
+    /// Records a refresh attempt, so that an unresponsive service does not delay every completion.
     pub(crate) fn note_attempt(&mut self) {
         self.asked_at = client::now();
     }
 
-    /// Whether the service was asked within this time.
+    /// Whether a refresh was attempted within the given duration.
     pub(crate) fn is_recent(&self, within: Duration) -> bool {
         is_recent(self.asked_at, within)
     }
 
-    /// Records that the service has changed, so that the next completion asks it.
+    /// Marks the cache as stale after a change to the service, so that the next completion refreshes it.
     pub(crate) fn expire(&mut self) {
         self.asked_at = 0;
     }
 
-    /// Requests the current names. What the service does not show, for example to a caller without a key, stays as it is.
+    /// Fetches the current names. Any list that the service does not return, for example to a caller without a key,
+    /// keeps its cached value.
     pub(crate) async fn refresh(&mut self, service: &Service) {
         let (members, contracts, proposals) =
             tokio::join!(service.members(), service.contracts(None), service.proposals());
@@ -122,7 +124,7 @@ impl KnownNames {
         self.proposals = known.take(MAX_NAMES).collect();
     }
 
-    /// Requests the actions of the proposals that have no description yet.
+    /// Fills in missing proposal summaries by fetching each proposal's actions.
     pub(crate) async fn describe_proposals(&mut self, service: &Service) {
         for proposal in self.proposals.iter_mut().filter(|proposal| proposal.name.is_empty()) {
             let Ok(actions) = service.proposal_actions(&proposal.id).await else {
@@ -132,7 +134,7 @@ impl KnownNames {
         }
     }
 
-    /// The display name of the caller. It is requested once a day.
+    /// Returns the caller's display name, which is fetched once a day.
     pub(crate) async fn caller(&mut self, service: &Service) -> Option<String> {
         let me = service.connection().identity().ok()?.id();
         let is_known = self.me.as_ref().is_some_and(|known| known.id == me);

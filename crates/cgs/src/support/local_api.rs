@@ -10,10 +10,8 @@ use tokio::net::TcpStream;
 /// Address of the sidecar in the same clean room.
 pub(crate) const ADDRESS: &str = "localhost:8300";
 
-/// Longest response, in bytes.
 const MAX_RESPONSE: usize = 16 << 20;
 
-/// A response of the sidecar.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -21,16 +19,16 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// The string at a JSON pointer.
+    /// Returns the string at a JSON pointer in the body, or an empty string if there is none.
     pub(crate) fn text(&self, pointer: &str) -> &str {
         self.body.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
     }
 }
 
-/// Sends a request to `address`, HOST:PORT.
+/// Sends a request to the sidecar at `address` (`HOST:PORT`).
 ///
 /// # Errors
-/// A text with the reason.
+/// Returns a message that describes why the request failed.
 pub(crate) async fn ask(address: &str, method: Method, path: &str, body: Option<&Value>) -> Result<Answer, String> {
     let stream = TcpStream::connect(address).await.map_err(|why| why.to_string())?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream))

@@ -1,4 +1,4 @@
-//! A service on this machine for trials: its nodes, its members and a clean room, for `cgs demo` and `cgs dev`.
+//! A local service for `cgs demo` and `cgs dev`: its nodes, its members and a clean room.
 
 mod processes;
 
@@ -29,10 +29,11 @@ use crate::{
 };
 pub(crate) use processes::Process;
 
-/// Genuine evidence of a confidential container. Its private key is published, so it proves nothing about this machine.
+/// Genuine recorded evidence from a confidential container. Its private key is public, so it proves nothing about this
+/// machine.
 pub(crate) const EVIDENCE: &str = include_str!("../../../../tests/data/attestation/caci/encryption/attestation.json");
 
-/// Values of that evidence, one a line: its container policy in base64, and the SHA-256 of it.
+/// Values from the recorded evidence, one per line: the base64-encoded container policy and its SHA-256 hash.
 const VALUES: &str = include_str!("../../../../tests/data/attestation/caci/values.txt");
 
 /// A placeholder for the issuer URL of ID tokens.
@@ -44,23 +45,23 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The log of a node in its directory.
+/// Name of the log file in a node's directory.
 const LOG: &str = "node.log";
 
-/// The certificate of the service in the directory of a node.
+/// Name of the service certificate file in a node's directory.
 const CERTIFICATE: &str = "service_cert.pem";
 
-/// Lines of a log that explain an error.
+/// Number of trailing log lines to include in an error.
 const LAST_LINES: usize = 12;
 
-/// Lowest port that is chosen, above those of well-known services.
+/// Lowest port to choose, which is above the ports of well-known services.
 const MIN_PORT: u16 = 10_000;
 
-/// Attempts to find a free port below those of outgoing connections.
+/// Number of attempts to find a free port below the ephemeral port range.
 const MAX_ATTEMPTS: usize = 50;
 
-/// Returns a port that no program uses, and that no outgoing connection gets: one that polls it before its server listens would
-/// otherwise connect to itself, and take it.
+/// Returns a free port, preferably below the ephemeral range. A client that polls an ephemeral port before the server
+/// listens could connect to itself and take the port.
 pub(crate) fn free_port() -> Result<u16> {
     let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
@@ -79,7 +80,7 @@ pub(crate) fn free_port() -> Result<u16> {
     Ok(TcpListener::bind(("127.0.0.1", 0))?.local_addr()?.port())
 }
 
-/// The directory of a trial. Without a chosen one it is temporary.
+/// The working directory of a local service, which is temporary unless the user chooses a directory.
 #[derive(Debug)]
 pub(crate) struct Workplace {
     pub(crate) path: PathBuf,
@@ -88,7 +89,7 @@ pub(crate) struct Workplace {
 }
 
 impl Workplace {
-    /// Takes the chosen directory, which must be empty or missing, or makes a temporary one.
+    /// Uses the chosen directory, which must be empty or not exist yet, or creates a temporary directory.
     pub(crate) fn new(chosen: Option<&Path>, prefix: &str) -> Result<Self> {
         let Some(directory) = chosen else {
             let temporary = tempfile::Builder::new().prefix(prefix).tempdir()?;
@@ -109,7 +110,7 @@ impl Workplace {
     }
 }
 
-/// Returns the last lines of a log, to explain an error.
+/// Returns the last lines of a log file, for inclusion in an error message.
 pub(crate) fn end_of_log(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let lines: Vec<&str> = text.lines().collect();
@@ -119,14 +120,15 @@ pub(crate) fn end_of_log(log: &Path) -> String {
         .join("\n")
 }
 
-/// Returns a command that runs this program. Lists of processes show it by its name.
+/// Returns a command that runs the current executable, with `cgs` as its name in process listings.
 pub(crate) fn this_program() -> Command {
     let mut command = Command::new(THIS_PROGRAM);
     command.arg0("cgs");
     command
 }
 
-/// Runs this program and parses its JSON output. It gets no profile, key or address from this process.
+/// Runs `cgs` as a subprocess and parses its JSON output. The subprocess inherits no profile, and so has no key or
+/// service URL.
 pub(crate) fn run_cgs(arguments: &[&str], files: &[&Path]) -> Result<Value> {
     let mut command = this_program();
     command
@@ -149,30 +151,31 @@ pub(crate) fn run_cgs(arguments: &[&str], files: &[&Path]) -> Result<Value> {
     serde_json::from_slice(&output.stdout).map_err(|why| CliError::Demo(format!("cgs {}: {why}", arguments.join(" "))))
 }
 
-// The nodes and the members of the service.
+// The local service's nodes and members.
 
-/// A member with which a service begins.
+/// A founding member of a local service.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Founder<'a> {
-    /// The name in its member record.
+    /// The name in the founder's member record.
     pub(crate) name: &'a str,
     pub(crate) files: &'a MemberFiles,
 }
 
-/// Arguments of this program that run a node with the configuration in its directory.
+/// `cgs` arguments that run a node with the configuration in its working directory.
 pub(crate) const NODE: [&str; 3] = ["node", "--config", "node.json"];
 
-/// A node on this machine, which has a directory of its own.
+/// A node process on this machine, with its own directory.
 #[derive(Debug)]
 pub(crate) struct TrialNode {
     pub(crate) directory: PathBuf,
-    /// Its address, HOST:PORT.
+    /// The node's address, as `HOST:PORT`.
     pub(crate) address: String,
     pub(crate) process: Process,
 }
 
 impl TrialNode {
-    /// Starts the node of a new service with these arguments, such as [`NODE`]. If it `outlives` this process, it goes on after the end.
+    /// Starts the first node of a new service with `arguments`, such as [`NODE`]. If `outlives` is set, the node keeps
+    /// running after this process exits.
     pub(crate) fn found(
         directory: PathBuf,
         founders: &[Founder<'_>],
@@ -194,7 +197,7 @@ impl TrialNode {
             members.push(member);
         }
         Self::run(directory, arguments, outlives, |configuration| {
-            // Without this setting the node uses the shipped constitution.
+            // Without `constitution_files`, the node uses the default constitution.
             if let Some(start) = configuration
                 .pointer_mut("/command/start")
                 .and_then(Value::as_object_mut)
@@ -205,7 +208,7 @@ impl TrialNode {
         })
     }
 
-    /// Starts another node, which asks this one to join the service.
+    /// Starts an additional node that joins the service through this node.
     pub(crate) fn start_beside(&self, directory: PathBuf, arguments: &[&str], outlives: bool) -> Result<Self> {
         make_directory(&directory)?;
         let certificate = directory.join(CERTIFICATE);
@@ -217,7 +220,7 @@ impl TrialNode {
         })
     }
 
-    /// Starts a node at a free port, with the usual configuration after a change.
+    /// Starts a node on a free port, using the example configuration as modified by `change`.
     fn run(directory: PathBuf, arguments: &[&str], outlives: bool, change: impl FnOnce(&mut Value)) -> Result<Self> {
         let address = format!("127.0.0.1:{}", free_port()?);
         let mut configuration = node::config::example(&address, &["iPAddress:127.0.0.1", "dNSName:localhost"]);
@@ -235,17 +238,17 @@ impl TrialNode {
         format!("https://{}", self.address)
     }
 
-    /// The file with the certificate of the service.
+    /// Returns the path of the service certificate file.
     pub(crate) fn certificate(&self) -> PathBuf {
         self.directory.join(CERTIFICATE)
     }
 
-    /// Returns the last lines of the log, to explain an error.
+    /// Returns the last lines of the node's log, for inclusion in an error message.
     pub(crate) fn end_of_log(&self) -> String {
         end_of_log(&self.directory.join(LOG))
     }
 
-    /// Waits until the node answers, and returns the certificate of the service.
+    /// Waits until the node responds, and returns the service certificate.
     pub(crate) async fn until_answering(&mut self) -> Result<String> {
         let deadline = tokio::time::Instant::now() + READY_TIMEOUT;
         while tokio::time::Instant::now() < deadline {
@@ -264,7 +267,7 @@ impl TrialNode {
 
     async fn answer(&self) -> Result<Option<String>> {
         let pem = std::fs::read_to_string(self.certificate()).unwrap_or_default();
-        // The file may exist before it is complete.
+        // The certificate file may exist before it has been written completely.
         let Ok(certificate) = Certificate::from_pem(&pem) else {
             return Ok(None);
         };
@@ -277,12 +280,11 @@ impl TrialNode {
     }
 }
 
-/// Writes a file of the trial.
 pub(crate) fn write(file: &Path, content: impl AsRef<[u8]>) -> Result {
     std::fs::write(file, content).map_err(CliError::file(file))
 }
 
-/// Stores the profile of a member and connects to the service, as `cgs login` does.
+/// Saves a member's profile and connects to the service, as `cgs login` does.
 pub(crate) async fn log_in(
     login: &str,
     files: &MemberFiles,
@@ -301,7 +303,7 @@ pub(crate) async fn log_in(
     Ok(Service::open(profiles, login, PinPolicy::Enforce).await?)
 }
 
-/// Has the parties vote for a proposal as long as it is open, and returns its state.
+/// Casts each party's vote for a proposal while it is still open, and returns the proposal's resulting state.
 pub(crate) async fn vote_for(proposal: Proposal, parties: &[&Service]) -> Result<String> {
     let mut state = proposal.state;
     for service in parties {
@@ -312,7 +314,7 @@ pub(crate) async fn vote_for(proposal: Proposal, parties: &[&Service]) -> Result
     Ok(state)
 }
 
-/// Waits until the service is open for clean rooms. `failed` makes the error if it stays closed.
+/// Waits until the service is open for clean rooms. On timeout, builds the error with `failed`.
 pub(crate) async fn until_open(service: &Service, failed: fn(String) -> CliError) -> Result {
     let opening = async {
         while !service.is_open().await? {
@@ -326,7 +328,7 @@ pub(crate) async fn until_open(service: &Service, failed: fn(String) -> CliError
 
 // Clean rooms.
 
-/// Returns a value of the canned evidence.
+/// Returns a named value from the recorded evidence.
 pub(crate) fn evidence_value(name: &str) -> &'static str {
     VALUES
         .lines()
@@ -335,8 +337,8 @@ pub(crate) fn evidence_value(name: &str) -> &'static str {
         .trim()
 }
 
-/// Returns the claims of a policy that the canned evidence meets: its container policy, a utility VM that Microsoft endorsed, and
-/// no debugging.
+/// Returns attestation policy claims that the recorded evidence satisfies: its container policy, a Microsoft-endorsed
+/// utility VM, and debugging disabled.
 pub(crate) fn policy() -> Value {
     json!({
         "x-ms-sevsnpvm-hostdata": [evidence_value("hostdata:")],
@@ -346,28 +348,29 @@ pub(crate) fn policy() -> Value {
     })
 }
 
-/// A running `cgs sidecar` with canned evidence.
+/// A running `cgs sidecar` that presents recorded evidence.
 #[derive(Debug)]
 pub(crate) struct Sidecar {
     pub(crate) process: Process,
     port: u16,
 }
 
-/// The clean room of a sidecar.
+/// Settings for starting a local clean room's sidecar.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Room<'a> {
-    /// Receives the evidence, the log and, at the end, the pin.
+    /// Directory for the evidence, the log and the pinned receipt written on exit.
     pub(crate) directory: &'a Path,
-    /// The node that it asks.
+    /// The node that the sidecar connects to.
     pub(crate) node: &'a TrialNode,
     pub(crate) contract: &'a str,
     pub(crate) port: u16,
-    /// Evidence that it presents, such as [`EVIDENCE`].
+    /// The evidence that the sidecar presents, such as [`EVIDENCE`].
     pub(crate) evidence: &'a str,
 }
 
 impl Sidecar {
-    /// Starts a clean room and waits until it is ready. It gets the pin of the previous one in its directory.
+    /// Starts a sidecar and waits until it is ready. If a previous sidecar left a pinned receipt in the directory, the
+    /// new sidecar loads it.
     pub(crate) async fn start(room: Room<'_>, options: &[&str]) -> Result<Self> {
         let directory = room.directory;
         make_directory(directory)?;
@@ -411,7 +414,7 @@ impl Sidecar {
         )))
     }
 
-    /// Sends a request to the local API.
+    /// Sends a request to the sidecar's local API.
     pub(crate) async fn ask(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Answer> {
         let failed = |why: String| CliError::Demo(format!("the sidecar request to {path} failed: {why}"));
         local_api::ask(&format!("127.0.0.1:{}", self.port), method, path, body)

@@ -1,4 +1,4 @@
-//! The members of a service by id and by name, and the data that the consortium stores about them.
+//! Looks up a service's members by ID and by name, and handles the data that the consortium stores about them.
 
 use client::{Member, Names, Removal};
 use serde_json::{Map, Value};
@@ -9,13 +9,13 @@ use crate::{
     output::{cut, one_line, short},
 };
 
-/// Shortest accepted prefix of an id, in characters.
+/// Minimum length of an ID prefix, in characters.
 const LEAST: usize = 4;
 
-/// Widest name in a column of a table.
+/// Maximum width of a member's name in a table column.
 const MAX_NAME_WIDTH: usize = 40;
 
-/// The members, searchable by id and by name.
+/// A service's members, searchable by ID and by name.
 #[derive(Debug)]
 pub(crate) struct People {
     members: Vec<Member>,
@@ -34,17 +34,16 @@ impl People {
         self.members.iter()
     }
 
-    /// The displayed names.
     pub(crate) fn names(&self) -> &Names {
         &self.names
     }
 
-    /// The displayed name of a member.
+    /// Returns the display name for a member ID.
     pub(crate) fn name<'a>(&'a self, id: &'a str) -> &'a str {
         self.names.of(id)
     }
 
-    /// Describes the decision of all others to remove a member.
+    /// Describes a pending removal that all other members have voted for, including when it takes effect.
     pub(crate) fn removal(&self, id: &str, removal: &Removal) -> String {
         format!(
             "all other members have voted to remove {}. The removal takes effect on {} unless the member signs any \
@@ -54,8 +53,8 @@ impl People {
         )
     }
 
-    /// Replaces the ids of members in a text by their names, also where an id is part of another: `ID_data-key`. A name cannot
-    /// end a quotation or a line of the text.
+    /// Replaces member IDs in `text` with names, even where an ID is part of a longer one such as `ID_data-key`. Names
+    /// are escaped so that they cannot close a quotation or start a new line.
     pub(crate) fn in_text(&self, text: &str) -> String {
         self.members
             .iter()
@@ -67,11 +66,12 @@ impl People {
             })
     }
 
-    /// Replaces each `m[ID]` in a refusal by the member's name and short ID.
+    /// Replaces each `m[ID]` in a service error message with the member's name and short ID.
     pub(crate) fn in_refusal(&self, text: &str) -> String {
         self.members.iter().fold(text.to_owned(), |text, member| {
             let (name, id) = (one_line(self.name(&member.id)), short(&member.id));
-            // The displayed name includes the ID if the member has no name, or shares it with another member.
+            // The display name already includes the ID if the member has no name or shares its name with another
+            // member.
             let shown = if name.contains(id.get(..8).unwrap_or(id)) {
                 name.into_owned()
             } else {
@@ -81,22 +81,23 @@ impl People {
         })
     }
 
-    /// Returns the id of the member that [`Self::find`] finds.
+    /// Like [`Self::find`], but returns only the member's ID.
     pub(crate) fn id(&self, who: &str) -> Result<String> {
         self.find(who).map(|member| member.id.clone())
     }
 
-    /// As [`Self::id`], for several members.
+    /// Like [`Self::id`], but for several members.
     pub(crate) fn ids(&self, who: &[String]) -> Result<Vec<String>> {
         who.iter().map(|who| self.id(who)).collect()
     }
 
-    /// Finds a member by name, id, or prefix of an id.
+    /// Finds a member by name, ID or ID prefix.
     pub(crate) fn find(&self, who: &str) -> Result<&Member> {
         if let Some(member) = self.members.iter().find(|member| member.id == who) {
             return Ok(member);
         }
-        // Members choose their names. One that is a prefix of another member's id must not be preferred to that.
+        // Members choose their own names, so a name that is a prefix of another member's ID must not take precedence
+        // over that ID.
         let is_meant = |member: &&Member| {
             member.name() == Some(who) || self.name(&member.id) == who || (who.len() >= 4 && member.id.starts_with(who))
         };
@@ -117,12 +118,12 @@ impl People {
     }
 }
 
-/// The name of a member for a column beside its id: of a long one, the beginning.
+/// Returns a member's name, truncated to fit in a table column.
 pub(crate) fn name_in_column(member: &Member) -> String {
     cut(member.name().unwrap_or("-"), MAX_NAME_WIDTH).into_owned()
 }
 
-/// The roles of a member; without an operator role it has a vote.
+/// Returns a member's roles as a comma-separated list. A member without an operator role can vote.
 pub(crate) fn roles(member: &Member) -> String {
     let flags = [("isOperator", "operator"), ("isRecoveryOperator", "recovery operator")];
     let mut roles: Vec<&str> = flags
@@ -141,7 +142,7 @@ pub(crate) fn roles(member: &Member) -> String {
     roles.join(", ")
 }
 
-/// Finds an id by a unique prefix. `list` is the command that shows all ids.
+/// Finds an ID by a unique prefix. `list` is the command to suggest for listing all IDs.
 pub(crate) fn find_id<'a>(noun: &str, list: &str, ids: impl Iterator<Item = &'a str>, who: &str) -> Result<&'a str> {
     let meant = |id: &&str| *id == who || (who.len() >= LEAST && id.starts_with(&who.to_ascii_lowercase()));
     let mut found = ids.filter(meant);
@@ -154,9 +155,9 @@ pub(crate) fn find_id<'a>(noun: &str, list: &str, ids: impl Iterator<Item = &'a 
     }
 }
 
-// Data of members and users. A proposal replaces all of it.
+// Member data and user data, which a proposal replaces as a whole.
 
-/// Warns of stored fields that the new data does not have; `None` if there are none.
+/// Returns a warning that lists the stored fields missing from the new data, or `None` if no field would be removed.
 pub(crate) fn removed_fields(now: &Value, new: &Map<String, Value>) -> Option<String> {
     let names = now.as_object()?.keys().filter(|name| !new.contains_key(*name));
     let names: Vec<String> = names.map(|name| Value::from(name.as_str()).to_string()).collect();

@@ -1,4 +1,4 @@
-//! New files and folders, which appear under their names once they are complete.
+//! Atomic creation of files and directories, which get their final names only once they are complete.
 
 use std::{
     fs::{self, File, Permissions},
@@ -26,14 +26,13 @@ use crate::{
     signals::stop_requested,
 };
 
-/// Time for work to end by itself after a signal. It may wait for a pipe.
+/// Time allowed for work to stop after a signal. The work may be blocked on a pipe.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// End of the names of incomplete files.
+/// File name suffix of incomplete files.
 const PARTIAL: &str = ".partial";
-/// Size of the buffer for writing, in bytes.
 const BUFFER: usize = 256 << 10;
 
-/// Refuses a name that is taken.
+/// Returns an error if anything already exists at `file`.
 pub(crate) fn refuse_existing(file: &Path) -> Result {
     if file.symlink_metadata().is_ok() {
         bail!("{} already exists. Choose a different file name", file.display());
@@ -41,19 +40,20 @@ pub(crate) fn refuse_existing(file: &Path) -> Result {
     Ok(())
 }
 
-/// Writes a new file, readable for its owner only.
+/// Atomically creates a file that only its owner can read.
 pub(crate) fn write_new<T>(file: &Path, write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>) -> Result<T> {
     Work::default().write_new(file, 0o600, write)
 }
 
-/// A new file that has its room on the disk, and no name yet.
+/// A temporary file with disk space reserved, which does not have its final name yet.
 pub(crate) struct ReservedFile {
     file: PathBuf,
     whole: NamedTempFile,
 }
 
 impl ReservedFile {
-    /// Takes the room for a file of this length, readable for its owner only. File systems that cannot reserve any are not asked to.
+    /// Reserves space for a file of `length` bytes that only its owner can read. Succeeds without a reservation if the
+    /// file system does not support one.
     pub(crate) fn new(file: &Path, length: u64) -> Result<Self> {
         let whole = new_partial(file, 0o600)?;
         match fallocate(&whole, FallocateFlags::KEEP_SIZE, 0, length) {
@@ -65,25 +65,25 @@ impl ReservedFile {
         }
     }
 
-    /// Writes the file, which gets its name once it is complete.
+    /// Writes the content, then gives the file its final name.
     pub(crate) fn write<T>(self, write: impl FnOnce(&mut BufWriter<&File>) -> Result<T>) -> Result<T> {
         Work::default().fill(self.whole, &self.file, write)
     }
 }
 
-/// Returns the directory of a file.
+/// Returns a file's parent directory, or `.` for a bare file name.
 pub(crate) fn directory(file: &Path) -> &Path {
     file.parent()
         .filter(|parent| !parent.as_os_str().is_empty())
         .unwrap_or(Path::new("."))
 }
 
-/// Makes a directory, and those above it, unless it is there.
+/// Creates a directory and any missing parents.
 pub(crate) fn make_directory(directory: &Path) -> Result {
     fs::create_dir_all(directory).map_err(CliError::file(directory))
 }
 
-/// Makes the temporary file of a new one, with permissions among `mode`.
+/// Creates the temporary file that will become `file`, with permissions no wider than `mode`.
 fn new_partial(file: &Path, mode: u32) -> Result<NamedTempFile> {
     let directory = directory(file);
     tempfile::Builder::new()
@@ -94,21 +94,21 @@ fn new_partial(file: &Path, mode: u32) -> Result<NamedTempFile> {
         .map_err(CliError::file(directory))
 }
 
-/// Work that writes for long, and that a signal ends without a trace.
+/// A long-running write that a signal can interrupt without leaving partial files behind.
 #[derive(Debug, Default)]
 pub(crate) struct Work {
     is_stopping: AtomicBool,
-    /// The incomplete file or folder.
+    /// Path of the incomplete file or directory.
     partial: Mutex<Option<PathBuf>>,
 }
 
 impl Work {
-    /// Runs work on a thread of its own, until it ends or a signal arrives.
+    /// Runs `work` on a dedicated thread until it finishes or a signal arrives.
     pub(crate) async fn run<T: Send + 'static>(work: impl FnOnce(&Self) -> Result<T> + Send + 'static) -> Result<T> {
         let state = Arc::new(Self::default());
         let (done, mut outcome) = oneshot::channel();
         let its_own = state.clone();
-        // No task of the runtime, since its end would wait for this.
+        // Use a plain thread rather than a runtime task, because runtime shutdown would wait for the task.
         thread::Builder::new()
             .name("files".into())
             .spawn(move || done.send(work(&its_own)))?;
@@ -121,13 +121,13 @@ impl Work {
         if tokio::time::timeout(STOP_TIMEOUT, outcome).await.is_err()
             && let Some(partial) = state.partial().take()
         {
-            // Only one of them exists.
+            // The path is either a file or a directory, so try both.
             let _ = fs::remove_file(&partial).or_else(|_| fs::remove_dir_all(&partial));
         }
         Err(CliError::Interrupted)
     }
 
-    /// Returns an error once the work has to stop.
+    /// Returns `CliError::Interrupted` once a signal has asked the work to stop.
     pub(crate) fn check(&self) -> Result {
         if self.is_stopping.load(Ordering::Relaxed) {
             Err(CliError::Interrupted)
@@ -136,7 +136,8 @@ impl Work {
         }
     }
 
-    /// Writes a new file with permissions among `mode`. Its data are on the disk before it gets its name.
+    /// Creates a file with permissions no wider than `mode`. The content is synced to disk before the file gets its
+    /// final name.
     pub(crate) fn write_new<T>(
         &self,
         file: &Path,
@@ -148,7 +149,7 @@ impl Work {
         self.fill(whole, file, write)
     }
 
-    /// Writes a file that has no name yet, and gives it one.
+    /// Writes the temporary file `whole`, then renames it to `file`.
     fn fill<T>(
         &self,
         whole: NamedTempFile,
@@ -169,7 +170,7 @@ impl Work {
         Ok(written)
     }
 
-    /// Makes a new folder for its owner only, with what `fill` writes into it.
+    /// Atomically creates a directory that only its owner can access, populated by `fill`.
     pub(crate) fn make_folder<T>(&self, folder: &Path, fill: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
         let parent = directory(folder);
         let whole = tempfile::Builder::new()
@@ -186,7 +187,7 @@ impl Work {
         self.check()?;
         renameat_with(CWD, whole.path(), CWD, folder, RenameFlags::NOREPLACE)
             .map_err(|why| CliError::file(folder)(why.into()))?;
-        // It has its name, so that nothing is left to remove.
+        // The directory has been renamed, so cancel the temporary directory's cleanup.
         let _ = whole.keep();
         sync_directory(parent)?;
         Ok(filled)
@@ -197,7 +198,8 @@ impl Work {
     }
 }
 
-/// Replaces a file, or writes a new one, for its owner only. Readers see the whole earlier content or the whole new one.
+/// Atomically replaces or creates a file that only its owner can read. Readers see either the complete old content or
+/// the complete new content.
 pub(crate) fn replace(file: &Path, content: &[u8]) -> Result {
     let mut whole = new_partial(file, 0o600)?;
     whole.write_all(content).map_err(CliError::file(file))?;
@@ -206,13 +208,14 @@ pub(crate) fn replace(file: &Path, content: &[u8]) -> Result {
     sync_directory(directory(file))
 }
 
-/// Beginning of a temporary name, which tells the file that it belongs to if the machine stops.
+/// Returns the prefix for a temporary file's name. It includes the final name, so that a file left behind by a crash
+/// can be identified.
 fn prefix(file: &Path) -> String {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     format!(".{}.", name.chars().take(40).collect::<String>())
 }
 
-/// Makes a new name durable, if the file system can.
+/// Syncs a directory so that new entries are durable, if the file system supports it.
 pub(crate) fn sync_directory(directory: &Path) -> Result {
     strict_input::text::sync_directory(directory).map_err(CliError::file(directory))
 }

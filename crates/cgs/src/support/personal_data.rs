@@ -1,4 +1,4 @@
-//! Personal data of proposals: the values that the signed actions have digests of.
+//! Personal data in proposals. The signed actions contain only digests of these values.
 
 use client::{Action, ClientError, PersonalValue, PersonalValueState, PrivateActions};
 use serde_json::Value;
@@ -17,15 +17,15 @@ pub(crate) struct Publishing {
     pub(crate) public: bool,
 }
 
-/// The personal values of a proposal, compared with the digests that its proposer has signed.
+/// A proposal's personal values, checked against the digests that its proposer signed.
 pub(crate) struct CheckedPersonalData {
     values: Vec<PersonalValue>,
-    /// Whether the service refused them, since the caller is no member.
+    /// Whether the service refused to return the values because the caller is not a member.
     is_refused: bool,
 }
 
 impl CheckedPersonalData {
-    /// Reads the values. Proposals without digests need no request.
+    /// Fetches a proposal's personal values. Makes no request if the proposal contains no digests.
     pub(crate) async fn of(proposal: &str, actions: &[Action], session: &Session) -> Result<Self> {
         match session.personal_data(proposal, actions).await {
             Ok(values) => Ok(Self {
@@ -40,12 +40,12 @@ impl CheckedPersonalData {
         }
     }
 
-    /// The values for programs; `None` for a proposal without digests.
+    /// Returns the values as JSON, or `None` if the proposal contains no digests.
     pub(crate) fn value(&self) -> Option<Value> {
         (!self.values.is_empty()).then(|| serde_json::json!(self.values))
     }
 
-    /// The values as text, one line each; empty for a proposal without digests.
+    /// Formats the values one per line. Returns an empty string if the proposal contains no digests.
     pub(crate) fn text(&self) -> String {
         if self.is_refused {
             return "\nThis proposal refers to personal data that only members can view.\n".into();
@@ -69,10 +69,10 @@ impl CheckedPersonalData {
         )
     }
 
-    /// Returns an error unless the service showed every value that the proposer has signed.
+    /// Checks that the service returned every value that the proposer signed.
     ///
     /// # Errors
-    /// [`CliError::NotAsExpected`] that names the first field without its value.
+    /// Returns [`CliError::NotAsExpected`], identifying the first field whose value is missing or does not match.
     pub(crate) fn require(&self) -> Result {
         match workflows::unknown_value(&self.values) {
             None => Ok(()),
@@ -83,9 +83,9 @@ impl CheckedPersonalData {
     }
 }
 
-/// Returns a warning if actions have personal data in the clear.
+/// Returns a warning if the actions contain personal data in plaintext.
 pub(crate) fn warning(actions: &[Action]) -> Result<Option<&'static str>> {
-    // Claims to remove from an invitation are signed as they are, so they count too.
+    // Claims being removed from an invitation are signed in plaintext, so check them too.
     let without_type = |mut action: Action| {
         if let Some(arguments) = action.args.as_mut().and_then(Value::as_object_mut) {
             arguments.remove("type");

@@ -1,7 +1,7 @@
-//! The program that answers questions (`packages/answers`), and a Python that runs it.
+//! The query engine (`packages/answers`), and the Python interpreter that runs it.
 //!
-//! Its sources are part of this binary. Its libraries are those of the `python3` that the shell finds, or of an environment that is made
-//! once in the user's data directory, from pinned digests.
+//! The engine's sources are embedded in this binary. Its libraries come either from the `python3` on the `PATH`, or
+//! from a virtual environment that is created once in the user's data directory from hash-pinned requirements.
 
 mod dry_run;
 
@@ -24,29 +24,29 @@ use crate::{
     },
 };
 
-/// Files of the Python packages `answers` and `cgs`, with their paths in a folder for modules.
+/// Embedded source files of the `answers` and `cgs` Python packages, as pairs of relative path and contents.
 const SOURCES: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/answers.rs"));
-/// Libraries of the program with the digests of their files, for pip.
+/// The query engine's hash-pinned pip requirements.
 const REQUIREMENTS: &str = include_str!("../../../../packages/answers/requirements.txt");
-/// Libraries that a `python3` must have in the same version.
+/// Libraries that an existing `python3` must have at exactly the pinned versions.
 const LIBRARIES: [&str; 2] = ["duckdb", "opendp"];
-/// Prints the versions of the libraries in the arguments.
+/// Python script that prints the versions of the libraries given as arguments. It fails before Python 3.10.
 const VERSIONS: &str = "import sys; from importlib.metadata import version; \
                         assert sys.version_info >= (3, 10); print(*map(version, sys.argv[1:]))";
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Longest end of pip's output in an error, in bytes.
+/// Maximum amount of pip's output, taken from the end, that is included in an error, in bytes.
 const MAX_SHOWN: usize = 2000;
 
-/// The program, ready to run.
+/// An installed query engine that is ready to run.
 #[derive(Debug, Clone)]
 pub(crate) struct Answers {
     python: PathBuf,
-    /// Folder with its modules.
+    /// Folder that contains the engine's Python modules.
     sources: PathBuf,
 }
 
 impl Answers {
-    /// Writes the sources into a folder, and finds a Python or makes an environment for them.
+    /// Writes the engine's sources into `folder`, and finds a suitable Python or creates a virtual environment.
     pub(crate) async fn install(folder: &Path, context: &Context) -> Result<Self> {
         let python = match find_python()? {
             Some(python) => python,
@@ -55,12 +55,12 @@ impl Answers {
         Self::write(python, folder)
     }
 
-    /// Returns the program in the user's data directory; `None` if no Python has the libraries.
+    /// Sets up the engine in the user's data directory, or returns `None` if no Python has the required libraries.
     fn find() -> Result<Option<Self>> {
         find_python()?.map(Self::in_data_folder).transpose()
     }
 
-    /// Returns the program for the commands that need none of the libraries, and so run with any `python3`.
+    /// Sets up the engine for commands that need no libraries, and therefore run with any `python3`.
     fn without_libraries() -> Result<Self> {
         Self::in_data_folder(PathBuf::from("python3"))
     }
@@ -73,7 +73,7 @@ impl Answers {
     fn write(python: PathBuf, folder: &Path) -> Result<Self> {
         for (path, text) in SOURCES {
             let file = folder.join(path);
-            // Another page may be reading it.
+            // Leave an up-to-date file untouched, because another web UI may be reading it.
             if fs::read(&file).is_ok_and(|found| found == text.as_bytes()) {
                 continue;
             }
@@ -86,17 +86,18 @@ impl Answers {
         })
     }
 
-    /// Returns whether its sources are still there. People clean up their data directories.
+    /// Returns `true` if all source files still exist. Users may clean up their data directories.
     fn is_complete(&self) -> bool {
         SOURCES.iter().all(|(path, _)| self.sources.join(path).is_file())
     }
 
-    /// Returns the words of the command `python3 -m answers`.
+    /// Returns the arguments of the command `python3 -m answers`.
     pub(crate) fn words(&self) -> [&std::ffi::OsStr; 3] {
         [self.python.as_os_str(), "-m".as_ref(), "answers".as_ref()]
     }
 
-    /// Returns the variables with which Python finds the program, and nothing in the working directory instead.
+    /// Returns the environment variables that make Python import the engine, and not modules from the working
+    /// directory.
     pub(crate) fn variables(&self) -> [(&'static str, String); 3] {
         [
             ("PYTHONPATH", self.sources.display().to_string()),
@@ -106,7 +107,7 @@ impl Answers {
     }
 }
 
-/// Returns the versions that [`LIBRARIES`] must have.
+/// Returns the pinned version of each library in [`LIBRARIES`].
 fn pinned_versions() -> Vec<&'static str> {
     let version = |library: &&str| {
         let pin = REQUIREMENTS
@@ -117,7 +118,7 @@ fn pinned_versions() -> Vec<&'static str> {
     LIBRARIES.iter().filter_map(version).collect()
 }
 
-/// Returns the first Python that has the libraries: the one of the shell, or that of the environment.
+/// Returns a Python that has the required libraries, trying `python3` on the `PATH` and then the virtual environment.
 fn find_python() -> Result<Option<PathBuf>> {
     let own = environment_folder()?.join("bin/python3");
     let candidates = [PathBuf::from("python3"), own];
@@ -137,7 +138,7 @@ fn has_libraries(python: &Path) -> bool {
     })
 }
 
-/// Returns a folder for files that this program can make again. Another content has another folder.
+/// Returns a folder for files that this program can regenerate. The folder name includes a digest of `content`.
 fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
     let own = variable("XDG_DATA_HOME").map(PathBuf::from);
     let base = own.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".local/share")));
@@ -147,17 +148,17 @@ fn data_folder(name: &str, content: &str) -> Result<PathBuf> {
     Ok(base.join("cgs").join(format!("{name}-{digest}")))
 }
 
-/// Returns the folder of the environment.
+/// Returns the folder of the Python virtual environment.
 fn environment_folder() -> Result<PathBuf> {
     data_folder("python", REQUIREMENTS)
 }
 
-/// Makes the environment, and returns its Python.
+/// Creates the virtual environment, and returns the path of its interpreter.
 async fn make_environment(context: &Context) -> Result<PathBuf> {
     let folder = environment_folder()?;
     make_directory(directory(&folder))?;
     if folder.exists() {
-        // Its Python has been replaced or removed since.
+        // The existing environment is unusable, because its Python was replaced or removed.
         fs::remove_dir_all(&folder).map_err(CliError::file(&folder))?;
     }
     let [duckdb, opendp] = LIBRARIES;
@@ -168,7 +169,7 @@ async fn make_environment(context: &Context) -> Result<PathBuf> {
     let target = folder.clone();
     let made = Work::run(move |work| work.make_folder(&target, |new| fill_environment(new, work))).await;
     let python = folder.join("bin/python3");
-    // Another `cgs dev --answers` may have been faster.
+    // Ignore a failure if a concurrent `cgs dev --answers` has already created the environment.
     if !has_libraries(&python) {
         made?;
         bail!(
@@ -204,7 +205,7 @@ fn fill_environment(folder: &Path, work: &Work) -> Result {
     run(install, folder, work, way_out)
 }
 
-/// Runs a command to its end, or until a signal arrives. An error has the end of its output.
+/// Runs a command until it exits or a signal arrives. On failure, the error includes the end of the command's output.
 fn run(mut command: Command, folder: &Path, work: &Work, way_out: &str) -> Result {
     let log = folder.join("install.log");
     let output = File::create(&log).map_err(CliError::file(&log))?;
@@ -229,12 +230,12 @@ fn run(mut command: Command, folder: &Path, work: &Work, way_out: &str) -> Resul
     bail!("{program} failed ({status}): {way_out}\n{said}")
 }
 
-/// A child process that ends with its owner.
+/// A child process that is killed on drop.
 struct Running(std::process::Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // An error means that it has ended already.
+        // An error only means that the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -1,4 +1,4 @@
-//! The recovery of a service, as its operators and members follow it.
+//! Tracks and advances a service's disaster recovery on behalf of operators and members.
 
 use std::time::{Duration, Instant};
 
@@ -17,12 +17,12 @@ use crate::{
 };
 
 const OPEN: &str = "transition_service_to_open";
-/// Pause between two looks at the service.
+/// Interval between checks of the recovery's state.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long the service may be unreachable while it is followed.
+/// How long to tolerate an unreachable service while following a recovery.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A service that is being recovered, for the member of a profile.
+/// A connection to a recovering service, as the profile's member.
 pub(crate) struct Recovery<'a> {
     pub(crate) recovering: Recovering,
     context: &'a Context,
@@ -33,28 +33,28 @@ pub(crate) struct Recovery<'a> {
 pub(crate) struct RecoveryState {
     /// `Recovering`, `WaitingForRecoveryShares` or `Open`.
     pub(crate) status: String,
-    /// The last transaction that was recovered; `None` if the service was never recovered.
+    /// The last recovered transaction, or `None` if the service has never been recovered.
     pub(crate) last: Option<String>,
-    /// The identities before and after the recovery, PEM.
+    /// The service certificates from before and after the recovery, as PEM.
     identities: Option<(String, String)>,
     /// The proposal to open the service.
     pub(crate) proposal: Option<Proposal>,
-    /// Names of the members whose votes the proposal waits for.
+    /// Names of the members that have yet to vote on the proposal.
     pub(crate) votes: Vec<String>,
     /// The number of votes that the proposal still needs.
     missing_votes: usize,
-    /// Whether the proposal waits for the caller's vote.
+    /// Whether the proposal awaits the caller's vote.
     awaits_me: bool,
-    /// The shares, while the service waits for them.
+    /// Progress of recovery share submission, while the service is waiting for shares.
     pub(crate) shares: Option<Shares>,
-    /// Names of the members who could give a share.
+    /// Names of the members that can submit a recovery share.
     pub(crate) holders: Vec<String>,
     private: Option<Progress>,
     url: String,
 }
 
 impl<'a> Recovery<'a> {
-    /// Connects to the service of the profile, at a new address if there is one.
+    /// Connects to the profile's service, at `url` if one is given.
     pub(crate) async fn connect(context: &'a Context, url: Option<&str>) -> Result<Self> {
         let name = context.profile()?;
         let profiles = context.profiles()?;
@@ -69,18 +69,18 @@ impl<'a> Recovery<'a> {
         self.recovering.service()
     }
 
-    /// The member id of the caller.
+    /// Returns the caller's member ID.
     pub(crate) fn me(&self) -> Result<&str> {
         Ok(self.service().connection().identity()?.id())
     }
 
-    /// The displayed name of a member.
+    /// Returns a member's display name, escaped to a single line.
     pub(crate) async fn name_of(&self, member: &str) -> Result<String> {
         let people = People::new(self.service().members().await?);
         Ok(one_line(people.name(member)).into_owned())
     }
 
-    /// Checks that the recovered ledger has the last transaction that this profile has seen, and returns it.
+    /// Checks that the recovered ledger contains the profile's pinned transaction, and returns that transaction's ID.
     pub(crate) async fn check_pin(&self) -> Result<Option<TxId>> {
         if self.context.pin() == PinPolicy::Forget {
             self.context
@@ -105,14 +105,14 @@ impl<'a> Recovery<'a> {
         })
     }
 
-    /// Has the profile go on with the recovered service if the caller has accepted the loss of transactions. Later commands then
-    /// do not miss them again.
+    /// If the caller passed `--accept-rollback`, switches the profile to the recovered service, so that later commands
+    /// do not report the lost transactions again.
     pub(crate) async fn accept_loss(&self, state: &RecoveryState) -> Result {
         if self.context.pin() != PinPolicy::Forget {
             return Ok(());
         }
         if state.is_open() {
-            // The members' signatures prove its identity.
+            // The service is open, so the members' signatures prove its new identity.
             let service = Service::open(self.context.profiles()?, &self.context.profile()?, PinPolicy::Forget).await?;
             rollback_notice::tell_report(service.report_rollback().await?, self.context);
             service.keep_pin().await?;
@@ -171,13 +171,14 @@ impl<'a> Recovery<'a> {
         Ok(state)
     }
 
-    /// Finds the open proposal to open the recovered service.
+    /// Finds the pending proposal to open the recovered service.
     async fn pending(&self, state: &RecoveryState) -> Result<Option<Proposal>> {
         let is_opening = |open: &[Action]| matches!(open, [only] if state.is_opened_by(only));
         voting::find_open(self.service(), is_opening).await
     }
 
-    /// Votes for opening the recovered service, and proposes it if nobody has. Others may decide it at the same moment.
+    /// Votes to open the recovered service, creating the proposal if it does not exist. Errors are ignored if other
+    /// members decide the proposal concurrently.
     pub(crate) async fn support(&self, state: &RecoveryState) -> Result {
         let outcome = self.try_support(state).await;
         if outcome.is_err() && self.service().network().await?.service_status != "Recovering" {
@@ -207,8 +208,8 @@ impl<'a> Recovery<'a> {
         }
     }
 
-    /// Withdraws proposals of the caller to open the service after another one was accepted: members who began at the same
-    /// moment made one each.
+    /// Withdraws the caller's redundant proposals to open the service after another proposal was accepted. Members that
+    /// start at the same time each create their own proposal.
     pub(crate) async fn withdraw_surplus(&self, state: &RecoveryState) -> Result {
         let service = self.service();
         let me = self.me()?;
@@ -223,14 +224,14 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    /// Prints each change until the recovery has come as far as `is_done` says.
+    /// Polls the recovery, printing each change of state, until `is_done` returns true.
     pub(crate) async fn follow(&self, is_done: impl Fn(&RecoveryState) -> bool) -> Result<RecoveryState> {
         let mut shown = String::new();
         let mut seen = Instant::now();
         loop {
             match self.state().await {
                 Ok(state) if is_done(&state) => return Ok(state),
-                // Members who begin at the same moment make a proposal each. All vote for the first one.
+                // Members that start at the same time each create a proposal. All of them vote for the first proposal.
                 Ok(state) if state.awaits_me => self.support(&state).await?,
                 Ok(state) => {
                     seen = Instant::now();
@@ -253,17 +254,17 @@ impl RecoveryState {
         self.status == "Open"
     }
 
-    /// Whether there are enough shares, so that the service completes the recovery by itself.
+    /// Whether enough shares have been submitted for the service to complete the recovery automatically.
     pub(crate) fn completes(&self) -> bool {
         self.private.is_some()
     }
 
-    /// Whether the members have decided to open the service, so that it takes shares.
+    /// Whether the members have voted to open the service and it is accepting recovery shares.
     pub(crate) fn takes_shares(&self) -> bool {
         self.shares.is_some() && self.private.is_none()
     }
 
-    /// The action that opens the service, which names it before and after the recovery.
+    /// Returns the action that opens the service, which specifies its previous and next identities.
     fn action(&self) -> Option<Action> {
         let (previous, next) = self.identities.as_ref()?;
         let arguments = json!({ "previous_service_identity": previous, "next_service_identity": next });
@@ -285,7 +286,7 @@ impl RecoveryState {
         action.name == OPEN && same("previous_service_identity", previous) && same("next_service_identity", next)
     }
 
-    /// The progress, and the next step of those who are needed.
+    /// Describes the recovery's progress and the next step for the members that still need to act.
     pub(crate) fn text(&self, context: &Context) -> String {
         let names = |names: &[String]| one_line(&names.join(", ")).into_owned();
         let recover = format!("member recover --url {}", self.url);

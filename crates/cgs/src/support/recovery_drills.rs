@@ -1,35 +1,34 @@
-//! Who could give a recovery share, and has proven it.
+//! Tracks which recovery share holders have completed a recovery drill.
 
 use client::recovery::REHEARSAL_DAYS;
 use serde_json::{Value, json};
 
 use crate::output::{date, one_line};
 
-/// Seconds of a day.
 const DAY: i64 = 86_400;
 
-/// A member with a recovery share.
+/// A member that holds a recovery share.
 pub(crate) struct ShareHolder {
     pub(crate) name: String,
-    /// Whether the share alone is enough.
+    /// Whether this member's share alone is enough to recover the service.
     pub(crate) is_owner: bool,
-    /// Time of the last rehearsal with the present key, in seconds since 1970.
+    /// Time of the member's last recovery drill with its current key, in Unix seconds.
     pub(crate) rehearsed: Option<i64>,
 }
 
-/// The rehearsals of all members with a recovery share.
+/// The recovery drill status of every member that holds a recovery share.
 pub(crate) struct Rehearsals {
     needed: u64,
     holders: Vec<ShareHolder>,
 }
 
 impl Rehearsals {
-    /// `needed` is the number of shares that recover the service.
+    /// `needed` is the recovery threshold: the number of shares required to recover the service.
     pub(crate) fn new(needed: u64, holders: Vec<ShareHolder>) -> Self {
         Self { needed, holders }
     }
 
-    /// Returns whether members who have rehearsed lately could recover the service.
+    /// Returns whether the members with a recent recovery drill hold enough shares to recover the service.
     pub(crate) fn are_enough(&self, now: i64) -> bool {
         let is_recent = |holder: &&ShareHolder| holder.rehearsed.is_some_and(|at| now - at <= REHEARSAL_DAYS * DAY);
         let recent = || self.holders.iter().filter(is_recent);
@@ -37,7 +36,8 @@ impl Rehearsals {
         recent().any(|holder| holder.is_owner) || participants >= self.needed.max(1)
     }
 
-    /// Names the members with the dates of their rehearsals: `ada on 2027-03-12; none yet for cedar`.
+    /// Lists the share holders with the dates of their last recovery drills, for example
+    /// `ada on 2027-03-12; none yet for cedar`.
     pub(crate) fn text(&self) -> String {
         let dated = self
             .holders
@@ -56,7 +56,7 @@ impl Rehearsals {
         }
     }
 
-    /// Returns the rehearsals for programs.
+    /// Returns each share holder's recovery drill status as JSON.
     pub(crate) fn value(&self) -> Value {
         let holder =
             |one: &ShareHolder| json!({ "name": one.name, "isOwner": one.is_owner, "rehearsedAt": one.rehearsed });

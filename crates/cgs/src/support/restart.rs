@@ -1,10 +1,11 @@
-//! The confirmation of a restart by the members, as commands show it.
+//! Formats the status of the members' confirmation of a service restart.
 
 use client::resume::Status;
 
 use crate::support::members::People;
 
-/// Says whose confirmation is missing, and what waits for it; `None` if nothing does.
+/// Describes which members have yet to confirm a restart and what is blocked until they do. Returns `None` if no
+/// confirmation is pending.
 pub(crate) fn awaited(status: &Status, people: &People) -> Option<String> {
     let is_leaving = |id: &&String| status.leaving.contains(id);
     let (leaving, awaited): (Vec<&String>, Vec<&String>) = status.awaited.iter().partition(is_leaving);

@@ -1,5 +1,7 @@
-//! Records of the texts that a profile was shown or has written. Members sign only texts that they have reviewed: a draft may
-//! change in the meantime, and a dishonest service may show different texts.
+//! Records which texts a profile has been shown or has written.
+//!
+//! Members sign only texts that they have reviewed, because a draft may change in the meantime and a dishonest service
+//! may show different texts.
 
 use client::{Action, ClientError};
 use serde_json::{Value, json};
@@ -11,7 +13,7 @@ use crate::{
     support::terms,
 };
 
-/// The command group of proposals.
+/// The `noun` used for reviews of whole proposals.
 const PROPOSAL: &str = "proposal";
 
 /// Option to vote without a review.
@@ -23,29 +25,30 @@ pub(crate) struct ReviewArgs {
 }
 
 impl ReviewArgs {
-    /// Whether the text must have been reviewed.
+    /// Whether the caller must have reviewed the text before signing, which is the case unless `--unread` was given.
     pub(crate) fn is_required(self) -> bool {
         !self.unread
     }
 }
 
-/// A text for review: a contract, a document with its contract, or all actions of a proposal.
+/// Content that must be reviewed before signing: a contract, a document with its contract ID, or all actions of a
+/// proposal.
 pub(crate) struct Text<'a> {
     /// The command group: `contract`, `document`, `user-document` or `proposal`.
     pub(crate) noun: &'static str,
     pub(crate) id: &'a str,
     pub(crate) contract: Option<&'a str>,
     pub(crate) data: &'a Value,
-    /// The terms of a contract, if it has any.
+    /// The contract's terms, if it has any.
     pub(crate) terms: Option<&'a Value>,
 }
 
-/// Member of the record of a contract with terms. A contract whose data has it is recorded in the same way, so that no contract
-/// without terms looks like one with terms.
+/// JSON key that holds the terms in a contract's review record. A contract whose data contains this key is wrapped in
+/// the same way, so that a contract without terms can never be mistaken for a contract with terms.
 const TERMS: &str = "terms of the contract";
 
 impl<'a> Text<'a> {
-    /// The contract or document in an action.
+    /// Extracts the contract or document that an action proposes, if there is one.
     pub(crate) fn of(action: &'a Action) -> Option<Self> {
         let args = action.args.as_ref()?;
         let (noun, key) = match action.name.as_str() {
@@ -68,7 +71,7 @@ impl<'a> Text<'a> {
         })
     }
 
-    /// All actions of a proposal.
+    /// Creates a review text that covers all actions of a proposal.
     pub(crate) fn whole(id: &'a str, actions: &'a Value) -> Self {
         Self {
             noun: PROPOSAL,
@@ -79,12 +82,12 @@ impl<'a> Text<'a> {
         }
     }
 
-    /// Records that the profile was shown or has written the text.
+    /// Records that this text was shown to, or written by, the profile's user.
     pub(crate) fn record_read(&self, session: &Session, context: &Context) -> Result {
         self.keep("read", session, context)
     }
 
-    /// As [`Self::record_read`], and keeps the text of the version, with which later changes are merged.
+    /// Like [`Self::record_read`], but also saves this version's text as the base for merging later changes.
     pub(crate) fn record_version(&self, version: &str, session: &Session, context: &Context) -> Result {
         let value = json!({ "version": version, "data": self.data });
         context
@@ -93,7 +96,7 @@ impl<'a> Text<'a> {
         self.record_read(session, context)
     }
 
-    /// Records that the profile has made a proposal, without having been shown it.
+    /// Records that the profile created this proposal, even though it was not displayed.
     pub(crate) fn record_made(&self, session: &Session, context: &Context) -> Result {
         self.keep("made", session, context)
     }
@@ -104,10 +107,10 @@ impl<'a> Text<'a> {
             .remember(&session.profile, &self.file(how), &self.value()?)?)
     }
 
-    /// Returns an error unless this is the text that the profile was shown or has written last.
+    /// Checks that this text matches the text that the profile was last shown or last wrote.
     ///
     /// # Errors
-    /// [`CliError::Usage`] if the text was never reviewed, [`CliError::Conflict`] if it has changed since.
+    /// Returns [`CliError::Usage`] if the text was never reviewed, or [`CliError::Conflict`] if it has changed since.
     pub(crate) fn check(&self, session: &Session, context: &Context) -> Result {
         let now = self.value()?;
         let profiles = context.profiles()?;
@@ -131,8 +134,8 @@ impl<'a> Text<'a> {
         )))
     }
 
-    /// Like [`Self::check`], but accepts a review with any profile of the same person. This is sufficient for proposals, since they
-    /// do not change.
+    /// Like [`Self::check`], but accepts a review made with any of the user's profiles. This is sufficient for
+    /// proposals, because they never change.
     fn check_person(&self, session: &Session, context: &Context) -> Result {
         let now = self.value()?;
         let profiles = context.profiles()?;
@@ -156,7 +159,7 @@ impl<'a> Text<'a> {
         )
     }
 
-    /// The name of the text for messages.
+    /// Returns the name by which messages refer to this text.
     fn name(&self) -> String {
         if self.noun == PROPOSAL {
             format!("proposal {}", short(self.id))
@@ -165,13 +168,14 @@ impl<'a> Text<'a> {
         }
     }
 
-    /// The command that shows the text.
+    /// Returns the command that shows this text.
     fn show(&self, context: &Context) -> String {
         let id = if self.noun == PROPOSAL { short(self.id) } else { self.id };
         context.command(&format!("{} show {id}", self.noun))
     }
 
-    /// The value that is compared, with numbers as the service writes them: `1` for `1.0`.
+    /// Returns the normalised value to record and compare. Numbers are written as the service writes them, for example
+    /// `1` for `1.0`.
     fn value(&self) -> Result<Value> {
         let whole = match self.noun {
             "contract" if self.terms.is_some() || self.data.get(TERMS).is_some() => {
@@ -192,7 +196,7 @@ impl<'a> Text<'a> {
     }
 }
 
-/// Returns the text of a version, if it is the one that the profile has read or written last.
+/// Returns the saved text of `version`, if that is the version that the profile last read or wrote.
 pub(crate) fn version(
     noun: &str,
     id: &str,
@@ -207,14 +211,14 @@ pub(crate) fn version(
     Ok(kept.and_then(|mut kept| kept.get_mut("data").map(Value::take)))
 }
 
-/// The name of the file with a record about a text.
+/// Returns the name of the profile file that stores a review record.
 fn file(how: &str, noun: &str, id: &str) -> String {
     let digest = hex::encode(crypto::sha256(format!("{noun} {id}").as_bytes()));
     format!("{how}-{}.json", digest.get(..32).unwrap_or_default())
 }
 
-/// Returns an error if a proposal has a text that the profile has not reviewed. A contract or document may have been read by its
-/// name; other texts are reviewed with their proposal.
+/// Returns an error if a proposal contains text that the profile has not reviewed. A contract or document can be
+/// reviewed with its own `show` command, whereas other texts are reviewed as part of the proposal.
 pub(crate) fn check(id: &str, actions: &[Action], session: &Session, context: &Context) -> Result {
     if let [action] = actions
         && let Some(text) = Text::of(action)
@@ -235,13 +239,13 @@ pub(crate) fn check(id: &str, actions: &[Action], session: &Session, context: &C
     }
 }
 
-/// Whether an action has a text for review, other than a contract, a document or a constitution.
+/// Whether an action contains text that must be reviewed, other than a contract, a document or a constitution.
 fn has_text(action: &Action) -> bool {
     match action.name.as_str() {
         "set_deployment_spec" | "set_deployment_info" | "set_clean_room_policy" | "extend_contract" => true,
-        // A program that decides which nodes may get the keys.
+        // The join policy is a program that decides which nodes can receive the service keys.
         "set_node_join_policy" => true,
-        // Has the container policy of the nodes to be trusted.
+        // This action can include the container policy of the nodes to be trusted.
         "add_snp_host_data" => {
             let policy = action
                 .args

@@ -1,5 +1,5 @@
-//! Keys that the service holds for clean rooms. Members vote to enable or rotate a key; then any member asks the service to
-//! generate it.
+//! Keys that the service holds on behalf of clean rooms. Members vote to enable or rotate a key, and any member can
+//! then ask the service to generate it.
 
 use client::Action;
 use serde_json::{Value, json};
@@ -11,12 +11,11 @@ use crate::{
     support::{files::extend, voting::Proposing},
 };
 
-/// The keys of the service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ServiceKeyKind {
-    /// Signs ID tokens.
+    /// The key that signs ID tokens.
     Issuer,
-    /// Signs payloads of clean rooms.
+    /// The key that signs payloads for clean rooms.
     Signing,
 }
 
@@ -52,7 +51,8 @@ impl ServiceKeyKind {
         })
     }
 
-    /// Returns `{reqId, kid}`, and `signsFrom` if the key signs only later.
+    /// Asks the service to generate the key. Returns `{reqId, kid}`, plus `signsFrom` if the key becomes active only
+    /// later.
     async fn generate(self, session: &Session) -> Result<Value> {
         Ok(match self {
             Self::Issuer => json!(session.make_issuer_key().await?),
@@ -61,7 +61,7 @@ impl ServiceKeyKind {
     }
 }
 
-/// Proposes to enable a key, and generates it if the proposal is accepted at once.
+/// Proposes enabling a key, and generates the key if the proposal is accepted immediately.
 pub(crate) async fn enable(kind: ServiceKeyKind, how: Proposing, session: &Session, context: &Context) -> Result {
     let noun = kind.noun();
     if kind.is_enabled(session).await? {
@@ -73,13 +73,13 @@ pub(crate) async fn enable(kind: ServiceKeyKind, how: Proposing, session: &Sessi
     propose(kind, kind.enabling()?, how, session, context).await
 }
 
-/// Proposes to rotate a key, and generates the new one if the proposal is accepted at once.
+/// Proposes rotating a key, and generates the new key if the proposal is accepted immediately.
 pub(crate) async fn rotate(kind: ServiceKeyKind, how: Proposing, session: &Session, context: &Context) -> Result {
     require_enabled(kind, session).await?;
     propose(kind, kind.rotating(), how, session, context).await
 }
 
-/// Proposes to replace the signing key of tokens, which somebody else has.
+/// Proposes replacing a compromised ID token signing key.
 pub(crate) async fn replace_compromised_issuer_key(how: Proposing, session: &Session, context: &Context) -> Result {
     let kind = ServiceKeyKind::Issuer;
     require_enabled(kind, session).await?;
@@ -103,7 +103,8 @@ async fn propose(kind: ServiceKeyKind, action: Action, how: Proposing, session: 
     propose_and_make(action, how, make, &next, session, context).await
 }
 
-/// Makes a proposal, and runs `make` if it is accepted at once. Otherwise prints `next`, the command that generates the key.
+/// Submits a proposal, and runs `make` to generate the key if the proposal is accepted immediately. Otherwise prints
+/// `next`, the command that generates the key later.
 pub(crate) async fn propose_and_make(
     action: Action,
     how: Proposing,
@@ -138,8 +139,8 @@ pub(crate) async fn propose_and_make(
     outcome.check()
 }
 
-/// Generates the keys that an accepted proposal asks for, and says so. The command of the last vote does it, so that nobody has to
-/// come back.
+/// Generates and reports any keys that an accepted proposal calls for. The command that casts the deciding vote does
+/// this, so that no member has to run a separate command afterwards.
 pub(crate) async fn make_accepted(actions: &[Action], session: &Session, context: &Context) {
     for action in actions {
         let contract = action
@@ -174,7 +175,7 @@ pub(crate) async fn make_accepted(actions: &[Action], session: &Session, context
     }
 }
 
-/// The id of a key, and the step that is due before it signs.
+/// Formats a key's ID and, if the key is not active yet, the step to take before it starts signing.
 pub(crate) fn describe(key: &Value) -> String {
     let name = key
         .get("kid")

@@ -1,5 +1,5 @@
-//! Commands that answers and errors offer as the next step. They repeat the global options of the caller, so that they work when
-//! they are copied.
+//! Commands that output and error messages suggest as the next step. They repeat the caller's global options so that
+//! they work when copied.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use crypto::shell_word;
 
 use crate::support::environment::arguments;
 
-/// Commands that use no profile, or that another person runs with a profile of their own.
+/// Commands that need no profile, or that a different person runs with their own profile.
 const WITHOUT_PROFILE: [&str; 13] = [
     "-",
     "attestation ",
@@ -23,9 +23,9 @@ const WITHOUT_PROFILE: [&str; 13] = [
     "node init",
     "user invitation accept ",
 ];
-/// Text in front of a command that other members type, with their own profiles.
+/// Phrases that introduce a command for other members to run with their own profiles.
 const OF_OTHERS: [&str; 2] = ["they should run: ", "Members confirm by running `"];
-/// Text in front of a command, as opposed to the name of the program in a sentence.
+/// Prefixes that mark `cgs` as the start of a command, rather than the program's name in a sentence.
 const BEFORE_COMMAND: [&str; 5] = ["`", ": ", ", ", " or ", "\n"];
 
 /// The global options that select a profile, as the caller gave them on the command line or in the environment.
@@ -43,13 +43,13 @@ impl FollowUp {
         }
     }
 
-    /// The command line of a follow-up command.
+    /// Formats a follow-up command with the caller's global options.
     pub(crate) fn command(&self, words: &str) -> String {
         format!("cgs {}{words}", self.options(|_| true))
     }
 
-    /// The command line of a follow-up command for a profile that was just stored. It is the current one, unless the caller
-    /// selects another.
+    /// Formats a follow-up command for a newly saved profile. That profile is now the default, so `--profile` is
+    /// included only if the caller selected a profile explicitly.
     pub(crate) fn command_as(&self, profile: &str, words: &str) -> String {
         let selected = self.profile.as_ref().map(|_| profile.to_owned());
         Self {
@@ -59,12 +59,12 @@ impl FollowUp {
         .command(words)
     }
 
-    /// The command line of this process with another value of `--version`; `None` if it has none.
+    /// Returns this process's command line with a different `--version` value, or `None` if it has no such option.
     pub(crate) fn repeat_with_version(&self, version: &str) -> Option<String> {
         with_version(&arguments(), version).map(|arguments| self.repeat(&arguments))
     }
 
-    /// The arguments of this process as a command line, with the options that came from the environment.
+    /// Formats `arguments` as a command line, adding any global options that came from the environment.
     pub(crate) fn repeat(&self, arguments: &[String]) -> String {
         let is_given = |flag: &str| {
             arguments
@@ -75,8 +75,8 @@ impl FollowUp {
         format!("cgs {}{}", self.options(|flag| !is_given(flag)), words.join(" "))
     }
 
-    /// Completes the commands in a text. A text that selects a profile itself stays as it is. Not for texts that quote
-    /// documents: these could contain something that looks like a command.
+    /// Adds the caller's global options to each command in `text`, unless `text` already selects a profile. Do not use
+    /// this on messages that quote documents, which could contain something that looks like a command.
     pub(crate) fn complete(&self, text: &str) -> String {
         if text.contains("--profile") {
             return text.to_owned();
@@ -88,7 +88,7 @@ impl FollowUp {
             let is_command = !is_of_others && BEFORE_COMMAND.iter().any(|before| whole.ends_with(*before));
             whole += "cgs ";
             if is_command && !WITHOUT_PROFILE.iter().any(|other| words.starts_with(*other)) {
-                // `cgs login` names the profile that it stores.
+                // `cgs login` takes the profile name as an argument, so omit `--profile`.
                 whole += &self.options(|flag| flag != "--profile" || !words.starts_with("login"));
             }
             whole += words;
@@ -96,7 +96,7 @@ impl FollowUp {
         whole
     }
 
-    /// The options as they are typed, each with a blank after it.
+    /// Formats the wanted global options as shell words, each followed by a space.
     fn options(&self, is_wanted: impl Fn(&str) -> bool) -> String {
         let options = [("--profile-dir", &self.profile_dir), ("--profile", &self.profile)];
         let options = options.into_iter().filter(|(flag, _)| is_wanted(flag));

@@ -1,4 +1,4 @@
-//! Terms of contracts, as commands take and show them.
+//! Parses and displays contract terms for the command line.
 
 mod args;
 
@@ -17,18 +17,18 @@ use crate::{
 };
 pub(crate) use args::{Ends, TermsArgs, keys};
 
-/// Returns the terms in a contract as the service shows it, unless it has none.
+/// Extracts the terms from a contract's JSON, or returns `None` if they are missing or empty.
 pub(crate) fn of_contract(contract: &Value) -> Option<&Value> {
     contract
         .get("terms")
         .filter(|terms| terms.as_object().is_some_and(|terms| !terms.is_empty()))
 }
 
-/// Adds the terms to a table of names and values. `status` is that of an accepted contract.
+/// Adds a contract's terms to a name-value table. `status` is the terms' status if the contract has been accepted.
 pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsStatus>, people: &People) {
     let in_force = status.and_then(|status| status.terms.as_ref().map(TermsDocument::from));
     let Some(document) = in_force.or_else(|| TermsDocument::read(terms)) else {
-        // Terms of a later version are shown as they are, not left out.
+        // Show terms from a newer version as raw JSON rather than omitting them.
         table.pair("terms", terms);
         return;
     };
@@ -84,12 +84,12 @@ pub(crate) fn describe(table: &mut Table, terms: &Value, status: Option<&TermsSt
     }
 }
 
-/// Says for each budget of a contract that replaces another one whether it goes on or begins anew.
+/// For a contract that replaces another contract, describes whether each budget carries over or starts afresh.
 pub(crate) async fn renewed_budgets(terms: &Value, session: &Session) -> Result<Vec<Phrase>> {
     Ok(workflows::terms::fetch_renewed_budgets(session, terms).await?)
 }
 
-/// Says why the clean rooms of a contract get nothing, if they do not.
+/// Adds a row explaining why key releases to the contract's clean rooms are blocked, if they are.
 pub(crate) fn describe_obstacle(table: &mut Table, status: &TermsStatus, people: &People) {
     if let Some(reason) = &status.reason {
         table.pair(
@@ -99,7 +99,7 @@ pub(crate) fn describe_obstacle(table: &mut Table, status: &TermsStatus, people:
     }
 }
 
-/// Adds the policy that replaces the present one of a contract, if there is one.
+/// Adds a row about the scheduled replacement of the contract's attestation policy, if there is one.
 pub(crate) fn describe_next_policy(table: &mut Table, contract: &str, status: &TermsStatus, context: &Context) {
     if let Some(next) = &status.next_policy {
         let keep = context.command(&format!("policy cancel-replacement {contract}"));
@@ -113,7 +113,7 @@ pub(crate) fn describe_next_policy(table: &mut Table, contract: &str, status: &T
     }
 }
 
-/// Returns the terms in force of an accepted contract; `None` from a service of an earlier version.
+/// Fetches the terms in force for an accepted contract. Returns `None` if the service's version does not support this.
 pub(crate) async fn status(contract: &str, session: &Session) -> Result<Option<TermsStatus>> {
     match session.contract_terms(contract).await {
         Ok(status) => Ok(Some(status)),
@@ -122,12 +122,13 @@ pub(crate) async fn status(contract: &str, session: &Session) -> Result<Option<T
     }
 }
 
-/// Returns the parties that terms name.
+/// Returns the parties listed in the terms, if any.
 pub(crate) fn parties(terms: &Value) -> Option<Vec<String>> {
     TermsDocument::read(terms)?.known.parties
 }
 
-/// Parses `privacy of vitals-2025: 8.000; warning at 80%; protects ada and birch; only approved analyses`.
+/// Parses a budget such as `privacy of vitals-2025: 8.000; warning at 80%; protects ada and birch; only approved
+/// analyses`.
 pub(crate) fn parse_budget(text: &str, people: &People) -> Result<Budget> {
     let wrong = || {
         argument!(
@@ -160,9 +161,9 @@ pub(crate) fn parse_budget(text: &str, people: &People) -> Result<Budget> {
     Ok(budget)
 }
 
-// Ends, limits and budgets as they are typed. `member` formats them.
+// Parsing of expiry dates, limits and budgets. The `member` crate formats them.
 
-/// Converts a date or time to the form in terms. A date is its beginning.
+/// Converts a date or time to the timestamp format used in terms. A bare date means 00:00 UTC on that day.
 pub(crate) fn parse_moment(text: &str) -> Result<Moment> {
     let full = match text.len() {
         10 => format!("{text}T00:00:00Z"),
@@ -176,7 +177,7 @@ pub(crate) fn parse_moment(text: &str) -> Result<Moment> {
     })
 }
 
-/// Returns an error unless the end of a contract is valid and in the future.
+/// Returns an error unless a contract's expiry date is valid and in the future.
 fn check_end(text: &str) -> Result {
     let end = parse_moment(text)?;
     let now = time::OffsetDateTime::from_unix_timestamp(client::now()).unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
@@ -190,14 +191,16 @@ fn check_end(text: &str) -> Result {
     ))
 }
 
-/// Returns the day before a date, in the same form.
+/// Returns the day before a `YYYY-MM-DD` date, in the same format.
 fn day_before(date: &str) -> Option<String> {
     let date = time::Date::parse(date, time::macros::format_description!("[year]-[month]-[day]")).ok()?;
     Some(date.previous_day()?.to_string())
 }
 
-/// Parses `secret KEY: 20`, `tokens: 1 an hour` or `tokens: 5 per 600 seconds`. A secret is one of the caller, `me`, unless the
-/// text has the owner too: `ada/KEY`, or the whole id. Names of owners can have blanks, and those of secrets cannot.
+/// Parses a limit such as `secret KEY: 20`, `tokens: 1 an hour` or `tokens: 5 per 600 seconds`.
+///
+/// A secret belongs to the caller, `me`, unless it is written with an owner (`ada/KEY`) or as a full ID. Owner names
+/// can contain spaces, but secret names cannot.
 fn parse_limit(text: &str, me: Option<&str>, people: &People) -> Result<Limit> {
     let wrong = || {
         argument!(
@@ -228,7 +231,8 @@ fn parse_limit(text: &str, me: Option<&str>, people: &People) -> Result<Limit> {
     })
 }
 
-/// Parses the words for a window; without words there is none.
+/// Parses a limit's time window, such as `an hour`, into seconds. Returns `Some(None)` if `words` is empty, and `None`
+/// if it is invalid.
 #[expect(clippy::option_option, reason = "no window is a valid result")]
 fn window_seconds(words: &[&str]) -> Option<Option<u64>> {
     let (number, unit): (u64, _) = match words {

@@ -2,7 +2,7 @@
 
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-/// Formats a time for people, as `YYYY-MM-DD HH:MM` in UTC.
+/// Formats a Unix time as `YYYY-MM-DD HH:MM` in UTC.
 pub(crate) fn minute(seconds: i64) -> String {
     let form = time::macros::format_description!("[year]-[month]-[day] [hour]:[minute]");
     OffsetDateTime::from_unix_timestamp(seconds)
@@ -11,7 +11,7 @@ pub(crate) fn minute(seconds: i64) -> String {
         .unwrap_or_else(|| "-".into())
 }
 
-/// Formats a time for programs (RFC 3339).
+/// Formats a Unix time as RFC 3339, for machine-readable output.
 pub(crate) fn timestamp(seconds: i64) -> String {
     let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
     time.and_then(|time| time.format(&Rfc3339).ok())

@@ -1,4 +1,4 @@
-//! Proposals and ballots, as all commands make them.
+//! Shared logic for creating proposals and casting ballots.
 
 mod action_summary;
 mod proposing;
@@ -23,7 +23,7 @@ pub(crate) use proposing::{
 
 pub(crate) use action_summary::{WrittenTerms, all_terms_in_words, describe_actions, without_terms};
 
-/// The number of actions that the one-line summary of a proposal always names.
+/// Number of actions that a proposal's one-line summary is guaranteed to mention.
 const MAX_SUMMARISED: usize = 2;
 
 /// The vote of a member or approver: yes or no.
@@ -39,7 +39,7 @@ pub(crate) struct YesOrNo {
 }
 
 impl YesOrNo {
-    /// The ballot for this answer.
+    /// Returns the ballot for `--accept` or `--reject`.
     pub(crate) fn ballot(&self) -> Ballot {
         if self.is_yes() { Ballot::Accept } else { Ballot::Reject }
     }
@@ -76,8 +76,7 @@ pub(crate) struct Reason {
     text: Option<String>,
 }
 
-/// Summarises the actions that a ballot decides on, signs and sends the ballot, and prints the resulting state of
-/// the proposal.
+/// Summarises the actions being voted on, signs and submits the ballot, and prints the proposal's resulting state.
 pub(crate) async fn cast(
     id: &str,
     actions: &[Action],
@@ -166,7 +165,8 @@ async fn details(
     Ok(terms + &people.in_text(&beginning(&text, &rest)))
 }
 
-/// Returns an error if a proposal is about a contract whose text only its parties read: everybody can read the reason.
+/// Rejects a vote reason if the proposal concerns a contract with sealed text, because reasons are public and could
+/// reveal that text.
 async fn refuse_for_sealed_text(actions: &[Action], session: &Session) -> Result {
     let mut contracts = BTreeSet::new();
     for args in actions.iter().filter_map(|action| action.args.as_ref()) {

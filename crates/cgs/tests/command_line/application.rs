@@ -1,4 +1,4 @@
-//! Policies, secrets, keys, consent and activity of an accepted contract, from the command line.
+//! Command-line tests for an accepted contract's policies, secrets, keys, consent and activity.
 
 #![allow(
     clippy::unwrap_used,
@@ -24,7 +24,7 @@ use crate::support::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
-/// A service with the contract `trial`, accepted by its only member.
+/// Starts a service whose only member has accepted the contract `trial`.
 fn with_contract() -> (tempfile::TempDir, Node, Person) {
     let (scratch, node, person) = open_service();
     person.write("trial.json", &json!({"purpose": "trial"}));
@@ -33,7 +33,7 @@ fn with_contract() -> (tempfile::TempDir, Node, Person) {
     (scratch, node, person)
 }
 
-/// The same with a policy that the genuine evidence meets.
+/// Like `with_contract`, but also sets an attestation policy that the recorded evidence satisfies.
 fn with_policy() -> (tempfile::TempDir, Node, Person) {
     let (scratch, node, person) = with_contract();
     person.decide(&format!("policy propose trial --host-data {HOST_DATA}"));
@@ -270,7 +270,7 @@ fn options_are_voted_on_and_off() {
     person.say("option show nothing").ended_with(4);
 }
 
-/// Accepts a user document of the contract `trial`, with the only member as its approver.
+/// Creates and accepts a user document under the contract `trial`, with the only member as its approver.
 fn accept_document(person: &Person, id: &str, data: &Value) {
     person.write("document.json", data);
     person.ask(&format!(
@@ -369,7 +369,7 @@ fn data_grant_warns_about_a_name_that_was_never_encrypted() {
     }
 }
 
-/// Stops a process when the test ends.
+/// Kills a child process on drop, so that it does not outlive the test.
 struct ChildGuard(Child);
 
 impl Drop for ChildGuard {

@@ -1,4 +1,4 @@
-//! `cgs attestation verify` with genuine and with modified evidence.
+//! Tests `cgs attestation verify` with genuine and tampered evidence.
 
 #![allow(
     clippy::unwrap_used,
@@ -15,7 +15,7 @@ use std::{
 use crate::support::Person;
 use serde_json::{Value, json};
 
-/// A person with a directory, and the genuine evidence.
+/// A test user with a scratch directory for evidence files.
 struct Place {
     scratch: tempfile::TempDir,
     person: Person,

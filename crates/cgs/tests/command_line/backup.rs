@@ -1,4 +1,4 @@
-//! Copies of the ledger of a running node.
+//! Tests backups of a running node's ledger.
 
 #![allow(
     missing_docs,
@@ -29,7 +29,7 @@ fn a_backup_grows_with_the_ledger_and_verifies() {
     let hint = me.say("node backup copy").ended_with(0);
     assert!(hint.contains("the backup in") && !hint.contains("cron"), "{hint}");
 
-    // Transactions in the chunk that the node is writing.
+    // Add transactions to the chunk that the node is still writing.
     me.write("trial.json", &json!({"text": "§ 1"}));
     let version = me.ask("contract create trial --file trial.json")["version"]
         .as_str()
@@ -40,7 +40,7 @@ fn a_backup_grows_with_the_ledger_and_verifies() {
     let shown = me.say("ledger show copy/ledger --table contracts").ended_with(0);
     assert!(shown.contains(&version), "{version}: {shown}");
 
-    // The same transactions in a complete chunk, and later ones.
+    // Complete that chunk, so that the next backup gets the same transactions in a committed chunk, plus later ones.
     new_chunk(&me);
     let last = me.ask("node backup copy");
     assert!(
@@ -89,8 +89,8 @@ fn an_interrupted_download_is_resumed_or_begun_again() {
     }
 }
 
-/// Damages the first file and the last complete one of the copy, in turn, also in a copy of an earlier release, which has no
-/// manifest.
+/// Damages the backup's first file and its last complete file in turn. Also covers backups made by older versions,
+/// which have no manifest.
 #[test]
 fn files_that_the_copy_has_lost_are_named_and_fetched_again() {
     let (scratch, _node, me) = open_service();
@@ -124,7 +124,8 @@ fn files_that_the_copy_has_lost_are_named_and_fetched_again() {
             }
             let restored = me.say("node backup copy").ended_with(0);
             let is_named = restored.contains("backup was damaged") && restored.contains(name.as_str());
-            // Without a manifest, a copy that ends earlier is as good as a whole one.
+            // Without a manifest, a backup that is missing its last file is indistinguishable from an intact, older
+            // backup.
             assert!(
                 is_named || (!has_manifest && damage.is_none() && name == last),
                 "{name}, {damage:?}: {restored}"
@@ -160,7 +161,7 @@ fn a_damaged_node_is_blamed_only_if_the_copy_is_whole() {
         blamed.contains("the node's") && blamed.contains("All files in the backup are intact"),
         "{blamed}"
     );
-    // Both are damaged: nobody can say that the copy repairs the node.
+    // With both files damaged, the error must not suggest restoring the node from the backup.
     fs::write(&ours, "").unwrap();
     let damaged = me.say("node backup copy").ended_with(14);
     assert!(
@@ -191,7 +192,7 @@ fn a_ledger_that_was_rolled_back_does_not_change_the_copy() {
         }
     }
     node.start();
-    // A member whose profile does not know the later transactions.
+    // Use a fresh profile, which has not pinned the later transactions.
     let other = Person::new(scratch.path(), "fresh");
     other.say(&crate::support::login("me", &node)).ended_with(0);
     let refused = other.say("node backup copy").ended_with(11);

@@ -1,4 +1,4 @@
-//! Checklists of an audit report, on the ledger of `cgs demo`.
+//! Tests the audit report's checklists against the ledger from `cgs demo`.
 
 #![allow(
     clippy::unwrap_used,
@@ -13,15 +13,15 @@ use serde_json::Value;
 use crate::support::Person;
 
 const GUIDE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operate/audit.md");
-/// What stands before the checklist in the guide, and after it.
+/// The markers that precede and follow the checklist in the audit guide.
 const AROUND: [&str; 2] = [
     "<!-- checklist: written by `cargo xtask docs` -->\n\n```text\n",
     "```\n",
 ];
-/// Has the test write the guide instead of comparing it.
+/// Environment variable that makes the test update the guide instead of comparing against it.
 const WRITES: &str = "CGS_WRITE_DOCS";
 
-/// Returns the checklist in the output of a report, without the label before it.
+/// Extracts the checklist from a report's output, without its `checklist:` label.
 fn checklist(said: &str) -> String {
     const LABEL: &str = "checklist:";
     let lines = said.lines().skip_while(|line| !line.starts_with(LABEL));
@@ -35,7 +35,7 @@ fn checklist(said: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Compares the checklist with that of the guide, or writes it there.
+/// Asserts that the audit guide contains this checklist, or updates the guide if `WRITES` is set.
 fn check_guide(checklist: &str) {
     let guide = fs::read_to_string(GUIDE).unwrap();
     let (before, rest) = guide.split_once(AROUND[0]).unwrap();

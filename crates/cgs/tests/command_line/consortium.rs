@@ -1,4 +1,4 @@
-//! A consortium as one text, on one running service: each member applies its own copy.
+//! Tests `consortium.yaml` against one running service, with each member applying its own copy.
 
 #![allow(
     clippy::unwrap_used,
@@ -17,31 +17,31 @@ use crate::{
 
 const TERMS: &str = "party: [member0, ada], until: 2099-06-30, limit: [\"tokens: 5 an hour\"]";
 
-/// Host data of a container policy that allows every program.
+/// Host data of the allow-all container policy.
 const ALLOW_ALL: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 
-/// The members, and the text that both apply.
+/// Two members and the `consortium.yaml` that they both apply.
 struct Text {
     founder: Person,
     ada: Person,
-    /// The entries for the members.
+    /// The YAML entries of the `members` section.
     members: String,
 }
 
 impl Text {
-    /// Writes the text, with these sections after the members.
+    /// Writes `consortium.yaml` with `sections` after the members.
     fn write(&self, sections: &str) {
         let text = format!("cgs: 1\nmembers:\n{}{sections}", self.members);
         fs::write(self.founder.directory.join("consortium.yaml"), text).unwrap();
     }
 
-    /// Has both members apply the text, and returns what the second one is told.
+    /// Runs `cgs apply --vote` as both members, and returns the second member's output.
     fn agree(&self) -> String {
         self.founder.say("apply . --vote").ended_with(0);
         self.ada.say("apply . --vote").ended_with(0)
     }
 
-    /// Returns the step of an entry by the plan of the founder, and its detail.
+    /// Returns the name and detail of the step that the founder's plan has for the entry `name`.
     fn step(&self, name: &str) -> (String, Value) {
         let plan = self.founder.say("plan . --output json").out;
         let plan: Value = serde_json::from_str(&plan).unwrap();
@@ -54,7 +54,6 @@ impl Text {
         )
     }
 
-    /// Returns how many proposals there are.
     fn proposals(&self) -> usize {
         self.founder.ask("proposal list").as_array().unwrap().len()
     }
@@ -96,7 +95,7 @@ fn members_agree_on_one_text() {
     a_scheduled_replacement_outdates_the_plan(&text, &digests[1]);
     only_a_voted_threshold_is_exported(&text);
 
-    // Accepted texts stay, terms grow, and a policy is replaced.
+    // Accepted texts are unchanged, the terms are extended, and a policy is replaced.
     text.founder.write("policy.json", &digests[1]);
     text.write(&all.replace("2099-06-30", "2099-12-31"));
     let said = text.founder.say("plan .").ended_with(0);
@@ -133,7 +132,7 @@ fn a_second_apply_proposes_nothing(text: &Text) {
     let decided = text.proposals();
     text.agree();
     assert_eq!(text.proposals(), decided);
-    // Consent is a matter of one party.
+    // Consent is each party's own decision, so withdrawing it does not affect the plan.
     text.ada.say("consent withdraw trial").ended_with(0);
     text.founder.say("plan . --check").ended_with(0);
 }

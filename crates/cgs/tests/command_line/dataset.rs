@@ -1,4 +1,4 @@
-//! `cgs data` on the side of the owner.
+//! Tests `cgs data` from the data owner's side.
 
 #![allow(
     clippy::unwrap_used,
@@ -22,7 +22,7 @@ fn owner() -> (tempfile::TempDir, Person) {
     (scratch, person)
 }
 
-/// A folder with what real ones have.
+/// Creates a realistic directory tree, with long and non-ASCII names, empty entries and an executable file.
 fn write_folder(folder: &Path) {
     let deep = folder
         .join("2025")
@@ -36,7 +36,7 @@ fn write_folder(folder: &Path) {
     fs::set_permissions(folder.join("run.sh"), Permissions::from_mode(0o755)).unwrap();
 }
 
-/// Asserts that two folders have the same files.
+/// Asserts that two directories have identical contents.
 fn assert_same(one: &Path, other: &Path) {
     let output = Command::new("diff")
         .arg("--recursive")
@@ -210,7 +210,7 @@ fn mistakes_are_explained_and_leave_nothing() {
         assert_eq!(fs::read_dir(&person.directory).unwrap().count(), before, "{arguments}");
     }
     assert!(!file("x").exists() && !file("odd.tar.age").exists());
-    // A disk that is full.
+    // Simulate a full disk.
     let full = person
         .command(&["data", "encrypt", "a.csv", "--to", "-"])
         .stdout(fs::File::create("/dev/full").unwrap())
@@ -260,7 +260,7 @@ fn describe_asks_for_the_person_column_and_publishes_no_rare_value() {
         }
     }
 
-    // A later file in which every patient has a new drug needs a confirmation.
+    // A later file in which a new drug replaces the common value requires confirmation.
     let rows = rows.replace("aspirin", "insulin");
     fs::write(file("later.csv"), format!("visit_id,mrn,drug,amount\n{rows}")).unwrap();
     let encrypt = "data encrypt later.csv --table visits.json --to later.age";

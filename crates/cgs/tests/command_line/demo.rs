@@ -1,4 +1,4 @@
-//! `cgs demo` from the command line.
+//! Command-line tests for `cgs demo`.
 
 #![allow(
     clippy::unwrap_used,
@@ -22,7 +22,7 @@ use crate::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Several times what a demonstration takes on an idle machine, since other tests run beside this one.
+/// Several times the demo's duration on an idle machine, to allow for tests running in parallel.
 const LIMIT: Duration = Duration::from_secs(40);
 
 #[test]
@@ -33,7 +33,7 @@ fn a_trial_of_a_program_ends_with_its_exit_code() {
     assert!(said.contains("sh failed (exit status: 7)"), "{said}");
 }
 
-/// Runs a demonstration to its end, with its temporary files below `scratch`, and returns what it has printed.
+/// Runs the demo to completion with its temporary files under `scratch`, and returns its output.
 fn watch(scratch: &Path, arguments: &[&str]) -> String {
     let person = Person::new(scratch, "profiles");
     let output = person.command(arguments).env("TMPDIR", scratch).output().unwrap();
@@ -46,7 +46,7 @@ fn watch(scratch: &Path, arguments: &[&str]) -> String {
     said
 }
 
-/// Checks that the parts occur in this order.
+/// Asserts that `parts` appear in `said` in the given order.
 #[track_caller]
 fn assert_in_order(said: &str, parts: &[&str]) {
     parts.iter().fold(0, |at, part| {
@@ -168,7 +168,7 @@ fn ctrl_c_stops_the_node_and_removes_all_files() {
     assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
 }
 
-/// Runs the printed sidecar command with another port, and requests the consent.
+/// Runs the sidecar command that the demo printed, on a different port, and requests a consent check from it.
 fn ask_printed_sidecar(said: &str) -> String {
     let port = free_port();
     let before = said[..said.find(" sidecar --endpoint").unwrap()].rfind('\n').unwrap();

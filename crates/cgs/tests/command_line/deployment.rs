@@ -1,4 +1,4 @@
-//! Deployments: generated, proposed, and checked before a vote.
+//! Tests generating, proposing and checking deployments.
 
 #![allow(
     clippy::unwrap_used,
@@ -17,7 +17,7 @@ pub(crate) fn locate_fixture(name: &str) -> PathBuf {
     project().join("tests/data/deployment/synthetic").join(name)
 }
 
-/// Texts of all findings about the last deployment, with their level.
+/// Runs a command and returns each finding about the last deployment as `level: text`.
 fn findings(person: &Person, line: &str, code: i32) -> Vec<String> {
     let checked = person.say(&format!("{line} --output json")).json(code);
     let findings = checked["deployments"].as_array().unwrap().last().unwrap()["findings"]
@@ -57,7 +57,7 @@ fn a_generated_deployment_is_voted_and_a_changed_one_is_named() {
     );
     findings(&founder, "deployment check trial", 12);
 
-    // `az confcom --outraw` prints line breaks after its policy.
+    // `az confcom --outraw` prints trailing newlines after the policy.
     let printed = String::from_utf8(policy).unwrap() + "\n\n\n";
     let compare = format!("deployment check trial {sidecars} --container-policy confcom.rego");
     fs::write(founder.directory.join("confcom.rego"), &printed).unwrap();
@@ -72,7 +72,7 @@ fn a_generated_deployment_is_voted_and_a_changed_one_is_named() {
     let more = findings(&founder, &compare, 13);
     assert!(more[0].contains("privileged mode"), "the most urgent first: {more:#?}");
 
-    // Another program in the template, which the parties did not agree on.
+    // Change the template to run a workload that the parties did not agree on.
     let template = fs::read_to_string(founder.directory.join("made/cleanroom-arm-template.json")).unwrap();
     let mut template: Value = serde_json::from_str(&template).unwrap();
     template["resources"][0]["properties"]["containers"][0]["properties"]["command"][2] = json!("other");
@@ -93,7 +93,8 @@ fn a_generated_deployment_is_voted_and_a_changed_one_is_named() {
     assert!(vote.ended_with(0).contains("is Accepted"), "a warning refuses nothing");
 }
 
-/// Writes the files of a release of Azure's clean rooms with the agent for evidence alone, and the images of a release of `cgs`.
+/// Writes a minimal Azure clean room release that contains only the attestation agent, and the images file for a `cgs`
+/// version.
 fn write_releases(person: &Person) {
     let digest = |text: &str| format!("sha256:{}", hex::encode(crypto::sha256(text.as_bytes())));
     let layer = |text: &str| digest(text).replace("sha256:", "");
@@ -224,7 +225,7 @@ fn measured_pods_that_protect_nothing_or_give_no_evidence_have_a_warning() {
     pod("microsoft.containerinstance.virtualnode.ccepolicy", open.out.trim(), "");
     assert!(warning("deployment measure --pod pod.yaml").contains("allows any program"));
 
-    // The policy in a Kata pod, and the command line of its guest.
+    // Check a Kata pod's policy and its guest's kernel command line.
     let kata = |policy: &str| {
         let toml = format!("algorithm = \"sha256\"\nversion = \"0.1.0\"\n[data]\n{policy}");
         fs::write(person.directory.join("initdata.toml"), toml).unwrap();
@@ -268,7 +269,7 @@ fn measured_pods_that_protect_nothing_or_give_no_evidence_have_a_warning() {
     pod(name, &kata("\"policy.rego\" = '''\npackage agent_policy\n'''\n"), "");
     assert!(warning(&format!("{measure} --append quiet")).contains("will not provide evidence"));
 
-    // The shipped pod of the key broker: its guest has no sidecar, and as many processors as its limits give.
+    // The key broker pod in `deploy/` has no sidecar, and its vCPU count is derived from its limits.
     let shipped = project.join("deploy/kubernetes/clean-room/key-broker/pod.yaml");
     let text = fs::read_to_string(shipped).unwrap();
     let text = text.replace(

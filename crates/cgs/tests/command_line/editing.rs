@@ -1,4 +1,4 @@
-//! Drafts in an editor: merged with concurrent changes, compared with earlier versions, and removed.
+//! Tests editing drafts in an editor, merging concurrent changes, comparing versions and deleting drafts.
 
 #![allow(
     clippy::unwrap_used,
@@ -15,7 +15,8 @@ use std::{
 use crate::support::{Finished, Person, open_service};
 use serde_json::{Value, json};
 
-/// Edits with a shell script that gets the file as `$1` and the number of the run as `$run`.
+/// Runs an edit command with a shell script as the editor. The script gets the file as `$1` and its invocation count as
+/// `$run`.
 fn edit(person: &Person, command: &str, script: &str) -> Finished {
     let counted = format!("run=$(($(cat runs 2>/dev/null || echo 0) + 1)); echo $run > runs\n{script}\n");
     fs::write(person.directory.join("editor.sh"), counted).unwrap();
@@ -23,7 +24,7 @@ fn edit(person: &Person, command: &str, script: &str) -> Finished {
     person.paste(&format!("EDITOR='sh -e editor.sh' cgs {command}"))
 }
 
-/// The shell command of another person, for an editor.
+/// Returns a shell command that runs `cgs` as another user, for use in an editor script.
 fn by(person: &Person, command: &str) -> String {
     format!(
         "XDG_CONFIG_HOME={} cgs {command} > /dev/null",
@@ -38,7 +39,7 @@ fn version(person: &Person, id: &str) -> String {
         .to_owned()
 }
 
-/// The path in the line that says where a text was kept.
+/// Extracts the path of the saved edits from a command's output.
 fn kept(said: &str) -> PathBuf {
     let line = said
         .lines()
@@ -346,7 +347,7 @@ fn a_sealed_text_is_edited_in_private_files() {
         assert_eq!(person.ask("contract show trial")["text"], both);
     }
 
-    // Other terms do not open it, and its annexes say who reads them.
+    // Changing the terms does not unseal the text, and attaching a document notes who can read it.
     let now = version(&founder, "trial");
     let said = founder
         .say(&format!(
@@ -378,7 +379,7 @@ fn a_sealed_text_is_edited_in_private_files() {
         .say(&format!("contract diff trial --from {first}"))
         .ended_with(1);
     assert!(said.contains("keeps only the latest sealed text"), "{said}");
-    // Neither the ledger nor the profiles have the text.
+    // The sealed text must not appear in the ledger or in any profile.
     for needle in ["\"until\"", "\"price\""] {
         let found = founder.paste(&format!("grep -rl -e '{needle}' node/ledger profiles profiles-ada"));
         assert_eq!((found.code, found.out.as_str()), (1, ""), "{needle}");
@@ -487,7 +488,7 @@ fn show_overwrites_a_file_only_if_it_has_no_local_edits() {
         show("--to mine.json").ended_with(0);
         let second = write("update", 2, &first);
         write("update", 3, &second);
-        // The file contains a previous version, then the current one, and then a version in another layout.
+        // The file holds a previous version, then the current version, and then a version with different formatting.
         show("--file mine.json").ended_with(0);
         assert_eq!(content(), json!({"rows": 3}), "{noun}");
         show(&format!("-f mine.json{first}")).ended_with(0);
@@ -508,7 +509,7 @@ fn show_overwrites_a_file_only_if_it_has_no_local_edits() {
         assert_eq!(content(), json!({"rows": 3}), "{noun}");
         show("--force").ended_with(2);
 
-        // The previous option overwrites the file, as existing scripts expect.
+        // The legacy `--file` option overwrites the file, as existing scripts expect.
         fs::write(&file, r#"{"rows": 99}"#).unwrap();
         let replaced = show("--file mine.json");
         let mut words = replaced.err.split_whitespace();

@@ -1,4 +1,4 @@
-//! From an empty directory to an accepted contract, from the command line.
+//! End-to-end command-line tests, from an empty directory to an accepted contract.
 
 #![allow(
     clippy::unwrap_used,
@@ -15,7 +15,7 @@ fn write(directory: &Path, name: &str, value: &Value) {
     fs::write(directory.join(name), value.to_string()).unwrap();
 }
 
-/// Adds a member, who logs in but is not active yet.
+/// Adds a member and logs it in, without activating it.
 fn invite(founder: &Person, name: &str) -> Person {
     write_keys(name, &founder.directory);
     let added = founder
@@ -179,7 +179,7 @@ fn a_contract_is_amended_without_lost_updates_and_accepted_by_all() {
         "{text}"
     );
     let id = &proposed["proposal"]["proposalId"].as_str().unwrap()[..8];
-    // Each line votes in one way when it is copied.
+    // Each suggested vote command must work when copied, so `--accept` and `--reject` are on separate lines.
     let shown = founder.say("--profile me contract show trial").ended_with(0);
     for choice in ["--accept", "--reject"] {
         let vote = |line: &str| line.contains(&format!(": cgs --profile me contract vote trial --proposal {id}"));
@@ -207,7 +207,7 @@ fn a_contract_is_amended_without_lost_updates_and_accepted_by_all() {
     founder.say("contract propose trial").ended_with(1);
     founder.say(&format!("proposal withdraw {id}")).ended_with(4);
 
-    // A vote on a contract must not decide other actions.
+    // A vote on a contract must not approve other actions in the same proposal.
     founder.say("contract create second --file first.json").ended_with(0);
     let action = |id: &str| json!({"name": "set_contract", "args": {"contractId": id, "contract": {"data": {"a": 1}}}});
     founder.write(
@@ -229,7 +229,7 @@ fn a_contract_is_amended_without_lost_updates_and_accepted_by_all() {
     ada.say(&format!("proposal show {two}")).ended_with(0);
     ada.say(&format!("proposal vote {two} --accept")).ended_with(0);
 
-    // A vote requires that the text was read. The service writes 1 for 1.0.
+    // Voting requires having read the text. The comparison must tolerate the service writing `1` for `1.0`.
     founder.write("third.json", &json!({"epsilon": 1.0}));
     founder.say("contract create third --file third.json").ended_with(0);
     let proposed = founder.say("contract propose third --vote --output json").json(0);
@@ -294,7 +294,7 @@ fn receipts_and_ledger_are_proven_from_files_alone() {
     );
 }
 
-/// An accepted contract with its receipts `proof.json` and `proof.cose`, and a person who has only these files.
+/// Accepts a contract and saves its receipts as `proof.json` and `proof.cose`. Returns a user who has only these files.
 fn accepted(data: &Value) -> (tempfile::TempDir, Person) {
     let (scratch, mut node, founder) = open_service();
     write(scratch.path(), "trial.json", data);

@@ -1,4 +1,4 @@
-//! Printed commands work when they are copied, also with a profile directory or a profile of the caller's choice.
+//! Tests that suggested commands work when copied, including with a custom profile directory or profile.
 
 #![allow(
     clippy::unwrap_used,
@@ -9,14 +9,15 @@
 use crate::support::{Person, login, open_service};
 use serde_json::json;
 
-/// The command after a label.
+/// Returns the command that follows `label` in `output`.
 #[track_caller]
 fn command<'a>(output: &'a str, label: &str) -> &'a str {
     let found = output.lines().find_map(|line| line.split_once(label));
     found.unwrap_or_else(|| unreachable!("{label} is not in: {output}")).1
 }
 
-/// Drafts a contract and follows the printed commands to its receipt. `options` select the profile.
+/// Drafts a contract and runs each suggested command in turn until the receipt is verified. `options` selects the
+/// profile.
 fn follow(person: &Person, options: &str, name: &str) {
     person.write("trial.json", &json!({"purpose": "trial"}));
     let created = person

@@ -1,4 +1,4 @@
-//! Decisions of a consortium other than contracts, and the preview of a proposal, from the command line.
+//! Command-line tests for proposal previews and for consortium decisions other than contracts.
 
 #![allow(
     clippy::unwrap_used,
@@ -185,7 +185,7 @@ fn deployments_are_voted_for_accepted_contracts() {
     assert!(piped.contains("standard input is not JSON"), "{piped}");
 }
 
-/// A vote cannot be changed, so a ballot that would not count is not sent.
+/// A vote cannot be changed, so the CLI must not send a ballot that would not be counted.
 #[test]
 fn a_ballot_that_fails_is_not_signed() {
     let (_scratch, node, founder) = open_service();
@@ -281,7 +281,7 @@ fn members_are_removed_and_their_data_changed() {
     );
 }
 
-/// Otherwise the later of two accepted proposals would silently replace the earlier one.
+/// Without a warning, the later of two accepted proposals would silently overwrite the earlier one.
 #[test]
 fn open_proposals_for_the_same_value_are_reported() {
     let (_scratch, _node, founder) = open_service();

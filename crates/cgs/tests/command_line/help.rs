@@ -1,4 +1,4 @@
-//! The help of `cgs` as a beginner types it, and its output as scripts use it.
+//! Tests the `cgs` help output for new users, and how its output behaves in scripts.
 
 #![allow(clippy::unwrap_used, reason = "a panic is the failure report of a test")]
 
@@ -43,7 +43,7 @@ fn the_help_groups_the_commands_and_says_where_to_start() {
     }
 }
 
-/// `grep -m1` and `head` leave early, and scripts with `pipefail` must not fail for that.
+/// `grep -m1` and `head` close the pipe early, which must not fail scripts that set `pipefail`.
 #[test]
 fn a_reader_may_leave_early() {
     let scratch = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! Certificates and keys in usual files: combined, from key vaults, with a passphrase, or of another member.
+//! Tests common certificate and key files: combined files, key vault exports, passphrase-protected keys and other
+//! members' files.
 
 #![allow(
     clippy::unwrap_used,
@@ -19,7 +20,7 @@ fn sample(name: &str) -> String {
     format!("{}/../../tests/data/key-files/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The ledger of a service as text.
+/// Returns the contents of a node's ledger files as a lossy string.
 fn ledger(node: &Node) -> String {
     let files = fs::read_dir(node.directory.join("ledger")).unwrap();
     files
@@ -70,7 +71,8 @@ fn private_keys_never_leave_their_files() {
         serde_json::json!([])
     );
 
-    // A key of data is a secret for clean rooms, and no text. That of a member is for nobody else.
+    // A data key may be stored as a clean room secret but not as contract text. A member's key must never be sent at
+    // all.
     founder.say("data keygen data.key").ended_with(0);
     let said = founder
         .say("contract create trial --text --file data.key")
@@ -133,7 +135,7 @@ fn members_come_with_the_files_of_their_key_vault() {
 fn a_full_disk_leaves_no_part_of_a_key_and_the_command_can_be_repeated() {
     let scratch = tempfile::tempdir().unwrap();
     let ada = Person::new(scratch.path(), "profiles");
-    // There is room for the key, and not for the certificate.
+    // Limit the file size so that the key fits but the certificate does not.
     let full = ada
         .paste("trap '' XFSZ; ulimit -f 1; cgs member keygen ada")
         .ended_with(1);
@@ -146,7 +148,7 @@ fn a_full_disk_leaves_no_part_of_a_key_and_the_command_can_be_repeated() {
     client::Identity::read(&scratch.path().join("ada_cert.pem"), &key).unwrap();
 }
 
-/// Returns the command that a refusal names.
+/// Extracts the `cgs login` command that an error message suggests.
 fn named_login(said: &str) -> &str {
     said[said.find("cgs login ").unwrap()..].lines().next().unwrap()
 }
@@ -162,7 +164,7 @@ fn a_profile_with_a_replaced_certificate_learns_of_the_new_one() {
     agent.paste(named_login(&refused)).ended_with(0);
     agent.say("contract list").ended_with(0);
 
-    // There is room for the new certificate, and not for a profile that names such a directory.
+    // Limit the file size so that the new certificate fits, but a profile containing this long path does not.
     let long = format!("{0}/{0}", "x".repeat(200));
     let renewed = founder
         .paste(&format!(
@@ -217,7 +219,7 @@ fn d43_a_member_joins_with_a_spare_key_and_replaces_it_when_it_is_lost() {
             .contains("reported lost, and due to be replaced on ")
     );
 
-    // The first spare key is not lost: a thief of the everyday key has said so.
+    // The first spare key was not really lost: an attacker with the stolen signing key claimed that it was.
     founder
         .say(&login("me", &node).replace("login me", "login me --replace"))
         .ended_with(0);

@@ -1,4 +1,4 @@
-//! The command line, as people use it: one program for all these tests, since each program takes seconds to link.
+//! Command-line integration tests. They share one test binary, because each binary takes seconds to link.
 
 mod application;
 mod attestation;

@@ -1,4 +1,4 @@
-//! A service whose nodes change.
+//! Tests changes to a service's set of nodes.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Commands without a service, and errors.
+//! Tests commands that need no service, and their errors.
 
 #![allow(
     clippy::unwrap_used,
@@ -34,7 +34,7 @@ fn the_help_has_a_tour_and_the_exit_codes() {
     assert!(person.say("contract").ended_with(2).contains("propose"));
 }
 
-/// System services start without HOME.
+/// System services start without `HOME`.
 #[test]
 fn commands_without_a_profile_work_without_a_home_directory() {
     let (_scratch, person) = person();
@@ -216,7 +216,7 @@ fn d03_no_service_starts_with_an_invalid_constitution() {
     assert!(!scratch.path().join("ledger").exists() && !scratch.path().join("ledger.state").exists());
 }
 
-/// Otherwise clients with many connections could keep a node from opening the next ledger file.
+/// Without the reservation, clients with many connections could prevent a node from opening its next ledger file.
 #[test]
 fn a_node_reserves_open_files_for_its_ledger() {
     let (scratch, person) = person();

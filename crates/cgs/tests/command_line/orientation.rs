@@ -1,4 +1,4 @@
-//! Where am I, who am I, and what awaits me: status, inbox, profiles and completion.
+//! Tests the commands that help users orient themselves: status, inbox, profiles and shell completion.
 
 #![allow(
     clippy::unwrap_used,
@@ -15,7 +15,7 @@ use std::{
 use crate::support::{Node, Person, free_port, login, open_service};
 use serde_json::{Value, json};
 
-/// The words that complete the last of `words`.
+/// Returns the shell completions for the last of `words`.
 fn completed(person: &Person, words: &[&str]) -> Vec<String> {
     let lines = person.cgs(&[&["complete", "--"], words].concat()).ended_with(0);
     lines
@@ -25,7 +25,7 @@ fn completed(person: &Person, words: &[&str]) -> Vec<String> {
         .collect()
 }
 
-/// Has the node listen at another free port, with the same certificate names.
+/// Reconfigures the node to listen on a different free port, keeping the names in its certificate.
 fn move_to_another_port(node: &mut Node) {
     let port = free_port();
     let file = node.directory.join("node.json");
@@ -150,7 +150,7 @@ fn an_invited_member_learns_the_steps_that_are_left() {
             &json!(["cgs service verify", "cgs member activate"])
         )
     );
-    // A profile without a key reads the state of the service all the same.
+    // A profile without a key can still read the service's state.
     let reader = Person::new(&founder.directory, "profiles-reader");
     reader
         .say(login("x", &node).split(" --member-cert").next().unwrap())
@@ -189,7 +189,7 @@ fn a_profile_follows_a_moved_service_and_keeps_its_pin() {
     };
     assert!(seqno(&after) >= seqno(&before), "{before} {after}");
 
-    // Another service is refused, and nothing changes, not even the selected profile.
+    // Logging in to a different service is refused and changes nothing, not even the selected profile.
     let elsewhere = scratch.path().join("elsewhere");
     fs::create_dir(&elsewhere).unwrap();
     let mut other = Node::prepare(&elsewhere);
@@ -277,7 +277,7 @@ fn empty_profile_variables_count_as_unset() {
         .paste("CGS_PROFILE= CGS_PROFILE_DIR= cgs status --output json")
         .json(0);
     assert_eq!(status["me"]["profile"], "me");
-    // An option that a script left empty must not select another member's key.
+    // An empty `--profile` from a script must not fall back to another member's key.
     person.paste("cgs --profile '' status").ended_with(2);
 }
 
@@ -387,7 +387,7 @@ fn a_configuration_is_checked_without_a_start() {
     );
 }
 
-/// The address of a server that closes all connections.
+/// Starts a server that closes every connection, and returns its address.
 fn refusing() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -395,7 +395,7 @@ fn refusing() -> String {
     address
 }
 
-/// A person with a certificate, and no service.
+/// Returns a test user who has a member certificate but no service.
 fn offline() -> (tempfile::TempDir, Person) {
     let scratch = tempfile::tempdir().unwrap();
     let person = Person::new(scratch.path(), "config");

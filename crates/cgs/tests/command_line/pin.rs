@@ -1,4 +1,4 @@
-//! D31: clients notice a rolled-back disk, and another service at the same address.
+//! Tests that clients detect a rolled-back disk, and a different service at the same address (D31).
 
 #![allow(
     clippy::unwrap_used,
@@ -98,7 +98,7 @@ fn d31_another_service_at_the_same_address_is_refused() {
     for name in ["ledger", "ledger.state"] {
         fs::remove_dir_all(node.directory.join(name)).unwrap();
     }
-    // The snapshot that follows the opening of the service may not have been begun yet.
+    // The snapshot that follows the service's opening may not have started yet, so the directory may not exist.
     let snapshots = node.directory.join("snapshots");
     if snapshots.exists() {
         fs::remove_dir_all(snapshots).unwrap();

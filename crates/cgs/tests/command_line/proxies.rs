@@ -1,4 +1,4 @@
-//! Services behind an HTTP proxy.
+//! Tests connecting to a service through an HTTP proxy.
 
 #![allow(
     clippy::unwrap_used,
@@ -15,8 +15,8 @@ use std::{
 
 use crate::support::{Finished, Person, open_service};
 
-/// A proxy that connects to a node, whatever is asked for, if the request has the right credentials. Otherwise it asks for them (RFC
-/// 9110 section 15.5.8).
+/// Starts a proxy that tunnels every request to `node`, whatever the requested target. Requests without the right
+/// credentials get a 407 challenge (RFC 9110 section 15.5.8).
 fn proxy(node: &str) -> (u16, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -41,7 +41,7 @@ fn serve(mut client: TcpStream, node: &str, requests: &Sender<String>) {
     }
     let head = String::from_utf8(head).unwrap();
     let is_allowed = head.contains("Proxy-Authorization: Basic YWRhOmh1bnRlcjI=\r\n");
-    // Nobody may listen any more.
+    // The receiver may already have been dropped.
     let _ = requests.send(head);
     if !is_allowed {
         let refusal = "HTTP/1.1 407 Proxy Authentication Required\r\nProxy-Authenticate: Basic realm=\"proxy\"\r\n\

@@ -1,4 +1,4 @@
-//! Votes require that the text was read, and show the signed actions.
+//! Tests that voting requires a prior review of the text, and that votes show the signed actions.
 
 #![allow(
     clippy::unwrap_used,
@@ -21,7 +21,7 @@ fn accept(person: &Person, id: &str) -> Finished {
     person.say(&format!("proposal vote {id} --accept"))
 }
 
-/// The command that an error names as the next step.
+/// Extracts the command that an error message suggests as the next step.
 fn next_step(said: &str) -> &str {
     said.lines()
         .find_map(|line| line.split_once("you continue: cgs "))
@@ -29,7 +29,8 @@ fn next_step(said: &str) -> &str {
         .1
 }
 
-/// Two members, a contract that both have accepted, and files to propose.
+/// Adds a second member, has both members accept a contract, and writes the files to propose. Returns the second
+/// member.
 fn prepare(founder: &Person) -> Person {
     let ada = founder.with_member("ada");
     founder.write("trial.json", &json!({"purpose": "trial"}));
@@ -113,7 +114,7 @@ fn the_unread_option_skips_the_review() {
     );
 }
 
-/// A vote against a proposal and votes on settings require no review, so that scripts can cast them.
+/// Votes against a proposal and votes on settings need no review, so that scripts can cast them.
 #[test]
 fn settings_and_votes_against_require_no_review() {
     let (_scratch, _node, founder) = open_service();
@@ -129,7 +130,7 @@ fn settings_and_votes_against_require_no_review() {
     );
 }
 
-/// A review with one profile counts for the person's other profiles, except for constitutions and contracts.
+/// A review with one profile counts for the same user's other profiles, except for constitutions and contracts.
 #[test]
 fn a_review_counts_for_other_profiles_of_the_person() {
     let (_scratch, node, founder) = open_service();

@@ -1,4 +1,4 @@
-//! A service that has lost its machine, as its operator and its members recover it.
+//! Tests how an operator and the members recover a service that has lost its machine.
 
 #![allow(
     missing_docs,
@@ -21,7 +21,7 @@ use serde_json::json;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A node on another machine. Killed when dropped.
+/// The node of a recovered service, which simulates a new machine. The process is killed on drop.
 struct Successor {
     url: String,
     child: Child,
@@ -66,14 +66,14 @@ impl Drop for Successor {
     }
 }
 
-/// Returns a second node, which the members trust.
+/// Starts a second node and waits until the members have admitted it.
 fn joined(scratch: &Path, first: &Node, me: &Person) -> Node {
     let mut second = Node::join(scratch, "second", first);
     admit(&mut second, me);
     second
 }
 
-/// Has the members trust a node that asks to join, and waits until it has.
+/// Votes to trust a pending node, and waits until it has joined.
 fn admit(node: &mut Node, me: &Person) {
     let begun = Instant::now();
     while me.say("node trust --vote").code != 0 {
@@ -83,8 +83,9 @@ fn admit(node: &mut Node, me: &Person) {
     node.wait_until_open();
 }
 
-/// The copy has started again since, and must not take its first leadership for a restart of the service: the node that leaves does
-/// not get the new ledger secret of that one, and is needed until it has handed over.
+/// A backup that has restarted must not treat its first term as leader as a restart of the service. A service restart
+/// creates a new ledger secret that the departing node would not receive, and that node is needed until it has handed
+/// over.
 #[test]
 fn a_copy_that_has_started_again_takes_over_from_a_removed_primary() {
     let (scratch, mut first, me) = open_service();
@@ -99,7 +100,7 @@ fn a_copy_that_has_started_again_takes_over_from_a_removed_primary() {
     assert!(!second.log().contains("resuming the service"), "{}", second.log());
 }
 
-/// The copy goes on alone at first, so only the primary can tell it that it has lost nothing.
+/// The backup restarts first and runs alone, so only the primary can confirm to it that no transactions were lost.
 #[test]
 fn the_primary_of_two_nodes_can_be_removed_right_after_both_have_started_again() {
     let (scratch, mut first, me) = open_service();
@@ -121,7 +122,8 @@ fn the_primary_of_two_nodes_can_be_removed_right_after_both_have_started_again()
     assert!(!second.log().contains("resuming the service"), "{}", second.log());
 }
 
-/// The primary cannot hand over without the copy, which is told by nobody else whether it has lost anything.
+/// The primary cannot hand over without the backup, and only the primary can tell the backup whether it has missed any
+/// transactions.
 #[test]
 fn a_copy_that_is_away_while_the_primary_is_removed_takes_over_when_it_is_back() {
     let (scratch, mut first, me) = open_service();
@@ -136,7 +138,8 @@ fn a_copy_that_is_away_while_the_primary_is_removed_takes_over_when_it_is_back()
     assert!(!second.log().contains("resuming the service"), "{}", second.log());
 }
 
-/// Damages the first file of a directory, at an offset that depends on its length; returns its name.
+/// Flips a bit in a directory's first file and returns the file's name. `offset` maps the file's length to the position
+/// to corrupt.
 fn damage(directory: &Path, offset: impl Fn(usize) -> usize) -> String {
     let files = fs::read_dir(directory).unwrap();
     let file = files.map(|entry| entry.unwrap().path()).min().unwrap();
@@ -147,7 +150,7 @@ fn damage(directory: &Path, offset: impl Fn(usize) -> usize) -> String {
     file.file_name().unwrap().to_str().unwrap().to_owned()
 }
 
-/// Its configuration still says that it joins the removed node, which could not admit it.
+/// The last node's configuration still says to join the removed node, which can no longer admit it.
 #[test]
 fn the_last_node_of_a_service_names_its_damaged_files() {
     let (scratch, mut first, me) = open_service();
@@ -161,12 +164,12 @@ fn the_last_node_of_a_service_names_its_damaged_files() {
     copy(&second.directory, &intact);
 
     let chunk = damage(&second.directory.join("ledger"), |length| length / 2);
-    // A start from a snapshot does not read the chunks before it.
+    // Remove the snapshots, because a node that starts from a snapshot does not read the earlier chunks.
     let _ = fs::remove_dir_all(second.directory.join("snapshots"));
     let why = refused(&second.directory);
     assert!(why.contains(&chunk) && why.contains("cgs ledger verify"), "{why}");
 
-    // Without the raft log, the node does not know that it was the last one.
+    // Without its Raft log, the node cannot tell that it was the last node.
     let segment = damage(&intact.join("ledger.state/log"), |_| 0);
     let why = refused(&intact);
     assert!(
@@ -176,7 +179,7 @@ fn the_last_node_of_a_service_names_its_damaged_files() {
     assert!(why.contains("No other node of the service is reachable"), "{why}");
 }
 
-/// After a power loss on all machines, the others come later.
+/// Simulates a power loss on all machines, after which the other nodes start later.
 #[test]
 fn a_node_with_a_damaged_log_waits_for_another_one_and_joins_it() {
     let (scratch, mut first, me) = open_service();
@@ -188,7 +191,7 @@ fn a_node_with_a_damaged_log_waits_for_another_one_and_joins_it() {
     copy(&state, &intact);
     damage(&state.join("log"), |_| 0);
     damage(&second.directory.join("ledger.state/log"), |_| 0);
-    // The founder of a service joins nobody by itself.
+    // The node that created the service has no join target, so it does not rejoin automatically.
     let why = refused(&first.directory);
     assert!(
         why.contains("If the service has other nodes, start them first"),
@@ -209,7 +212,7 @@ fn a_node_with_a_damaged_log_waits_for_another_one_and_joins_it() {
     admit(&mut second, &me);
 }
 
-/// Deletes everything that the machine of a node had, except for the keys of the member.
+/// Simulates the loss of a node's machine by deleting its data and configuration. The member's keys are kept.
 fn lose(node: &mut Node) {
     node.kill();
     for part in ["ledger", "ledger.state", "snapshots"] {
@@ -218,7 +221,7 @@ fn lose(node: &mut Node) {
     fs::remove_file(node.directory.join("node.json")).unwrap();
 }
 
-/// Prepares the node of the recovered service; returns its address.
+/// Prepares a recovery node from the ledger backup `copy`, and returns the node's address.
 fn prepare(scratch: &Path, me: &Person, copy: &str) -> String {
     let address = Successor::address();
     let prepared = me
@@ -232,7 +235,7 @@ fn prepare(scratch: &Path, me: &Person, copy: &str) -> String {
     address
 }
 
-/// Prepares the node of the recovered service, and starts it.
+/// Prepares and starts a recovery node from the ledger backup `copy`.
 fn recover(scratch: &Path, me: &Person, copy: &str) -> Successor {
     let address = prepare(scratch, me, copy);
     Successor::start(&scratch.join("new"), &address)
@@ -285,7 +288,7 @@ fn a_service_is_recovered_from_a_backup_with_two_commands() {
         .ended_with(0);
 }
 
-/// Starts a node that refuses; returns its last words.
+/// Starts a node that is expected to refuse to run, and returns its error output.
 fn refused(directory: &Path) -> String {
     let mut command = Command::new(CGS);
     command
@@ -297,7 +300,7 @@ fn refused(directory: &Path) -> String {
     log
 }
 
-/// The members accept the loss one after the other, and only the last one sees how the service opens.
+/// Members accept the rollback one after another, and only the last of them sees the service open.
 #[test]
 fn a_profile_that_has_accepted_a_loss_early_follows_the_service() {
     let (scratch, mut node, me) = open_service();
@@ -351,7 +354,8 @@ fn a_service_that_lives_is_not_recovered_beside_itself() {
     lose(&mut node);
 }
 
-/// The copy could be started only while the service was away. Members who open it make a second service.
+/// The recovery node could start only because the original service was down. If the members opened it, there would be
+/// two services.
 #[test]
 fn a_member_helps_no_second_service() {
     let (scratch, mut node, me) = open_service();
@@ -374,7 +378,8 @@ fn a_member_helps_no_second_service() {
         assert!(refused.contains(&format!("still running at {}", node.url)), "{refused}");
         assert_eq!(profile(), before, "{command}");
     }
-    // Somebody who has the certificate of the copy by hand still knows the service by the other profile.
+    // Even after logging in to the copy with its certificate, the user's other profile still identifies the original
+    // service.
     let by_hand = format!(
         "login copy --url {} --service-cert new/service_cert.pem --member-cert node/member0_cert.pem --member-key \
          node/member0_privk.pem",
@@ -398,7 +403,7 @@ fn a_member_helps_no_second_service() {
     me.say("contract list").ended_with(0);
 }
 
-/// The request has left a key on the disk of the node that was asked.
+/// A join request leaves a sealed key on the disk of the node that received it.
 #[test]
 fn a_node_that_another_one_has_asked_to_join_is_recovered_in_place() {
     let (scratch, mut node, me) = open_service();
@@ -421,7 +426,7 @@ fn a_node_that_another_one_has_asked_to_join_is_recovered_in_place() {
     me.say("contract list").ended_with(0);
 }
 
-/// Its configuration still asks for the recovery when the machine has lost the keys once more.
+/// The node's configuration still requests a recovery when the machine loses its keys a second time.
 #[test]
 fn a_reboot_does_not_repeat_a_recovery() {
     let (scratch, mut node, me) = open_service();
@@ -461,7 +466,7 @@ fn a_node_without_its_keys_is_told_to_join_those_that_live() {
     );
 }
 
-/// The only voter is lost. The other node has the whole ledger, and cannot go on alone.
+/// The only voter is lost. The remaining node has the whole ledger but cannot continue alone.
 #[test]
 fn a_service_is_recovered_from_a_node_that_is_left() {
     let (scratch, mut node, me) = open_service();
@@ -524,7 +529,8 @@ fn a_member_does_not_help_to_recover_an_older_copy() {
     me.say("node backup copy").ended_with(0);
 }
 
-/// One member proposes the opening, one votes, and one is absent. All three have seen the lost withdrawal.
+/// One member proposes opening the service, one votes and one is absent. All three have seen the consent withdrawal
+/// that the rollback loses.
 #[test]
 fn d57_members_that_accept_a_rollback_confirm_their_consents_separately() {
     let (scratch, mut node, me) = open_service();
@@ -548,7 +554,7 @@ fn d57_members_that_accept_a_rollback_confirm_their_consents_separately() {
     let (_, hint) = proposed.split_once("pass the flag again: ").unwrap();
     ada.paste(hint.lines().next().unwrap()).ended_with(0);
     me.say("contract list").ended_with(0);
-    // The rollback is accepted in one command, and the next command would confirm the recovery.
+    // Accept the rollback in one command, then run a command that would normally confirm the recovery.
     bob.say(&format!("login bob {accept}")).ended_with(0);
     bob.say("member recover").ended_with(0);
     ada.say("service verify --accept virtual-platform").ended_with(0);
@@ -577,7 +583,7 @@ fn d57_members_that_accept_a_rollback_confirm_their_consents_separately() {
     assert_eq!(me.ask("consent show trial")["reason"]["code"], "ContractDisabled");
 }
 
-/// The host recovers the service a second time, from a copy that lacks the statement of the absent member.
+/// The host recovers the service a second time, from a backup that lacks the absent member's rollback statement.
 #[test]
 fn d57_the_host_cannot_erase_an_accepted_rollback() {
     let (scratch, mut node, me) = open_service();
@@ -610,7 +616,8 @@ fn d57_the_host_cannot_erase_an_accepted_rollback() {
     bob.say(&format!("{follow} --accept-rollback")).ended_with(0);
     assert_eq!(bob.ask("member review")["awaitsConfirmation"], true);
 
-    // A second profile withdraws everything and confirms. The first profile must not take that for an erased hold.
+    // A second profile of the same member withdraws everything and confirms. The first profile must not mistake that
+    // for the host erasing the hold on its data.
     let other = Person::new(scratch.path(), "profiles-other");
     copy(
         &scratch.path().join("profiles-bob"),
@@ -632,7 +639,7 @@ fn d57_the_host_cannot_erase_an_accepted_rollback() {
     assert_eq!(bob.ask("member review")["awaitsConfirmation"], false);
 }
 
-/// Stores a contract draft, a secret and an approved document under ids that only other clients create.
+/// Stores a contract draft, a secret and an approved document under IDs that only other clients can create.
 fn store_under_foreign_ids(member: &Person, name: &str, url: &str) {
     let send = |method: &str, path: &str, body: &serde_json::Value| {
         let options = format!("--silent --fail --insecure --cert {name}_cert.pem --key {name}_privk.pem -X {method}");

@@ -1,4 +1,5 @@
-//! D31: a service that was restarted gives clean rooms nothing until its members have confirmed that nothing is missing.
+//! Tests that a restarted service releases nothing to clean rooms until its members confirm that no transactions are
+//! missing (D31).
 
 #![allow(
     clippy::unwrap_used,
@@ -25,10 +26,10 @@ use crate::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// Much longer than an agent takes, and much shorter than the time between its usual checks.
+/// Much longer than a member agent needs to react, and much shorter than the interval between its periodic checks.
 const SOON: Duration = Duration::from_secs(25);
 
-/// A service of two members, `me` and `ada`, who confirm its restarts.
+/// Starts a service whose two members, `me` and `ada`, must confirm its restarts.
 fn witnessed() -> (TempDir, Node, Person, Person) {
     let (scratch, node, me) =
         open_service_with(|configuration| configuration["command"]["start"]["resume"] = "witnessed".into());
@@ -36,7 +37,7 @@ fn witnessed() -> (TempDir, Node, Person, Person) {
     (scratch, node, me, ada)
 }
 
-/// The names of the members that the service waits for.
+/// Returns the names of the members that have yet to confirm the restart.
 fn awaited(person: &Person) -> Vec<String> {
     let status = person.ask("status");
     let members = person.ask("member list");
@@ -59,7 +60,7 @@ fn awaited(person: &Person) -> Vec<String> {
     names
 }
 
-/// `cgs agent serve`. Killed when dropped.
+/// A `cgs agent serve` process, which is killed on drop.
 struct Agent {
     child: Child,
     log: PathBuf,
@@ -81,7 +82,7 @@ impl Agent {
         fs::read_to_string(&self.log).unwrap()
     }
 
-    /// Waits until the log has a text.
+    /// Waits until the agent's log contains `text`.
     fn says(&self, text: &str) {
         let started = Instant::now();
         while !self.log().contains(text) {
@@ -159,7 +160,7 @@ pub(crate) fn third(name: &str, me: &Person, ada: &Person) -> Person {
     me.welcome(name)
 }
 
-/// Has others vote for the only open proposal.
+/// Has each of `others` review and accept the only open proposal.
 fn agree(others: &[&Person]) {
     for other in others {
         other.say("proposal show").ended_with(0);
@@ -211,7 +212,7 @@ fn d43_the_contracts_of_others_go_on_after_a_restart_without_a_lost_key() {
         "{status}"
     );
 
-    // It has its key after all. Its signature also ends the removal.
+    // The member turns out to still have its key. Its signature also cancels the pending removal.
     lost.say("member witness").ended_with(0);
     assert_eq!(released(&node), [200, 200]);
     let members = me.ask("member list");
@@ -232,7 +233,7 @@ fn d31_a_service_on_an_older_disk_gets_no_signature_of_a_member_who_saw_more() {
     let yesterday = scratch.path().join("yesterday");
     copy(&node.directory, &yesterday);
     node.start();
-    // Moves the pin of one member only.
+    // Advance the pinned receipt of only one member.
     me.say("contract list").ended_with(0);
     node.kill();
     for name in ["ledger", "ledger.state"] {
@@ -254,7 +255,7 @@ fn d31_a_service_on_an_older_disk_gets_no_signature_of_a_member_who_saw_more() {
         agent.log()
     );
 
-    // With a new profile only the explicit consent counts.
+    // A new profile has no pinned receipt, so confirming the restart needs the user's explicit consent.
     let fresh = Person::new(scratch.path(), "profiles-fresh");
     fresh.say(&login("me", &node)).ended_with(0);
     let nothing_seen = fresh.say("member witness").ended_with(1);
@@ -351,7 +352,7 @@ fn d31_the_page_signs_the_restart_that_it_showed() {
     });
 }
 
-/// Runs `cgs ui` for a person while `visit` uses it.
+/// Runs `cgs ui` for `person` for the duration of `visit`.
 fn with_browser(person: &Person, visit: impl FnOnce(&Browser)) {
     let mut serving = person
         .command(&["ui", "--no-browser"])
@@ -372,7 +373,7 @@ fn with_browser(person: &Person, visit: impl FnOnce(&Browser)) {
     outcome.unwrap();
 }
 
-/// Returns the digest in the form of a page.
+/// Extracts the `seen` digest from the form on an HTML page.
 fn seen(page: &str) -> &str {
     let rest = page.split("name=\"seen\" value=\"").nth(1).unwrap();
     rest.split('"').next().unwrap()

@@ -1,4 +1,4 @@
-//! The service as its members vote on it: constitution, settings, certificates, secrets, nodes and token issuers.
+//! Tests voting on the service's constitution, settings, certificates, ledger secrets, nodes and token issuers.
 
 #![allow(
     clippy::unwrap_used,
@@ -135,7 +135,7 @@ fn d38_certificates_are_renewed_by_vote() {
     assert!(long.contains("greater than maximum allowed"), "{long}");
 }
 
-/// The key stays the same, so the old certificate still identifies the service.
+/// A renewal keeps the key, so the old certificate still identifies the service.
 #[test]
 fn a_service_with_a_renewed_certificate_is_the_same_service() {
     let (scratch, _node, founder) = open_service();
@@ -174,7 +174,7 @@ fn a_service_with_a_renewed_certificate_is_the_same_service() {
     }
 }
 
-/// A certificate or directory that does not fit is no evidence against a ledger or a receipt.
+/// Passing the wrong certificate or directory is not evidence that a ledger or receipt is invalid.
 #[test]
 fn wrong_arguments_of_an_audit_lead_to_no_verdict() {
     let (scratch, _node, founder) = open_service();
@@ -189,7 +189,7 @@ fn wrong_arguments_of_an_audit_lead_to_no_verdict() {
         founder
             .say(&format!("{command} --service-cert node/service_cert.pem"))
             .ended_with(0);
-        // Nobody can tell whether the ledger or the certificate is the wrong one.
+        // With an unrelated certificate, it is impossible to tell whether the ledger or the certificate is wrong.
         let other = founder
             .say(&format!("{command} --service-cert stranger_cert.pem"))
             .ended_with(14);

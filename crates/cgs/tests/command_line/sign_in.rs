@@ -1,6 +1,7 @@
-//! Users of Microsoft Entra ID and GitHub sign in as `docs/reference/token-issuers.md` says.
+//! Tests that Microsoft Entra ID and GitHub users can sign in as described in `docs/reference/token-issuers.md`.
 //!
-//! The commands are typed as they stand there, except that the keys come from a file: no test asks a real issuer.
+//! The commands are run as written in that guide, except that the keys come from a file, so no test contacts a real
+//! issuer.
 
 #![allow(clippy::unwrap_used, reason = "a panic is the failure report of a test")]
 
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Node, Person, open_service, shell::project};
 
-/// Returns the commands for an issuer on the page, which it has in the order of their typing.
+/// Returns the guide's commands for an issuer, in the order in which they are run.
 fn guide(issuer: &str) -> Vec<String> {
     let page = fs::read_to_string(project().join("docs/reference/token-issuers.md")).unwrap();
     let section = page
@@ -28,13 +29,13 @@ fn guide(issuer: &str) -> Vec<String> {
         .collect()
 }
 
-/// The key of an issuer, which signs with RS256 like Entra and GitHub.
+/// A mock token issuer that signs with RS256, like Entra and GitHub.
 pub(crate) struct Issuer {
     private: Zeroizing<String>,
 }
 
 impl Issuer {
-    /// Writes the key set as the issuer publishes it. `more` has its other members.
+    /// Generates a key and writes the JWKS that the issuer would publish. `more` holds extra JWK parameters.
     pub(crate) fn publishing(person: &Person, more: &Value) -> Self {
         let (public, private) = generate_rsa_pair().unwrap();
         let (n, e) = rsa_numbers(&public).unwrap();
@@ -64,7 +65,7 @@ impl Issuer {
     }
 }
 
-/// Votes as the guide says.
+/// Runs the guide's commands for an issuer, and asserts that each proposal is accepted.
 fn vote(founder: &Person, issuer: &str) {
     let commands = guide(issuer);
     assert_eq!(commands.len(), 2, "{commands:?}");
@@ -73,7 +74,7 @@ fn vote(founder: &Person, issuer: &str) {
     }
 }
 
-/// Signs in with a token, and returns what the first command says, which ends with this code.
+/// Logs in with a token, runs `cgs contract list`, asserts that it exits with `code` and returns its output.
 fn contracts(node: &Node, founder: &Person, token: &str, code: i32) -> String {
     fs::write(founder.directory.join("token.jwt"), token).unwrap();
     let user = Person::new(&founder.directory, "release");
@@ -85,8 +86,9 @@ fn contracts(node: &Node, founder: &Person, token: &str, code: i32) -> String {
     user.say("contract list").ended_with(code)
 }
 
-/// MicrosoftDocs/entra-docs, `docs/identity-platform/access-tokens.md`: `requestedAccessTokenVersion` is null by default, which means
-/// tokens of version 1.0. Their audience is what the client has asked for (`access-token-claims-reference.md`).
+/// In a default app registration, `requestedAccessTokenVersion` is null, which means version 1.0 tokens
+/// (MicrosoftDocs/entra-docs, `docs/identity-platform/access-tokens.md`). Their audience is whatever the client
+/// requested (`access-token-claims-reference.md`).
 #[test]
 fn a_default_entra_app_registration_works_as_the_guide_says() {
     let (_scratch, node, founder) = open_service();
@@ -116,7 +118,8 @@ fn a_default_entra_app_registration_works_as_the_guide_says() {
     );
 }
 
-/// docs.github.com, "OpenID Connect reference": the subject of a repository from July 2026 on has ids, that of an earlier one not.
+/// The subject includes numeric IDs for repositories from July 2026 onwards, but not for older repositories
+/// (docs.github.com, "OpenID Connect reference").
 #[test]
 fn a_workflow_of_a_github_repository_works_as_the_guide_says() {
     let (_scratch, node, founder) = open_service();
@@ -133,7 +136,7 @@ fn a_workflow_of_a_github_repository_works_as_the_guide_says() {
         let said = contracts(&node, &founder, &token(subject, "456789"), 0);
         assert!(said.contains("no contracts found"), "{said}");
     }
-    // Somebody else has got the name.
+    // A different repository has taken over the name.
     let said = contracts(&node, &founder, &token(earlier, "99"), 4);
     assert!(said.contains("CallerNotAuthorized"), "{said}");
 

@@ -1,4 +1,4 @@
-//! Starts of a node in other directories, and unrelated files in ledger directories.
+//! Tests starting a node from the wrong directory, and unrelated files in ledger directories.
 
 #![allow(
     clippy::unwrap_used,
@@ -19,14 +19,14 @@ use crate::support::{CGS, Person, open_service, shell::stop_process_group};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
-/// The commands in a text, which stand in backquotes.
+/// Extracts the backquoted commands from a message.
 fn commands(text: &str) -> Vec<&str> {
     text.split('`')
         .filter(|part| part.starts_with("cgs ") || part.starts_with("cd "))
         .collect()
 }
 
-/// Runs a node command in a shell until it serves or ends, and returns its log.
+/// Runs a node command in a shell until the node is serving or exits, and returns its log.
 fn type_into_shell(command: &str, directory: &Path) -> String {
     let log = directory.join("typed.log");
     let path = format!(
@@ -78,7 +78,7 @@ fn starting_in_another_directory_creates_no_second_service() {
         log.contains("resuming the service") && log.contains("serving interface"),
         "{log}"
     );
-    // The configuration names the founder's files by relative paths as well.
+    // The configuration also refers to the founder's files by relative paths.
     let log = type_into_shell(found, &other);
     assert!(
         log.contains("member0_cert.pem") && log.contains("working directory"),
@@ -99,7 +99,7 @@ fn an_emptied_volume_is_not_a_first_start() {
     let (_scratch, mut node, _person) = open_service();
     node.kill();
     for name in ["ledger", "ledger.state", "snapshots"] {
-        // The snapshot that follows the opening of the service may not have been begun yet.
+        // The snapshot that follows the service's opening may not have started yet, so the directory may not exist.
         let _ = fs::remove_dir_all(node.directory.join(name));
     }
     let operator = Person::new(&node.directory, "nobody");
@@ -156,7 +156,7 @@ fn unrelated_files_beside_a_ledger_are_ignored() {
     assert_eq!(log.matches(r#""ledger_1 (copy)""#).count(), 1, "{log}");
     assert!(names.iter().all(|name| ledger.join(name).exists()));
 
-    // The directory above, and one with nothing.
+    // Try the ledger's parent directory and an empty directory.
     for command in ["ledger verify node", "ledger show node", "audit report node"] {
         let certificate = if command.contains("show") { "" } else { certificate };
         let said = person.say(&format!("{command} {certificate}")).ended_with(1);
@@ -170,7 +170,8 @@ fn unrelated_files_beside_a_ledger_are_ignored() {
     assert!(said.contains("does not contain ledger chunk files"), "{said}");
 }
 
-/// As after an upgrade by hand. The script processes that it starts from then on are of its own version.
+/// Simulates a manual upgrade that deletes the running executable. Script hosts started afterwards must still run the
+/// node's own version.
 #[test]
 fn a_node_whose_program_is_deleted_still_runs_scripts() {
     let (scratch, mut node, me) = open_service();
@@ -182,7 +183,7 @@ fn a_node_whose_program_is_deleted_still_runs_scripts() {
     fs::remove_file(program).unwrap();
     let mut has_killed = false;
     for thread in fs::read_dir(format!("/proc/{process}/task")).unwrap() {
-        // A thread may have ended meanwhile.
+        // The thread may have exited since it was listed.
         let children = fs::read_to_string(thread.unwrap().path().join("children")).unwrap_or_default();
         for script_host in children.split_whitespace() {
             let script_host = Pid::from_raw(script_host.parse().unwrap()).unwrap();

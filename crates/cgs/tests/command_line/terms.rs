@@ -1,4 +1,4 @@
-//! Contracts whose mistakes are named before everybody has signed them.
+//! Tests that mistakes in a contract are reported before all parties have signed it.
 
 #![allow(
     clippy::unwrap_used,
@@ -157,7 +157,7 @@ fn members_are_told_whom_pods_would_serve_besides_the_parties() {
     }
     assert!(ada.say("policy show pair").err.contains(OPENED));
 
-    // What pods trust stays the same, and the note about a renewal names it.
+    // The CA that pods trust is stable, and the note about certificate renewal mentions it.
     let authority = founder.say("service pod-authority");
     assert!(
         authority.out.starts_with("-----BEGIN CERTIFICATE-----"),

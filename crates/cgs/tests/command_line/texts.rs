@@ -1,4 +1,5 @@
-//! Texts of members stay unchanged: numbers, plain text, amendments, and files as editors save them.
+//! Tests that members' content is preserved exactly: numbers, plain text, amendments, and files in the encodings that
+//! editors produce.
 
 #![allow(
     clippy::unwrap_used,
@@ -11,7 +12,7 @@ use std::{fs, process::Command};
 use crate::support::{Person, open_service};
 use serde_json::json;
 
-/// Runs the commands that an answer offers, as after copying them into a shell.
+/// Runs each command suggested in the output `answer`, as if pasted into a shell.
 fn copy(person: &Person, answer: &str) {
     let commands: Vec<&str> = answer.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     assert!(
@@ -23,7 +24,7 @@ fn copy(person: &Person, answer: &str) {
     }
 }
 
-/// Contracts, documents, member data and deployments are stored, so their numbers must not change.
+/// Numbers in contracts, documents, member data and deployments must not change when they are stored.
 #[test]
 fn numbers_are_stored_exactly_or_refused() {
     let (_scratch, node, person) = open_service();
@@ -82,7 +83,7 @@ fn numbers_are_stored_exactly_or_refused() {
     drop(node);
 }
 
-/// Curl and older clients do not check numbers, so the service does.
+/// The service must check numbers itself, because curl and older clients do not.
 #[test]
 fn the_service_refuses_a_number_that_it_would_change() {
     let (scratch, node, _person) = open_service();
@@ -198,7 +199,7 @@ fn a_contract_of_plain_text_is_read_and_compared_line_by_line() {
         .map(|at| format!("§ {at}  At most {} people.\n", at * 7))
         .collect();
     let changed = text.replace("At most 70 people", "At most 7000 people");
-    // Windows line ends do not count as changes.
+    // Windows line endings do not count as changes.
     fs::write(scratch.path().join("c.txt"), &text).unwrap();
     fs::write(
         scratch.path().join("d.txt"),
@@ -273,7 +274,7 @@ fn a_contract_of_plain_text_is_read_and_compared_line_by_line() {
     drop(node);
 }
 
-/// The encoding does not change a contract, and a syntax error in JSON does not lead to a plain-text contract.
+/// A file's encoding must not change the contract, and a JSON syntax error must not turn it into a plain-text contract.
 #[test]
 fn files_are_accepted_as_editors_save_them() {
     let (scratch, node, person) = open_service();

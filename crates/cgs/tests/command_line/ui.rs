@@ -1,4 +1,4 @@
-//! `cgs ui` from the command line.
+//! Command-line tests for `cgs ui`.
 
 #![allow(clippy::unwrap_used, reason = "a panic is the failure report of a test")]
 
@@ -13,14 +13,14 @@ use serde_json::json;
 
 use crate::support::{Person, open_service};
 
-/// A browser without scripts, which keeps one cookie.
+/// A minimal HTTP client that acts as a browser without scripts and stores one cookie.
 pub(crate) struct Browser {
     host: String,
     cookie: String,
 }
 
 impl Browser {
-    /// Opens a one-time address.
+    /// Opens a single-use login link and stores the session cookie.
     pub(crate) fn open(address: &str) -> Self {
         let (host, path) = address.strip_prefix("http://").unwrap().split_once('/').unwrap();
         let mut browser = Self {
@@ -33,12 +33,12 @@ impl Browser {
         browser
     }
 
-    /// Requests a page, and returns the response with its headers.
+    /// Sends a GET request, and returns the raw response including its headers.
     pub(crate) fn get(&self, path: &str) -> String {
         self.send("GET", path, "")
     }
 
-    /// Sends a form with the secret of a page.
+    /// Submits a form to `path`, using the form token found in the HTML `page`.
     pub(crate) fn post(&self, page: &str, path: &str, fields: &str) -> String {
         let token = page.split("name=\"form_token\" value=\"").nth(1).unwrap_or_default();
         self.send(
@@ -64,7 +64,7 @@ impl Browser {
     }
 }
 
-/// Runs `cgs ui` while `work` has the one-time address of its page.
+/// Runs `cgs ui` for the duration of `work`, which receives the single-use login link.
 fn with_page<T>(person: &Person, arguments: &[&str], work: impl FnOnce(&str) -> T) -> T {
     let mut serving = person
         .command(&[&["ui", "--no-browser"], arguments].concat())
@@ -127,7 +127,7 @@ fn the_page_of_a_contract_names_the_first_secrets() {
     assert!(found.contains("key25") && found.contains("1 of 30"), "{found}");
 }
 
-/// The key counts only after its file is saved, and renews the certificate then.
+/// The spare key is registered only after its file has been downloaded, and can then be used to renew the certificate.
 #[test]
 fn a_spare_key_is_made_on_the_page() {
     let (_scratch, _node, me) = open_service();
@@ -195,7 +195,7 @@ fn a_page_opens_once_and_begins_with_a_key() {
         assert!(browser.get("/show").starts_with("HTTP/1.1 403"), "the API is closed");
         let other = Browser::open(address);
         assert!(other.get("/ui/start").starts_with("HTTP/1.1 401"), "a second browser");
-        // The second command finds the running page.
+        // A second `cgs ui` finds the running web UI instead of serving its own.
         let again = person.say("ui --no-browser --output json").json(0);
         assert_eq!(again["serving"], false);
         assert!(

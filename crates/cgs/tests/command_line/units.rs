@@ -1,4 +1,5 @@
-//! The units in `deploy`, run as systemd does: without a terminal, with little in the environment, and in the directory that they name.
+//! Runs the systemd units in `deploy` as systemd would: without a terminal, with a minimal environment, and in the
+//! working directory that they specify.
 
 #![allow(
     missing_docs,
@@ -28,12 +29,12 @@ const UNITS: [&str; 3] = [
     "debian/cgs@.service",
 ];
 const START_WITHIN: Duration = Duration::from_secs(60);
-/// Seconds until systemd kills a process that it has told to stop, unless the unit has another limit.
+/// systemd's default `TimeoutStopSec`: the seconds between asking a process to stop and killing it.
 const STOP_TIMEOUT: &str = "90";
-/// systemd gives up after five starts in this number of seconds, unless the unit has another limit.
+/// systemd's default `StartLimitIntervalSec`. systemd gives up on a unit after five starts within this many seconds.
 const START_LIMIT_INTERVAL: &str = "10";
 
-/// The text of a unit.
+/// The contents of a systemd unit file.
 struct Unit(String);
 
 impl Unit {
@@ -42,7 +43,7 @@ impl Unit {
         Self(fs::read_to_string(deploy.join(name)).unwrap())
     }
 
-    /// Returns the value of a setting, or of one that a comment recommends, which has a `#` before its name.
+    /// Returns a setting's value. Prefix the name with `#` to read a commented-out, recommended setting.
     fn get(&self, setting: &str) -> Option<&str> {
         self.0
             .lines()
@@ -53,7 +54,8 @@ impl Unit {
         self.get(setting).unwrap_or(default).parse().unwrap()
     }
 
-    /// Returns the command of the unit, for a user with this home directory. `place` says where a file that it names is in this test.
+    /// Builds the unit's `ExecStart` command for a user with this home directory. `place` maps a path in the command to
+    /// its location in the test.
     fn command(&self, home: &Path, place: impl Fn(&str) -> Option<PathBuf>) -> Command {
         let mut words = self.get("ExecStart").unwrap().split_whitespace();
         let program = words.next().unwrap();
@@ -74,7 +76,7 @@ impl Unit {
     }
 }
 
-/// A process of a unit. Killed when dropped.
+/// A process started from a unit, which is killed on drop.
 struct Started {
     child: Child,
     log: PathBuf,
@@ -87,7 +89,7 @@ impl Started {
         Self { child, log }
     }
 
-    /// Waits until the log has a text.
+    /// Waits until the process's log contains `text`.
     fn says(&mut self, text: &str) {
         let begun = Instant::now();
         loop {
@@ -101,7 +103,7 @@ impl Started {
         }
     }
 
-    /// Stops the process as systemd does, in the time that the unit gives it.
+    /// Sends SIGTERM as systemd does, and asserts that the process exits cleanly within the unit's stop timeout.
     fn stops(mut self, unit: &Unit) {
         let limit = Duration::from_secs_f64(unit.seconds("TimeoutStopSec", STOP_TIMEOUT));
         let begun = Instant::now();
@@ -113,7 +115,8 @@ impl Started {
             assert!(begun.elapsed() < limit, "{}", fs::read_to_string(&self.log).unwrap());
             std::thread::sleep(Duration::from_millis(20));
         };
-        // A process that has just started may not handle the signal yet. To systemd, that is a clean end, too.
+        // A process that has just started may not have installed its signal handler yet. systemd also treats
+        // termination by SIGTERM as a clean exit.
         assert!(
             status.success() || status.signal() == Some(Signal::TERM.as_raw()),
             "{status}"
@@ -123,14 +126,14 @@ impl Started {
 
 impl Drop for Started {
     fn drop(&mut self) {
-        // An error means that the process has ended already.
+        // An error means that the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// A user with the profile `ada` of a member, whose key has a passphrase, and whose service is not there. Returns the file with the
-/// passphrase, too.
+/// Creates a home directory with the member profile `ada`, whose key has a passphrase and whose service is not running.
+/// Also returns the passphrase file.
 fn user() -> (TempDir, PathBuf) {
     let home = tempfile::tempdir().unwrap();
     let credentials = home.path().join("credentials");
@@ -148,7 +151,7 @@ fn user() -> (TempDir, PathBuf) {
     (home, passphrase)
 }
 
-/// Sets the variable that the comments of a unit recommend for a key with a passphrase.
+/// Sets the environment variable that a unit's comments recommend for a passphrase-protected key.
 fn set_passphrase(command: &mut Command, unit: &Unit, file: &Path) {
     let credentials = file.parent().unwrap().to_str().unwrap();
     let (name, value) = unit.get("#Environment").unwrap().split_once('=').unwrap();
@@ -167,7 +170,7 @@ fn the_unit_of_an_agent_starts_and_stops_it() {
     agent.stops(&unit);
 }
 
-/// Returns the command of the unit of a desk, and the folder with its settings.
+/// Returns the command from the team portal's unit, and the directory containing the portal's settings.
 fn desk(unit: &Unit, home: &Path, passphrase: &Path) -> (Command, PathBuf) {
     let folder = home.join("cgs-desk");
     let file = folder.join("desk.json");
@@ -196,7 +199,7 @@ fn the_unit_of_a_desk_starts_and_stops_it() {
     desk.stops(&unit);
 }
 
-/// Small systems have none, and a proxy that ends TLS needs none there.
+/// Minimal systems have no CA certificates, and do not need any to serve the portal behind a TLS-terminating proxy.
 #[test]
 fn a_desk_on_a_machine_without_authorities_says_what_to_install() {
     let unit = Unit::read("systemd/cgs-desk.service");
@@ -213,7 +216,7 @@ fn a_desk_on_a_machine_without_authorities_says_what_to_install() {
     );
 }
 
-/// `Type=notify`: systemd waits until the node says that it is ready.
+/// With `Type=notify`, systemd waits until the node reports that it is ready.
 #[test]
 fn the_unit_of_a_node_starts_and_stops_it() {
     let unit = Unit::read("debian/cgs@.service");
@@ -236,7 +239,8 @@ fn the_unit_of_a_node_starts_and_stops_it() {
     started.stops(&unit);
 }
 
-/// What a start lacks may come later: an address, a token, the end of another process.
+/// A failed start may succeed later, for example once an address or hardware token is available or another process has
+/// exited.
 #[test]
 fn units_start_again_however_often_they_fail() {
     for name in UNITS {

@@ -1,4 +1,4 @@
-//! Common mistakes: each error names the cause and the next step, and has a specific exit code.
+//! Tests common mistakes. Each error must give the cause and the next step, and have a specific exit code.
 
 #![allow(
     clippy::unwrap_used,
@@ -17,7 +17,7 @@ use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use crypto::{Curve, SigningKey};
 use serde_json::{Value, json};
 
-/// Checks that a text has all parts.
+/// Asserts that `said` contains every string in `parts`.
 #[track_caller]
 fn says(said: &str, parts: &[&str]) {
     for part in parts {
@@ -322,7 +322,7 @@ fn a_disk_that_is_full() {
     drop(node);
 }
 
-/// Runs the node on a small file system that is full. Mounting one requires user namespaces.
+/// Runs the node on a small, full file system. Mounting that file system requires user namespaces.
 #[test]
 #[ignore = "needs user namespaces"]
 fn a_node_on_a_disk_that_is_full() {

@@ -1,4 +1,4 @@
-//! `cgs agent serve --config`: the pages of a member for the people of its company.
+//! `cgs agent serve --config`, which runs the team portal for a member's staff.
 
 use std::{
     path::{Path, PathBuf},
@@ -117,7 +117,7 @@ pub(super) fn verify(args: &VerifyArgs, context: &Context) -> Result {
     })
 }
 
-/// Serves a desk until a signal arrives. `settings` are those of the command line that a desk has too.
+/// Runs the team portal until a signal arrives. `settings` applies the command-line options that also affect a portal.
 pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(Settings) -> Settings) -> Result {
     let config = Config::read(file).map_err(refused)?;
     if context.chosen_profile().is_some_and(|name| name != config.profile) {
@@ -136,11 +136,11 @@ pub(super) async fn serve(file: &Path, context: &Context, settings: impl FnOnce(
         .with_page(format!("{}/ui", config.public_url.trim_end_matches('/')));
     let mut own = settings(own.for_profile(profiles.clone(), config.profile.clone()));
     if config.two_people.contains(&Act::Confirmations) {
-        // Otherwise the agent confirms restarts by itself.
+        // Without this setting, the agent would confirm restarts automatically.
         own = own.for_pages_only();
     }
     let profile = config.profile.clone();
-    // Who has joined with a page keeps that page, whose directory is another one.
+    // A member who joined through the web UI may still be running that agent, which uses a different directory.
     if busy_profile(&directory_of(profiles, None)).is_some_and(|busy| busy == profile) {
         return Err(in_file(
             file,
@@ -175,7 +175,7 @@ fn refused(why: DeskError) -> CliError {
     CliError::Usage(why.to_string())
 }
 
-/// Explains an error about a setting with the name of its file.
+/// Converts a portal error into a CLI error, adding the file name if a setting is at fault.
 fn refused_by(file: &Path, why: DeskError) -> CliError {
     match why {
         DeskError::Setting(why) => in_file(file, &why),

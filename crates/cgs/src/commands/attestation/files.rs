@@ -1,4 +1,4 @@
-//! Reads evidence in any form with the documents beside it, and policies.
+//! Reads attestation policies, and evidence in any supported format with its certificate chain or collateral.
 
 use std::path::{Path, PathBuf};
 
@@ -25,16 +25,16 @@ pub(crate) struct Beside {
 }
 
 impl Beside {
-    /// Returns whether a file was given.
+    /// Returns `true` if a certificate chain or collateral was specified.
     pub(crate) fn is_given(&self) -> bool {
         self.chain.is_some() || self.collateral.is_some()
     }
 }
 
-/// Parsed evidence, or why it is malformed.
+/// Parsed evidence, or the reason why it is malformed.
 pub(crate) type Parsed = Result<Box<dyn ParsedEvidence>, Rejection>;
 
-/// Reads evidence in any form. A malformed document is part of the verdict, not an error.
+/// Reads evidence in any supported format. Malformed evidence is reported in the verdict rather than as an error.
 pub(crate) fn read(file: &Path, beside: &Beside) -> Result<Parsed> {
     let bytes = files::bytes(file)?;
     let shown = file.display();
@@ -68,7 +68,7 @@ pub(crate) fn read(file: &Path, beside: &Beside) -> Result<Parsed> {
     Ok(raw.unwrap_or_else(|| EvidenceKind::parse_any(&files::plain(bytes))))
 }
 
-/// Adds NVIDIA's reference values to the report of a GPU.
+/// Adds NVIDIA's reference values to a GPU attestation report.
 fn with_references(report: Parsed, source: &Path) -> Result<Parsed> {
     let Ok(report) = report else { return Ok(report) };
     let evidence = report.to_json();
@@ -84,7 +84,7 @@ fn with_references(report: Parsed, source: &Path) -> Result<Parsed> {
     Ok(parsed.unwrap_or_else(|| EvidenceKind::parse_any(&list)))
 }
 
-/// Reads the document beside evidence, or fetches Intel's collateral.
+/// Reads the collateral for evidence from a file, or fetches Intel's collateral if `source` is a URL.
 fn document(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
     let url = source.to_str().filter(|text| text.contains("://"));
     let Some(url) = url else {
@@ -99,17 +99,18 @@ fn document(source: &Path, evidence: &[u8]) -> Result<Vec<u8>> {
             .block_on(service.collateral(&quote))
             .map_err(|why| why.to_string())
     };
-    // Some commands that read evidence run within a runtime, which cannot start another one on its thread.
+    // Fetch on a separate thread, because some callers are already inside an async runtime and runtimes cannot be
+    // nested.
     let fetched = std::thread::scope(|scope| scope.spawn(fetch).join());
     let fetched = fetched.unwrap_or_else(|_| Err("the request panicked".into()));
     let collateral = fetched.map_err(|why| usage!("failed to fetch collateral from Intel: {why}"))?;
     Ok(collateral.to_json().to_string().into_bytes())
 }
 
-/// A policy with its name.
+/// An attestation policy and its name.
 pub(super) type Named = (String, Map<String, Value>);
 
-/// Reads the policy of a file, and those of its delegates with the claims that they inherit.
+/// Reads the policy in a file, along with each delegate's policy including its inherited claims.
 pub(super) fn policies(file: &Path) -> Result<Vec<Named>> {
     let mut object = files::object(file)?;
     let delegates = object.remove("delegates").unwrap_or_default();
@@ -124,7 +125,7 @@ pub(super) fn policies(file: &Path) -> Result<Vec<Named>> {
         let part = |name: &str| delegate.get(name).and_then(Value::as_str).unwrap_or_default();
         format!("{}/{}", part("delegateType"), part("delegateId"))
     };
-    // Inheritance already excludes the delegates that are inactive for one kind of evidence only.
+    // Delegates that are inactive for only one kind of evidence are already excluded by inheritance.
     let inactive = inactive.as_array().into_iter().flatten();
     let inactive: Vec<String> = inactive
         .filter(|one| one.get("policyType").is_none())

@@ -1,4 +1,4 @@
-//! The verdict about evidence as text.
+//! Formats the verdict on attestation evidence as human-readable text.
 
 use std::{fmt::Write as _, path::Path};
 
@@ -18,7 +18,7 @@ const FAILED: &str = "✗";
 
 const NOT_REACHED: &str = "·";
 
-/// Formats a verdict. Passed checks and the processor's details are shown only if `verbose` is set.
+/// Formats a verdict. Passed checks and CPU details are shown only if `verbose` is set.
 pub(super) fn of(verdict: &Verdict, file: &Path, verbose: bool) -> String {
     let mut parts = vec![head(verdict, file)];
     if verbose || verdict.failed().is_some() {
@@ -112,7 +112,7 @@ fn signer(chain: &snp::Chain) -> String {
     )
 }
 
-/// Formats each policy claim by claim.
+/// Formats the comparison with each policy, claim by claim.
 pub(crate) fn policy(explained: &Explanation) -> String {
     let mut text = String::new();
     for alternative in &explained.alternatives {

@@ -1,4 +1,4 @@
-//! The verdict about evidence: the outcome of each check, and what follows from it.
+//! The verdict on attestation evidence: the outcome of each check, and the overall result.
 
 use ::attestation::{
     BindingError, Check, Platform, Proven, Rejection, Trail, Verifier,
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::files::Parsed;
 use crate::{error::Exit, support::files::extend};
 
-/// The check of the document format, which precedes all others.
+/// The document format check, which runs before all other checks.
 const FORM: Check = Check::DocumentFormat;
 
 /// The result of verifying evidence.
@@ -21,7 +21,7 @@ pub(super) struct Verdict {
     pub(super) platform: Option<Platform>,
     /// All checks, in order.
     pub(super) checks: Vec<(Check, Outcome)>,
-    /// What no check is about.
+    /// Properties that verification does not cover.
     pub(super) unchecked: Vec<&'static str>,
     /// The verified claims and keys; `None` if a check failed.
     pub(super) proven: Option<Proven>,
@@ -31,16 +31,15 @@ pub(super) struct Verdict {
     pub(super) key: Option<Result<(), BindingError>>,
 }
 
-/// The outcome of a check.
 pub(super) enum Outcome {
     Passed,
     Failed(Rejection),
-    /// An earlier check failed.
+    /// The check did not run, because a previous check failed.
     NotReached,
 }
 
 impl Verdict {
-    /// Verifies evidence.
+    /// Verifies evidence and records the outcome of each check.
     pub(super) fn of(document: Parsed) -> Self {
         let document = match document {
             Ok(document) => document,
@@ -69,7 +68,8 @@ impl Verdict {
         }
     }
 
-    /// Adds the ledgers that have registered the endorsement of the utility VM. Earlier endorsements have no receipt.
+    /// Adds claims for the ledgers that registered the UVM endorsement. Older endorsements have no receipt, which is
+    /// not an error.
     pub(super) fn add_registration(&mut self, endorsement: &[u8], ledgers: &Ledgers) {
         let registered = statement::verify(endorsement, ledgers, &mut Trail::new());
         if let (Some(proven), Ok(registered)) = (&mut self.proven, registered) {
@@ -77,7 +77,7 @@ impl Verdict {
         }
     }
 
-    /// Verifies the signed release of the software, and adds its claims.
+    /// Verifies the publisher's signed statement about a software version, and adds its claims.
     pub(super) fn add_release(&mut self, message: &[u8], ledgers: &Ledgers) {
         let mut trail = Trail::new();
         let verified = statement::verify(message, ledgers, &mut trail);
@@ -114,7 +114,7 @@ impl Verdict {
         }
     }
 
-    /// The failed check, if any.
+    /// Returns the rejection from the failed check, if any.
     pub(super) fn failed(&self) -> Option<&Rejection> {
         self.checks.iter().find_map(|(_, outcome)| match outcome {
             Outcome::Failed(rejection) => Some(rejection),
@@ -122,7 +122,7 @@ impl Verdict {
         })
     }
 
-    /// The exit code, unless everything is as required.
+    /// Returns the failure exit code, or `None` if all requirements are met.
     pub(super) fn exit(&self) -> Option<Exit> {
         let has_policy = self.policy.as_ref().is_none_or(|explained| explained.met);
         let has_key = self.key.as_ref().is_none_or(Result::is_ok);
@@ -133,7 +133,6 @@ impl Verdict {
         }
     }
 
-    /// The verdict as JSON.
     pub(super) fn to_json(&self) -> Value {
         let mut json = json!({
             "verified": self.proven.is_some(),
@@ -165,7 +164,7 @@ impl Verdict {
     }
 }
 
-/// The reason why a key is not bound.
+/// Returns the reason why the evidence does not bind the key, if it does not.
 pub(super) fn reason(bound: &Result<(), BindingError>) -> Option<String> {
     bound.as_ref().err().map(ToString::to_string)
 }

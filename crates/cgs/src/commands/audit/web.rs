@@ -10,7 +10,7 @@ use web_ui::{AuditReport, AuditVerdict, Auditor};
 use super::{html, json, script_pool};
 use crate::error::{CliError, Result};
 
-/// Audits in this process; scripts run in others.
+/// Runs audits for the web UI in this process. Scripts run in separate processes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PageAudits;
 
@@ -53,7 +53,7 @@ fn shown(report: &Report, html: String, json: String) -> AuditReport {
     }
 }
 
-/// Verifies the record of a desk, and returns who has signed what.
+/// Verifies a team portal's audit log, and returns which user signed each transaction.
 pub(super) fn desk_record(file: &Path) -> Result<DeskRecord> {
     let (verified, signatures) = signatures_in(file).map_err(|why| CliError::Argument(why.to_string()))?;
     let signers = signatures.into_iter().flat_map(|signature| {

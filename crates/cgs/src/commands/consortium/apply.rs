@@ -1,4 +1,4 @@
-//! `cgs apply`: proposes what differs between a service and a text, and votes for it.
+//! `cgs apply`, which proposes the differences between `consortium.yaml` and the service, and votes for them.
 
 use client::{Action, Ballot};
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// Code with which a service refuses more open proposals of a member.
+/// Error code that the service returns when a member has too many open proposals.
 const TOO_MANY: &str = "TooManyOpenProposals";
 
 /// Propose the changes that make the service match consortium.yaml
@@ -51,7 +51,7 @@ pub(crate) struct ApplyArgs {
     proposing: Proposing,
 }
 
-/// What became of an entry.
+/// The outcome of applying one entry of the plan.
 struct Applied<'a> {
     entry: &'a PlannedEntry,
     result: Result<Outcome>,
@@ -91,7 +91,8 @@ pub(crate) async fn run(args: &ApplyArgs, context: &Context) -> Result {
         .await
 }
 
-/// Returns an error unless the plan is what the caller has read, and nothing stands in its way. Nothing is written before.
+/// Fails unless the plan is the one that the caller reviewed and no entry is blocked. This runs before anything is
+/// written.
 fn check(args: &ApplyArgs, planned: &Planned, me: &str, context: &Context) -> Result {
     let number = planned.plan.number();
     if planned.plan.is_blocked() {
@@ -129,7 +130,7 @@ fn check(args: &ApplyArgs, planned: &Planned, me: &str, context: &Context) -> Re
     Ok(())
 }
 
-/// Writes the draft of an entry, if it has one, and proposes its actions.
+/// Writes an entry's draft, if it has one, and proposes the entry's actions.
 async fn propose(
     entry: &PlannedEntry,
     planned: &Planned,
@@ -146,7 +147,7 @@ async fn propose(
     voting::make(session, context, &actions, proposing).await
 }
 
-/// Writes the draft of an entry unless it is there, and returns the action that accepts it.
+/// Writes an entry's draft unless it already exists, and returns the action that accepts the draft.
 async fn write(entry: &PlannedEntry, planned: &Planned, session: &Session, context: &Context) -> Result<Action> {
     let id = entry.name.as_str();
     let (kind, data, details) = if entry.kind == EntryKind::Document {
@@ -160,7 +161,7 @@ async fn write(entry: &PlannedEntry, planned: &Planned, session: &Session, conte
         let wanted = planned.wanted.contracts.iter().find(|contract| contract.id == id);
         let terms = wanted.and_then(|contract| contract.terms.clone());
         let details = DraftDetails {
-            // An empty object removes those of the draft.
+            // An empty object clears any terms in the existing draft.
             terms: Some(terms.unwrap_or_else(|| json!({}))),
             ..DraftDetails::default()
         };
@@ -177,7 +178,7 @@ async fn write(entry: &PlannedEntry, planned: &Planned, session: &Session, conte
     now.action().filter(|action| entry.has(action)).ok_or_else(changed)
 }
 
-/// Votes for a proposal of others; `None` if the caller has voted.
+/// Votes to accept another member's proposal. Returns `None` if the caller has already voted.
 async fn vote(proposal: &str, me: &str, session: &Session) -> Result<Option<Outcome>> {
     if session.ballot(proposal, me).await?.is_some() {
         return Ok(None);
@@ -187,13 +188,14 @@ async fn vote(proposal: &str, me: &str, session: &Session) -> Result<Option<Outc
 }
 
 impl Applied<'_> {
-    /// Whether no further proposal can be made: the service is gone, or takes no more of them.
+    /// Returns `true` if no further proposals can be made, because the service is unreachable or accepts no more of
+    /// them.
     fn ends_run(&self) -> bool {
         let Err(why) = &self.result else { return false };
         why.is_refused_with(TOO_MANY) || !matches!(why.exit(), Exit::Refused | Exit::Conflict)
     }
 
-    /// Whether it was not proposed, or could not be carried out.
+    /// Returns `true` if the entry was not proposed, or if its proposal could not be applied.
     fn has_failed(&self) -> bool {
         self.result.as_ref().map_or(true, |outcome| outcome.check().is_err())
     }
@@ -215,7 +217,7 @@ impl Applied<'_> {
     }
 }
 
-/// Prints what was done, and what is left.
+/// Prints the entries that were applied and the entries that remain.
 fn show(applied: &[Applied<'_>], planned: &Planned, me: &str, context: &Context) -> Result {
     let is_done = |entry: &PlannedEntry| {
         applied

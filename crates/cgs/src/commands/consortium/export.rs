@@ -1,4 +1,4 @@
-//! `cgs export`: writes the consortium as one text from a living service.
+//! `cgs export`, which generates `consortium.yaml` from a running service.
 
 #[cfg(test)]
 mod tests;
@@ -33,9 +33,9 @@ use crate::{
     },
 };
 
-/// First line of the text.
+/// First line of the generated `consortium.yaml`.
 const HEAD: &str = "# What the members have agreed on. `cgs plan .` compares this text with the service.\n";
-/// Longest JSON that is written line by line. A longer one could not be read again.
+/// Maximum size of JSON that is pretty-printed, in bytes. Larger pretty-printed output could not be read back.
 const MAX_PRETTY_BYTES: usize = 1 << 20;
 
 /// Export the consortium's agreements to consortium.yaml
@@ -82,21 +82,22 @@ pub(crate) async fn run(args: &ExportArgs, context: &Context) -> Result {
         .await
 }
 
-/// A text that is being written.
+/// An export in progress: `consortium.yaml` and the files that it refers to.
 #[derive(Debug, Default)]
 struct Export {
-    /// Names and contents of files, the text itself last.
+    /// The name and contents of each file, with `consortium.yaml` last.
     files: Vec<(String, String)>,
-    /// Names that are taken, in lower case: some file systems know no other.
+    /// File names already in use, in lower case because some file systems are case-insensitive.
     taken: BTreeSet<String>,
-    /// What the text does not have, in words.
+    /// Descriptions of the items that the export omits.
     left_out: Vec<String>,
 }
 
 impl Export {
-    /// Writes what the members have agreed on, each thing in words that mean the same once they are read.
+    /// Exports everything that the members have agreed on, in a form that parses back to the same values.
     ///
-    /// A recovery threshold that nobody voted for is left out: it rises as members join, and the text would vote it down again.
+    /// A recovery threshold that was never voted on is omitted. It rises automatically as members join, and applying
+    /// the file would propose lowering it again.
     fn of(present: &Present, is_threshold_voted: bool) -> Result<Self> {
         let mut export = Self {
             taken: BTreeSet::from([NAME.to_owned()]),
@@ -149,7 +150,7 @@ impl Export {
         Ok(entries)
     }
 
-    /// Returns how the service gets the keys of an issuer; `None` if it has none.
+    /// Returns the entry that describes how the service obtains an issuer's keys, or `None` if the issuer has no keys.
     fn issuer(&mut self, issuer: &str, known: &TokenIssuers) -> Result<Option<Value>> {
         let how = known.issuers.get(issuer);
         let bundle = how.and_then(|how| how.ca_cert_bundle_name.as_deref());
@@ -229,7 +230,7 @@ impl Export {
         entries
     }
 
-    /// Adds a file with a text that the members have accepted. Returns the keys that name it.
+    /// Adds a file with the content of an accepted contract or document. Returns the YAML keys that refer to the file.
     fn source(&mut self, id: &str, document: &Value) -> Value {
         let extension = match Form::of(document) {
             Form::Text => "md",
@@ -248,7 +249,7 @@ impl Export {
         }
     }
 
-    /// Adds a file. Returns its name, which is like the given one and free.
+    /// Adds a file, and returns the unique file name derived from `name`.
     fn file(&mut self, name: &str, extension: &str, content: String) -> String {
         let stem = file_name(name);
         let mut file = format!("{stem}.{extension}");
@@ -261,7 +262,8 @@ impl Export {
         file
     }
 
-    /// Writes the files that are not there yet, and replaces others only if told to. Returns their names.
+    /// Writes the missing files, and overwrites files that differ only if `replace` is set. Returns the names of the
+    /// files written.
     fn write(&self, folder: &Path, replace: bool) -> Result<Vec<&str>> {
         let mut different = Vec::new();
         let mut existing = Vec::new();
@@ -294,7 +296,7 @@ impl Export {
     }
 }
 
-/// Returns the members as the text names them.
+/// Returns the members under the names that `consortium.yaml` uses for them.
 fn wanted(people: &People) -> Vec<WantedMember> {
     let wanted = people.iter().map(|member| WantedMember {
         name: people.name(&member.id).to_owned(),
@@ -304,11 +306,12 @@ fn wanted(people: &People) -> Vec<WantedMember> {
     wanted.collect()
 }
 
-/// Returns the keys for terms, if they mean the same once they are read: with the names of members, or else with their ids.
+/// Converts terms to YAML keys, referring to members by name or failing that by ID. Returns `None` if neither form
+/// parses back to the same terms.
 fn in_words(terms: &Value, people: &People) -> Option<Value> {
     let parse = |terms: Value| {
         let mut terms = TermsDocument::read(&terms)?;
-        // Words have them in the order of names.
+        // The YAML form orders owners by name, so ignore their order when comparing.
         let owners = terms
             .known
             .budgets

@@ -1,4 +1,4 @@
-//! `cgs plan`: what differs between a service and a text, in words, and who has to agree.
+//! `cgs plan`, which describes how the service differs from `consortium.yaml` and who must approve each change.
 
 use std::path::PathBuf;
 
@@ -19,9 +19,9 @@ use crate::{
     support::{files, members::People, time_format::minute, voting::all_terms_in_words},
 };
 
-/// Most bytes of a comment. GitHub takes 65,536 characters.
+/// Maximum size of a plan formatted as a comment, in bytes. GitHub allows 65,536 characters.
 const MAX_COMMENT: usize = 60_000;
-/// Indentation below the name of an entry.
+/// Indentation of the details under an entry's name.
 const INDENT: usize = 2;
 
 /// Show how the service differs from consortium.yaml, and who must approve each change
@@ -81,25 +81,25 @@ pub(crate) async fn run(args: &PlanArgs, context: &Context) -> Result {
     Ok(())
 }
 
-/// A text that was compared with a service.
+/// The result of comparing `consortium.yaml` with a service.
 pub(super) struct Planned {
     pub(super) wanted: Consortium,
     pub(super) plan: Plan,
-    /// The directory of the text, as a word of a command.
+    /// The directory that contains `consortium.yaml`, formatted as a command-line argument.
     pub(super) dir: String,
-    /// The members, by the names that the text gives them.
+    /// The members, under the names that `consortium.yaml` gives them.
     people: People,
-    /// What is said of each entry of the plan.
+    /// Additional details for each entry of the plan, in the same order.
     remarks: Vec<Remarks>,
 }
 
-/// What the service knows about an entry.
+/// Details about a plan entry that come from the service.
 struct Remarks {
-    /// Who has to agree.
+    /// The members who must approve the entry.
     deciders: Deciders,
-    /// Their ids.
+    /// IDs of the members who must approve the entry.
     ids: Vec<String>,
-    /// The terms of a new contract in words.
+    /// Readable description of a new contract's terms.
     terms: String,
 }
 
@@ -137,14 +137,14 @@ impl Planned {
         })
     }
 
-    /// Returns the entries that differ, each with whether a member has a say in it.
+    /// Returns the entries that differ from the service, each with whether `member` has a vote on it.
     pub(super) fn open_entries(&self, member: &str) -> impl Iterator<Item = (&PlannedEntry, bool)> {
         let all = self.plan.entries.iter().zip(&self.remarks);
         let open = all.filter(|(entry, _)| entry.step != Step::Nothing);
         open.map(move |(entry, remarks)| (entry, remarks.deciders.includes(member)))
     }
 
-    /// Returns the command that proposes the plan.
+    /// Returns the `cgs apply` command that proposes this plan.
     pub(super) fn next(&self) -> String {
         format!("apply {} --expect {} --vote", self.dir, self.plan.number())
     }
@@ -174,7 +174,7 @@ impl Planned {
         json!({ "number": self.plan.number(), "entries": entries, "notInText": unnamed })
     }
 
-    /// Returns the plan in words. `command` completes the commands in it.
+    /// Renders the plan as text. `command` expands each suggested command into a full command line.
     pub(super) fn text(&self, command: &dyn Fn(&str) -> String) -> String {
         let mut text = String::new();
         for (entry, remarks) in self.plan.entries.iter().zip(&self.remarks) {
@@ -222,7 +222,7 @@ impl Planned {
         text
     }
 
-    /// Describes an entry: its name with what is to be done, then what follows from it, and the changed lines.
+    /// Describes an entry: its name and required step, its consequences, and the changed lines.
     fn entry(&self, entry: &PlannedEntry, remarks: &Remarks, command: &dyn Fn(&str) -> String) -> String {
         let name = one_line(&entry.name);
         let mut text = format!("{name}: {}\n", self.step(entry, command));
@@ -257,7 +257,7 @@ impl Planned {
         text
     }
 
-    /// Says how the proposal that blocks an entry differs from it, in words and line by line.
+    /// Describes how the proposal that blocks an entry differs from that entry, as a summary followed by a line diff.
     fn mismatch(&self, mismatch: &Mismatch) -> String {
         let mut text = String::new();
         for (who, actions) in [
@@ -278,7 +278,7 @@ impl Planned {
         ))
     }
 
-    /// Returns the changed lines of an entry.
+    /// Returns the line diff of an entry.
     pub(super) fn differences(&self, entry: &PlannedEntry) -> String {
         let differences = entry.differences.iter().map(|Difference { of, before, after }| {
             let [old, new] = ["on the service", "in consortium.yaml"].map(|place| format!("{of} {place}"));
@@ -292,7 +292,7 @@ impl Planned {
         differences.collect()
     }
 
-    /// Says in one line what is to be done about an entry.
+    /// Describes in one line the step that an entry requires.
     pub(super) fn step(&self, entry: &PlannedEntry, command: &dyn Fn(&str) -> String) -> String {
         let request =
             |actions: &[Action]| one_line(&workflows::request(actions, self.people.names()).to_string()).into_owned();
@@ -329,7 +329,7 @@ impl Planned {
         }
     }
 
-    /// Says who has ended something, when and why.
+    /// Describes who rejected, withdrew, disabled or removed an entry, when, and why.
     fn ended(&self, entry: &PlannedEntry, ended: &Decision) -> String {
         let how = match (ended.state.as_str(), entry.kind) {
             ("Rejected", _) => "rejected",
@@ -353,7 +353,7 @@ impl Planned {
         text
     }
 
-    /// Returns what a reader of an entry has to know before it is proposed.
+    /// Returns the consequences that the user should know about before proposing an entry.
     fn consequences(&self, entry: &PlannedEntry) -> Vec<String> {
         let mut all = Vec::new();
         all.extend(entry.below.as_ref().map(|below| self.replaced(below)));
@@ -386,7 +386,7 @@ impl Planned {
 }
 
 impl Planned {
-    /// Says whose draft the text replaces.
+    /// Describes the existing draft that an entry would overwrite, including its author.
     pub(super) fn replaced(&self, below: &DraftBelow) -> String {
         let author = below.author.as_deref().map_or("somebody", |id| self.people.name(id));
         let time = below
@@ -397,7 +397,7 @@ impl Planned {
     }
 }
 
-/// Explains why an entry cannot be proposed, with the way out.
+/// Explains why an entry cannot be proposed, and how to resolve that.
 fn blocked(entry: &PlannedEntry, obstacle: &Obstacle, command: &dyn Fn(&str) -> String) -> String {
     let name = one_line(&entry.name);
     match obstacle {
@@ -439,7 +439,8 @@ fn noun(kind: EntryKind) -> &'static str {
     }
 }
 
-/// Returns the plan as Markdown. All of it is one block of code, in which a text of members is no link, image or mention.
+/// Formats the plan as Markdown. The whole plan is one code block, so text written by members cannot become a link,
+/// image or mention.
 fn comment(text: &str) -> String {
     let text = visible(text.trim_end());
     let mut shown = String::new();

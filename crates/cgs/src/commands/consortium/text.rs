@@ -1,7 +1,7 @@
-//! Reads the text of a consortium: `DIR/consortium.yaml` and the files that it names.
+//! Parses `DIR/consortium.yaml` and the files that it refers to.
 //!
-//! The keys of an entry are the options of the command that makes the same by hand, with the same values. So they are defined and
-//! checked in one place, the command line.
+//! The keys and values of each entry are the options of the equivalent CLI command, so they are defined and validated
+//! in one place: the command-line definition.
 
 mod entry;
 mod folder;
@@ -32,15 +32,15 @@ use crate::{
 use entry::{Surroundings, members, unknown};
 use folder::Folder;
 
-/// Name of the text in its folder.
+/// Name of the consortium file within its directory.
 pub(crate) const NAME: &str = "consortium.yaml";
-/// The form of the text, which its key `cgs` names.
+/// Version of the file format, as given by the top-level `cgs` key.
 pub(crate) const FORM: &str = "1";
-/// Beginning of the ids that later releases of CCF give to members.
+/// Prefix of the member IDs that later CCF versions assign.
 const DID: &str = "did:key:z";
-/// Keys of the text.
+/// Top-level keys of `consortium.yaml`.
 const KEYS: [&str; 6] = ["cgs", "members", "jwt-issuers", "contracts", "documents", "service"];
-/// What others look for, and why it is not here.
+/// Top-level keys that users may expect but that are unsupported, each with an explanation.
 const ELSEWHERE: [(&str, &str); 4] = [
     (
         "users",
@@ -89,13 +89,13 @@ struct ServiceEntry {
     recovery_threshold: Option<u64>,
 }
 
-/// Reads `DIR/consortium.yaml`. `people` are the members of the service. The result depends on nothing else: each reader of the same
-/// text gets the same.
+/// Reads `DIR/consortium.yaml`. `people` holds the service's members. The result depends on nothing else, so everyone
+/// who reads the same file gets the same result.
 pub(crate) fn read(dir: &Path, people: &People, context: &Context) -> Result<Consortium> {
     read_in(dir, people, context.output)
 }
 
-/// As [`read`], for those who have no profile.
+/// Like [`read`], for callers without a profile.
 pub(super) fn read_in(dir: &Path, people: &People, output: Printer) -> Result<Consortium> {
     let path = dir.join(NAME);
     let text = files::text(&path)?;
@@ -160,7 +160,7 @@ fn parse(document: &Value, dir: &Path, people: &People, output: Printer) -> Resu
     })
 }
 
-/// Reads the entries of a section. Errors name section and entry.
+/// Parses the entries of a section. Errors identify the section and the entry.
 fn entries<T>(document: &Value, section: &str, read: impl Fn(&str, &Value) -> Result<T>) -> Result<Vec<T>> {
     let Some(entries) = document.get(section) else {
         return Ok(Vec::new());
@@ -203,7 +203,7 @@ fn read_member(name: &str, entry: &Value, around: &Surroundings<'_>, output: Pri
     })
 }
 
-/// Returns the first text in a document that is an e-mail address.
+/// Returns the first string in a document that looks like an email address.
 fn address_in(document: &Value) -> Option<&str> {
     match document {
         Value::String(text) => {
@@ -217,8 +217,8 @@ fn address_in(document: &Value) -> Option<&str> {
     }
 }
 
-/// Returns the people by the names that the text gives them. Reviewers rely on these names, since they cannot compare ids, so a
-/// name that the service uses for a different member is an error.
+/// Returns the members under the names that `consortium.yaml` gives them. Reviewers rely on these names because they
+/// cannot compare IDs, so it is an error to use a name that the service assigns to a different member.
 pub(super) fn with_names(people: &People, wanted: &[WantedMember]) -> Result<People> {
     for (at, member) in wanted.iter().enumerate() {
         if let Some(other) = wanted.iter().take(at).find(|other| other.id == member.id) {
@@ -262,7 +262,8 @@ pub(super) fn with_names(people: &People, wanted: &[WantedMember]) -> Result<Peo
     Ok(People::new(named))
 }
 
-/// Returns the member that readers would take a name in the text for, if that is not the member with the given id.
+/// Returns a different member whom readers would mistake for `wanted`, because the service knows that member by the
+/// same name.
 fn other_bearer<'p>(wanted: &WantedMember, people: &'p People) -> Option<&'p Member> {
     if people.names().get(&wanted.id) == Some(&wanted.name) {
         return None;
@@ -312,7 +313,7 @@ fn read_contract(id: &str, entry: &Value, around: &Surroundings<'_>, output: Pri
     })
 }
 
-/// Reads the terms of an entry that names no file.
+/// Parses the terms of an entry that refers to no files.
 pub(super) fn read_terms(entry: &Value, people: &People) -> Result<Option<Value>> {
     let around = Surroundings { folder: None, people };
     around.read::<TermsArgs>(entry)?.terms(people, None)
@@ -346,7 +347,8 @@ mod tests {
 
     const ADA: &str = "aaaa1111";
 
-    /// Reads a text whose member `Ada Hospital` is called `ada` at the service.
+    /// Parses `text` as `consortium.yaml` in a temporary folder with sample files. `HELIO` is replaced with the member
+    /// ID of `helio_cert.pem`.
     fn read_text(text: &str) -> Result<Consortium, String> {
         let folder = tempfile::tempdir().unwrap();
         let key = SigningKey::generate(Curve::P256).unwrap();

@@ -1,4 +1,4 @@
-//! `cgs contract evidence`: saves the evidence of clean rooms for an auditor.
+//! `cgs contract evidence`, which saves the attestation evidence of clean rooms for an auditor.
 
 use std::{fs, path::Path};
 

@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub(super) async fn list(state: Option<ContractState>, session: &Session, context: &Context) -> Result {
-    // Without a state the service lists only drafts and accepted contracts.
+    // Query each state explicitly, because by default the service lists only drafts and accepted contracts.
     let states = state.map_or_else(
         || vec![ContractState::Draft, ContractState::Proposed, ContractState::Accepted],
         |s| vec![s],
@@ -60,7 +60,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     let is_open_seal = now.seal == Seal::Open;
     let target = TextTarget::new(TextKind::Contract, id, session, context);
     target.save(output, &now.data, is_open_seal).await?;
-    // Without fields of a later version of the service.
+    // Round-trip through `Contract` to drop any fields that a newer service version added.
     let mut value = json!(serde_json::from_value::<Contract>(now.whole.clone()).ok());
     if is_open_seal {
         write::warn_of_sole_holder(session, context).await?;
@@ -94,7 +94,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
         value.extend(voted.map(|voted| ("terms".to_owned(), voted.clone())));
         value.extend(status.map(|status| ("termsStatus".to_owned(), json!(status))));
     }
-    // Others can neither propose the contract nor decide on it.
+    // Only parties can propose the contract or vote on it.
     let is_party = voted
         .and_then(terms::parties)
         .is_none_or(|parties| parties.iter().any(|id| session.me() == Some(id)));
@@ -119,7 +119,7 @@ pub(super) async fn show(id: &str, output: &OutputFile, session: &Session, conte
     }
 }
 
-/// Most charges that are shown with the contract.
+/// Maximum number of recent charges shown with a contract.
 const LAST_CHARGES: usize = 3;
 
 impl Entry for Charge {
@@ -141,13 +141,13 @@ pub(super) async fn spending(id: &str, session: &Session, context: &Context) -> 
     history::list(charges, id, &none, session, context).await
 }
 
-/// Adds the last charges to the terms of a contract that has budgets.
+/// Adds the most recent charges to the table of terms, if the contract has budgets.
 async fn describe_charges(table: &mut Table, status: &TermsStatus, id: &str, session: &Session) -> Result {
     if status.budgets.is_empty() {
         return Ok(());
     }
     let charges = match session.last_charges(id, LAST_CHARGES).await {
-        // The contract is shown while the service indexes its ledger.
+        // Show the contract without charges while the service is still indexing its ledger.
         Err(ClientError::NotYet { .. }) => Vec::new(),
         charges => charges?,
     };
@@ -158,7 +158,7 @@ async fn describe_charges(table: &mut Table, status: &TermsStatus, id: &str, ses
     Ok(())
 }
 
-/// Shows the current contract if it has this version, and an earlier draft otherwise.
+/// Shows the given version of a contract, which can be either the current contract or a previous draft.
 pub(super) async fn show_version(
     id: &str,
     version: &str,
@@ -222,7 +222,8 @@ pub(super) async fn diff(args: &DiffArgs, session: &Session, context: &Context) 
     })
 }
 
-/// Returns name, version and text of a version; of the current one without `version`.
+/// Loads one side of a diff, and returns its label, version and content. Uses the current version if `version` is
+/// `None`.
 async fn side(id: &str, version: Option<&str>, session: &Session) -> Result<(String, String, Value)> {
     let earlier = match version {
         Some(version) => Some(draft::earlier(DraftId::Contract(id), version, session).await),
@@ -238,7 +239,8 @@ async fn side(id: &str, version: Option<&str>, session: &Session) -> Result<(Str
         other => {
             let contract = TextKind::Contract.read(session, id).await?;
             match other {
-                // An accepted contract has another version than its draft.
+                // An accepted contract has a different version from its last draft, so the requested version may be the
+                // current contract.
                 Some(Err(why)) if version != Some(&contract.version) => Err(why),
                 _ => {
                     let name = format!("{id} ({}, version {})", contract.state, contract.version);

@@ -1,4 +1,4 @@
-//! Proposals and extensions of contracts, and the sealed texts that only parties read.
+//! Commands that propose and extend contracts, and that handle sealed contract text, which only the parties can read.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ use crate::{
     support::{draft::TextTarget, files, members::People, terms::TermsArgs, voting},
 };
 
-/// Returns the terms that were given.
+/// Returns draft details with the terms given on the command line.
 pub(super) async fn details(args: &TermsArgs, session: &Session, context: &Context) -> Result<DraftDetails> {
     let terms = args.read(session).await?;
     args.remark().into_iter().for_each(|remark| context.note(remark));
@@ -32,7 +32,7 @@ pub(super) async fn propose(args: &ProposeArgs, session: &Session, context: &Con
     let id = &args.id;
     let target = TextTarget::new(TextKind::Contract, id, session, context);
     let contract = target.proposable(&args.at).await?;
-    // The proposal contains the text itself, unless that is sealed.
+    // Unsealed text is part of the proposal itself, so only sealed text needs a separate check here.
     if contract.seal != workflows::Seal::None {
         deployment::warn_of_mistake(id, &contract.data, context);
     }
@@ -80,7 +80,7 @@ pub(super) async fn extend(args: &ExtendArgs, session: &Session, context: &Conte
     voting::propose(session, context, &[action], args.proposing).await
 }
 
-/// Parses `OLD=NEW`, the names or ids of two members.
+/// Parses `OLD=NEW`, where each side is a member's name or ID.
 fn successor(change: &str, people: &People) -> Result<NewPartyId> {
     let (party, new) = change
         .split_once('=')
@@ -91,9 +91,9 @@ fn successor(change: &str, people: &People) -> Result<NewPartyId> {
     })
 }
 
-// Sealed texts (`terms.sealed`), which only the parties of a contract read.
+// Sealed contract text (`terms.sealed`), which only the contract's parties can read.
 
-/// Warns if a single member could read a sealed text in a copy of the ledger, without being a party.
+/// Warns if a single member who is not a party could read sealed text from a copy of the ledger.
 pub(super) async fn warn_of_sole_holder(session: &Session, context: &Context) -> Result {
     let is_owner = |member: &Member| member.recovery_role == "Owner";
     let threshold = session.service_info().await?.configuration.recovery_threshold;
@@ -106,7 +106,7 @@ pub(super) async fn warn_of_sole_holder(session: &Session, context: &Context) ->
     Ok(())
 }
 
-/// Writes the sealed text with its proof to a file.
+/// Saves a contract's sealed text and its proof to a file.
 pub(super) async fn save_sealed(id: &str, file: &Path, session: &Session, context: &Context) -> Result {
     let contract = session.contract(id).await?;
     let text = session.sealed_text(id).await?;
@@ -129,7 +129,7 @@ pub(super) async fn save_sealed(id: &str, file: &Path, session: &Session, contex
     })
 }
 
-/// Shows the text in a file, and the commitment that a receipt must have for it.
+/// Shows the sealed text in a file, and the commitment that the contract's receipt must contain for that text.
 pub(super) fn check_sealed(file: &Path, context: &Context) -> Result {
     let malformed = |why: serde_json::Error| usage!("{}: {why}", file.display());
     let text: SealedText = serde_json::from_value(files::json(file)?).map_err(malformed)?;

@@ -14,10 +14,10 @@ use crate::{
     support::new_file::Work,
 };
 
-/// Size of a piece, in bytes.
+/// Size of the copy buffer, in bytes.
 const PIECE: usize = 256 << 10;
 
-/// A file, or a standard stream.
+/// The source or destination of a copy: a file or a standard stream.
 #[derive(Debug, Clone)]
 pub(super) enum Place {
     Stream(&'static str),
@@ -25,7 +25,7 @@ pub(super) enum Place {
 }
 
 impl Place {
-    /// The place that a path names: `-` is a standard stream.
+    /// Interprets a path argument, where `-` means the standard stream called `stream`.
     pub(super) fn of(path: &Path, stream: &'static str) -> Self {
         if path == Path::new("-") {
             Self::Stream(stream)
@@ -34,10 +34,10 @@ impl Place {
         }
     }
 
-    /// Explains why the place cannot be read or written.
+    /// Returns a function that converts an I/O error at this location into a CLI error.
     pub(super) fn fault(&self) -> impl Fn(io::Error) -> CliError {
         move |why| match self {
-            // A reader may have enough: that is no error.
+            // A broken pipe only means that the reader has stopped reading, and is not reported as a failure.
             Self::Stream(_) if why.kind() == io::ErrorKind::BrokenPipe => CliError::Io(why),
             _ => match why.get_ref().and_then(|inner| inner.downcast_ref::<AgeError>()) {
                 Some(fault) => CliError::NotAsExpected(format!("{self} cannot be decrypted: {fault}")),
@@ -56,7 +56,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// Bytes that were copied, of an expected number.
+/// Tracks and displays how many of the expected bytes have been copied.
 pub(super) struct Progress<'a> {
     pub(super) work: &'a Work,
     total: u64,
@@ -65,7 +65,7 @@ pub(super) struct Progress<'a> {
 }
 
 impl<'a> Progress<'a> {
-    /// Begins to count. Of a stream, whose length is not known, nothing is shown.
+    /// Starts tracking progress. Nothing is displayed if `total` is unknown, as for a stream.
     pub(super) fn new(total: Option<u64>, work: &'a Work) -> Self {
         let total = total.unwrap_or(u64::MAX);
         Self {
@@ -76,7 +76,7 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Copies a source to its end, and returns its length.
+    /// Copies a source to its end, and returns the number of bytes copied.
     pub(super) fn copy(
         &mut self,
         (source, from): (&mut impl Read, &Place),
@@ -99,7 +99,7 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Counts bytes, and shows how far the copy is. Returns an error once the work has to stop.
+    /// Adds to the byte count and updates the progress line. Fails if the command has been interrupted.
     pub(super) fn add(&mut self, bytes: usize) -> Result {
         self.work.check()?;
         self.done += bytes as u64;
@@ -110,7 +110,7 @@ impl<'a> Progress<'a> {
         Ok(())
     }
 
-    /// Removes the progress line.
+    /// Clears the progress line.
     pub(super) fn end(self) {
         self.line.end();
     }

@@ -25,7 +25,7 @@ use crate::{
     },
 };
 
-/// Length of the beginning that tells a folder from a file, in bytes.
+/// Number of leading decrypted bytes needed to distinguish a folder archive from a file.
 const START: u64 = 1024;
 
 /// Arguments of `cgs data decrypt`.
@@ -87,7 +87,7 @@ pub(super) async fn open(args: OpenArgs, context: &Context) -> Result {
         Err(why) => return Err(with_member_names(why, sidecar).await),
     };
     let value = Zeroizing::new(answer.text("/value").to_owned());
-    // A stream is read as a file, too.
+    // Open standard input through its device path, so that it can be read like a file.
     let path = if file == Path::new("-") {
         Path::new("/dev/stdin")
     } else {
@@ -112,7 +112,7 @@ async fn with_member_names(mut why: CliError, sidecar: &str) -> CliError {
     why
 }
 
-/// Encodes a segment of a path.
+/// Percent-encodes a URL path segment.
 fn encoded(segment: &str) -> String {
     let keep = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
     segment
@@ -127,7 +127,7 @@ fn encoded(segment: &str) -> String {
         .collect()
 }
 
-/// The name of a file without the ends that encryption has added.
+/// Derives the default output path by removing the `.age` extension.
 fn usual_name(file: &Path) -> Result<PathBuf> {
     let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     match name.strip_suffix(".age") {
@@ -139,7 +139,7 @@ fn usual_name(file: &Path) -> Result<PathBuf> {
     }
 }
 
-/// Decrypts a file to its target: a folder, a file or standard output.
+/// Decrypts a file to a folder, a file or standard output.
 async fn write(keys: Vec<Identity>, file: &Path, to: &Path, context: &Context) -> Result {
     let from = Place::of(file, "standard input");
     let target = Place::of(to, "standard output");
@@ -159,7 +159,7 @@ async fn write(keys: Vec<Identity>, file: &Path, to: &Path, context: &Context) -
     show(done, context)
 }
 
-/// Says what was written; nothing for standard output.
+/// Prints where the decrypted data was written. Prints nothing if it went to standard output.
 fn show(done: Option<(PathBuf, u64)>, context: &Context) -> Result {
     let Some((to, size)) = done else { return Ok(()) };
     let kind = if to.is_dir() { "a directory" } else { "a file" };
@@ -168,7 +168,7 @@ fn show(done: Option<(PathBuf, u64)>, context: &Context) -> Result {
     })
 }
 
-/// Returns the file or folder that was written, with the bytes of its data; `None` for standard output.
+/// Decrypts `source` to `to`. Returns the path written and the data size in bytes, or `None` for standard output.
 fn decrypted(
     keys: &[Identity],
     source: impl Read,
@@ -181,7 +181,7 @@ fn decrypted(
     written((content, total), from, to, work)
 }
 
-/// Writes decrypted data, whose length may be known. Returns as [`decrypted`].
+/// Writes decrypted data, whose length may be known in advance. The return value is the same as for [`decrypted`].
 fn written(
     (mut content, total): (impl Read, Option<u64>),
     from: &Place,
@@ -199,7 +199,7 @@ fn written(
         .map_err(from.fault())?;
     let is_folder = folder::is_packed(&start);
     let mut content = Cursor::new(&*start).chain(content);
-    // The folder patients became patients.tar.age.
+    // The folder `patients` was encrypted as `patients.tar.age`, so drop the `.tar` extension too.
     let is_archive = path.extension().is_some_and(|end| end == "tar");
     let path = if is_folder && is_archive {
         path.with_extension("")

@@ -62,7 +62,6 @@ pub(crate) struct EncryptArgs {
     follow_links: bool,
 }
 
-/// Data to encrypt.
 enum Source {
     File(File),
     Folder(Folder),
@@ -113,7 +112,7 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
         };
         match &target {
             Place::Stream(_) => encrypt(recipients, content, (io::stdout().lock(), &target), work),
-            // Others may read it: it is encrypted.
+            // The file is encrypted, so it can be world-readable.
             Place::File(file) => work.write_new(file, 0o666, |output| {
                 encrypt(recipients, content, (output, &target), work)
             }),
@@ -145,10 +144,10 @@ pub(super) async fn run(args: EncryptArgs, context: &Context) -> Result {
     })
 }
 
-/// Adds the description and the contract to the label of a table's file.
+/// Binds the label of a table's file to the table description and a contract.
 ///
-/// The contract is inferred only for the first file of a table that was signed beforehand, and for no other contract. Any other file
-/// could equally be meant for another contract.
+/// The contract is inferred only for the first file of a table that was already signed for exactly one contract. Any
+/// other file could equally be meant for a different contract.
 fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &KeyRecord, context: &Context) -> Result {
     let name = signed_table::name_of(table);
     let description = signed_table::digest(table);
@@ -175,7 +174,7 @@ fn bind(label: &mut DataLabel, table: &Table, contract: Option<&str>, record: &K
     Ok(())
 }
 
-/// Returns the command with which the owner continues.
+/// Returns the command that the data owner should run next.
 fn next_step(args: &EncryptArgs, file: &Path, label: &DataLabel, record: &KeyRecord) -> String {
     let key = if args.recipient.is_empty() {
         format!(" --key {}", shell_path(&args.key.key))
@@ -209,11 +208,12 @@ fn next_step(args: &EncryptArgs, file: &Path, label: &DataLabel, record: &KeyRec
     }
 }
 
-/// Returns what the encrypted file says of itself: the name of its table, its own name, or that of its source, and the time.
+/// Builds the label embedded in the encrypted file. It contains the time and a name, taken from the table, the output
+/// file or the source.
 fn label_of(to: &Place, source_path: &Path, source: Option<&Source>, table: Option<&Table>) -> DataLabel {
     let name_of = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned());
     let name = match (table, to, source) {
-        // Grants name versions of a table by it, wherever its file is stored.
+        // Use the table name, because grants identify a table's versions by that name wherever the file is stored.
         (Some(table), ..) => Some(signed_table::name_of(table).to_owned()),
         (_, Place::File(file), _) => name_of(file),
         (_, _, Some(Source::Folder(folder))) => Some(format!("{}.tar", folder.name())),
@@ -226,7 +226,7 @@ fn label_of(to: &Place, source_path: &Path, source: Option<&Source>, table: Opti
     DataLabel::new(name.strip_suffix(".age").unwrap_or(&name), number)
 }
 
-/// Notes the version beside the key, for the next grant.
+/// Records the new version next to the key file, for use by the next grant.
 fn remember(label: &DataLabel, key: &KeyOption, context: &Context) {
     if let Err(why) = KeyRecord::update(&key.key, |record| record.add(label)) {
         context.remark(&format!(
@@ -236,7 +236,7 @@ fn remember(label: &DataLabel, key: &KeyOption, context: &Context) {
     }
 }
 
-/// Returns the path of the encrypted file, which must be free.
+/// Returns the output path for the encrypted file, which must not exist yet.
 fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) -> Result<PathBuf> {
     let to = match (&args.to, source) {
         (Some(to), _) => to.clone(),
@@ -246,7 +246,7 @@ fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) ->
         }
         (None, None) => PathBuf::from("-"),
         (None, Some(Source::Folder(folder))) => {
-            // `.` and `..` have no names.
+            // `.` and `..` have no file name, so use the canonical path for them.
             let shown = args.source.file_name().map_or(folder.path(), |_| &args.source);
             shown.with_file_name(format!("{}.tar.age", folder.name()))
         }
@@ -264,7 +264,7 @@ fn target(args: &EncryptArgs, source: Option<&Source>, table: Option<&Table>) ->
     Ok(to)
 }
 
-/// Refuses a path in the folder that is encrypted.
+/// Fails if `path` is inside the folder that is being encrypted.
 fn check_outside(folder: &Folder, path: &Path, what: &str) -> Result {
     let is_inside = path.canonicalize().is_ok_and(|path| path.starts_with(folder.path()));
     if !is_inside {
@@ -276,20 +276,20 @@ fn check_outside(folder: &Folder, path: &Path, what: &str) -> Result {
     ))
 }
 
-/// What is encrypted: a source, or standard input, as it is or as a table.
+/// The data to encrypt: a source or standard input, optionally converted as a table.
 struct Content<'a> {
     source: Option<Source>,
     from: &'a Place,
     table: Option<Conversion<'a>>,
 }
 
-/// What was encrypted.
+/// Summary of the encrypted data: a byte count, or the outcome of a table conversion.
 enum Encrypted {
     Bytes(u64),
     Table(Converted),
 }
 
-/// Encrypts data, and returns their length.
+/// Encrypts the content to `output`, and returns a summary of what was encrypted.
 fn encrypt(
     (recipients, label): (&[Recipient], &DataLabel),
     content: Content<'_>,
@@ -317,11 +317,11 @@ fn encrypt(
 fn whole_file(mut file: File, from: &Place, output: (&mut impl Write, &Place), work: &Work) -> Result<u64> {
     let before = file.metadata().map_err(from.fault())?;
     if !before.is_file() {
-        // A pipe or a device.
+        // A pipe or device has no known length.
         return Progress::new(None, work).copy((&mut file, from), output);
     }
     let mut progress = Progress::new(Some(before.len()), work);
-    // Not more, since a file that grows faster than it is read has no end.
+    // Read only the initial length, because a file that grows faster than it is read would never end.
     let size = progress.copy((&mut Read::take(&mut file, before.len()), from), output)?;
     progress.end();
     folder::check_unchanged(&file, &before, size, from)?;

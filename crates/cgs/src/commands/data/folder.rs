@@ -1,4 +1,5 @@
-//! Folders as tar archives: regular files and folders, without owners and links.
+//! Packs folders into tar archives and unpacks them. Archives contain only regular files and directories, with no
+//! owners or links.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -21,26 +22,26 @@ use crate::{
     support::new_file::Work,
 };
 
-/// Length of the blocks of an archive, in bytes.
+/// Size of a tar block, in bytes.
 const BLOCK: usize = 512;
-/// Record before the first entry, by which a folder is told from an archive that was encrypted as a file. Other programs ignore
-/// it.
+/// PAX record before the first entry, which distinguishes a packed folder from a tar file that was encrypted as an
+/// ordinary file. Other tools ignore the record.
 const MARK: &[u8] = b"28 comment=cgs data encrypt\n";
-/// Longest path in an archive, in bytes, as in Linux.
+/// Maximum length of a path in an archive, in bytes, matching Linux.
 const MAX_PATH: u64 = 4096;
-/// Entries that an error names.
+/// Maximum number of entries listed in an error message.
 const MAX_NAMED: usize = 5;
 
-/// A folder whose entries can all be read.
+/// A folder whose entries have all been checked to be readable.
 pub(super) struct Folder {
     path: PathBuf,
     follows_links: bool,
-    /// Bytes of all files.
+    /// Total size of all files, in bytes.
     size: u64,
 }
 
 impl Folder {
-    /// Looks at all entries, so that faults are known before anything is written.
+    /// Scans all entries, so that problems are reported before anything is written.
     pub(super) fn new(path: &Path, follows_links: bool) -> Result<Self> {
         let path = path.canonicalize().map_err(CliError::file(path))?;
         let mut folder = Self {
@@ -77,14 +78,15 @@ impl Folder {
         &self.path
     }
 
-    /// The name of the folder, under which its entries are in the archive.
+    /// Returns the folder's name, which is the top-level directory in the archive.
     pub(super) fn name(&self) -> String {
         self.path
             .file_name()
             .map_or("data".into(), |name| name.to_string_lossy().into_owned())
     }
 
-    /// Visits each entry, a folder before its content, or the reason why one cannot be stored.
+    /// Calls `visit` for each entry, directories before their contents, passing either its metadata or the reason why
+    /// it cannot be archived.
     fn walk(&self, visit: &mut Visit) -> Result {
         let own = fs::metadata(&self.path).map_err(CliError::file(&self.path))?;
         visit(&self.path, Ok(&own))?;
@@ -123,7 +125,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Returns what an entry is, or why it cannot be stored.
+    /// Returns an entry's metadata, or the reason why it cannot be archived.
     fn look_at(&self, path: &Path) -> Result<Metadata, String> {
         let mut found = path.symlink_metadata().map_err(|why| why.to_string())?;
         if found.is_symlink() {
@@ -157,7 +159,7 @@ pub(super) fn check_unchanged(file: &File, before: &Metadata, read: u64, place: 
     )))
 }
 
-/// Writes a folder as an archive, and returns the bytes of its files.
+/// Writes a folder as a tar archive, and returns the total size of its files in bytes.
 pub(super) fn pack(folder: &Folder, (output, to): (&mut impl Write, &Place), work: &Work) -> Result<u64> {
     let mut progress = Progress::new(Some(folder.size), work);
     let prefix = folder.name();
@@ -197,7 +199,7 @@ pub(super) fn pack(folder: &Folder, (output, to): (&mut impl Write, &Place), wor
     Ok(size)
 }
 
-/// Writes the header of an entry, after its name if that is too long for the header.
+/// Writes an entry's header, preceded by a GNU long-name entry if the name does not fit.
 fn write_header((output, to): (&mut impl Write, &Place), mut header: Header, name: &[u8], size: u64) -> Result {
     header.set_size(size);
     let field = &mut header.as_old_mut().name;
@@ -214,7 +216,7 @@ fn write_header((output, to): (&mut impl Write, &Place), mut header: Header, nam
     output.write_all(header.as_bytes()).map_err(to.fault())
 }
 
-/// Writes an entry that describes others.
+/// Writes a metadata entry, such as a PAX global header or a GNU long name.
 fn write_extension((output, to): (&mut impl Write, &Place), kind: EntryType, name: &str, content: &[u8]) -> Result {
     let mut header = if kind.is_pax_global_extensions() {
         Header::new_ustar()
@@ -228,7 +230,7 @@ fn write_extension((output, to): (&mut impl Write, &Place), kind: EntryType, nam
     pad((output, to), content.len() as u64)
 }
 
-/// Fills the last block of a content.
+/// Pads an entry's content to a whole number of blocks.
 fn pad((output, to): (&mut impl Write, &Place), length: u64) -> Result {
     let rest = usize::try_from(length.next_multiple_of(BLOCK as u64) - length).unwrap_or_default();
     output
@@ -236,13 +238,13 @@ fn pad((output, to): (&mut impl Write, &Place), length: u64) -> Result {
         .map_err(to.fault())
 }
 
-/// Whether the beginning of decrypted data, two blocks, is that of a packed folder.
+/// Returns `true` if the first two blocks of decrypted data identify a packed folder.
 pub(super) fn is_packed(start: &[u8]) -> bool {
     start.get(BLOCK..).is_some_and(|record| record.starts_with(MARK))
 }
 
-/// Writes the entries of an archive into a new folder, without the name that they all begin with, and returns the bytes of the
-/// files. Only regular files and folders are accepted, so nothing is written elsewhere.
+/// Extracts an archive into a new folder, stripping the top-level directory, and returns the total size of the files in
+/// bytes. Only regular files and directories are accepted, so nothing can be written outside the folder.
 pub(super) fn unpack(
     (archive, from): (&mut impl Read, &Place),
     folder: &Path,
@@ -282,7 +284,7 @@ pub(super) fn unpack(
             let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path);
             let mut file = file.map_err(to.fault())?;
             size += progress.copy((&mut entry, from), (&mut file, &to))?;
-            // A time before 1970, or far ahead, is no reason to lose the data.
+            // An out-of-range modification time is ignored rather than failing the extraction.
             let _ = UNIX_EPOCH
                 .checked_add(Duration::from_secs(modified))
                 .map(|time| file.set_modified(time));
@@ -290,7 +292,7 @@ pub(super) fn unpack(
             return Err(unexpected(from, name, "it is neither a regular file nor a directory"));
         }
     }
-    // The end of the source proves that it is complete.
+    // Read the source to its end, which verifies that it was not truncated.
     io::copy(archive.into_inner(), &mut io::sink()).map_err(from.fault())?;
     Ok(size)
 }
@@ -302,7 +304,7 @@ fn unexpected(from: &Place, name: &[u8], why: &str) -> CliError {
     ))
 }
 
-/// Returns the path of an entry without its first component; `None` if it leads out of the folder.
+/// Returns an entry's path without its first component, or `None` if the path would escape the folder.
 fn inner_path(name: &[u8]) -> Option<PathBuf> {
     if name.len() as u64 > MAX_PATH {
         return None;
@@ -321,7 +323,7 @@ fn inner_path(name: &[u8]) -> Option<PathBuf> {
 mod tests {
     use super::*;
 
-    /// Unpacks an archive with one entry into `room/data`, and returns the error text.
+    /// Unpacks a single-entry archive into `room/data`, returning the error message on failure.
     fn unpacked(room: &Path, kind: EntryType, name: &str) -> Result<(), String> {
         let place = Place::Stream("an archive");
         let mut archive = Vec::new();

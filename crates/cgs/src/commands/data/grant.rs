@@ -1,4 +1,4 @@
-//! Grants the key of data to the clean rooms of a contract, for the version that their owner means.
+//! Grants a data key to a contract's clean rooms, restricted to the file versions that the data owner intends.
 
 use std::{fs::File, path::PathBuf, sync::Arc};
 
@@ -68,12 +68,12 @@ pub(super) struct PreparedGrant {
 }
 
 impl PreparedGrant {
-    /// Returns whether this grant is for a table of which no encrypted file is known.
+    /// Returns whether this grant is for a table that has no known encrypted file.
     pub(super) fn lacks_file(&self) -> bool {
         matches!(&self.files, GrantedFiles::Table(table) if table.since == TableGrant::NO_FILE)
     }
 
-    /// Returns the number of the granted file, if this grant is for a table and has one.
+    /// Returns the version number of the granted file, or `None` unless this is a table grant with a file.
     pub(super) fn table_file(&self) -> Option<u64> {
         match &self.files {
             GrantedFiles::Table(table) if !self.lacks_file() => Some(table.since),
@@ -83,7 +83,7 @@ impl PreparedGrant {
 }
 
 impl GrantArgs {
-    /// Returns the arguments that grant the file `since`, or else the file that was encrypted last.
+    /// Returns the arguments for granting the file `since` or, by default, the most recently encrypted file.
     pub(super) fn for_signing(contract: &str, name: &str, key: KeyOption, since: Option<PathBuf>) -> Self {
         Self {
             contract: contract.to_owned(),
@@ -98,7 +98,8 @@ impl GrantArgs {
         }
     }
 
-    /// Determines the granted files without changing anything. `table` is the description, if the data are a table.
+    /// Determines which files the grant covers, without changing anything. `table` is the table description, if the
+    /// data is a table.
     pub(super) async fn prepare(&self, table: Option<&Table>, context: &Context) -> Result<PreparedGrant> {
         let (keys, key_file) = self.key.read_with_text(context)?;
         let record = KeyRecord::of(&self.key.key);
@@ -116,7 +117,7 @@ impl GrantArgs {
         })
     }
 
-    /// Stores the key for clean rooms, and returns its id.
+    /// Stores the data key as a secret for the contract's clean rooms, and returns the secret's ID.
     pub(super) async fn store(&self, grant: &PreparedGrant, session: &Session) -> Result<String> {
         let Self { contract, name, .. } = self;
         let PreparedGrant {
@@ -126,7 +127,7 @@ impl GrantArgs {
         } = grant;
         session.contract(contract).await?;
         let id = store(self, key_file, files, record, session).await?;
-        // Without the record, the next grant needs --since or --replace.
+        // If the key record cannot be updated, the next grant needs `--since` or `--replace`.
         let _ = KeyRecord::update(&self.key.key, |record| record.set_granted(contract, name, files));
         Ok(id)
     }
@@ -223,7 +224,7 @@ async fn missing_steps(contract: &str, session: &Session) -> Result<String> {
     Ok(steps)
 }
 
-/// Describes the granted files, for programs and for people.
+/// Describes the granted files as JSON and as human-readable text.
 fn described(files: &GrantedFiles) -> (Value, String) {
     match files {
         GrantedFiles::Only(version) => {
@@ -284,7 +285,7 @@ impl FilesOption {
         let Some(newest) = record.newest(&name) else {
             return Ok(GrantedFiles::Any);
         };
-        // Another grant does not weaken what its owner has asked for.
+        // Granting again must not weaken a restriction that the data owner explicitly requested.
         let is_asked = matches!(
             record.granted(&args.contract, &name),
             Some(GrantedFiles::Since { is_asked: true, .. })
@@ -297,7 +298,7 @@ impl FilesOption {
     }
 }
 
-/// Completes the grant for a table with the file that was encrypted for it last, if there is one.
+/// Completes a table grant with the file most recently encrypted for that table, if there is one.
 fn default_table_file(table: TableGrant, record: &KeyRecord, is_signing: bool) -> Result<TableGrant> {
     let TableGrant { name, contract, .. } = &table;
     match record.default_file(contract, name, &table.description, is_signing) {
@@ -316,7 +317,7 @@ fn default_table_file(table: TableGrant, record: &KeyRecord, is_signing: bool) -
     }
 }
 
-/// Refuses a file that was encrypted as another table or for another contract.
+/// Rejects a file that was encrypted as a different table, with a different description or for a different contract.
 fn check_table_file(table: &TableGrant, label: &DataLabel, place: &Place) -> Result {
     let TableGrant { name, contract, .. } = table;
     let found = match table.check(label) {
@@ -330,7 +331,8 @@ fn check_table_file(table: &TableGrant, label: &DataLabel, place: &Place) -> Res
     ))
 }
 
-/// Reads the version of a file, which the key must open: its digests, or else its label.
+/// Identifies the version of an encrypted file by its digests or, otherwise, by its label. One of `keys` must decrypt
+/// the file.
 fn read_file(
     keys: &[Identity],
     path: &std::path::Path,
@@ -371,7 +373,8 @@ fn read_file(
     })
 }
 
-/// Stores the key with its files. A grant of the same key is replaced; that of another one only if the caller wants it.
+/// Stores the data key together with the files it is granted for. An existing grant of the same key is replaced,
+/// whereas a grant of a different key is replaced only with `--replace`.
 async fn store(
     args: &GrantArgs,
     key_file: &Zeroizing<String>,
@@ -385,7 +388,8 @@ async fn store(
         Err(why @ CliError::Conflict(_)) => why,
         settled => return settled,
     };
-    // The service shows no value, but it says whether one is the present value: a grant of this key for other files.
+    // The service never reveals a secret, but it does report whether a value equals the stored value. Use that to
+    // detect a grant of this key for other files.
     for earlier in record.granted(contract, name).into_iter().chain([GrantedFiles::Any]) {
         let earlier = DataGrant::write(key_file, &earlier);
         match secret::store(contract, name, &earlier, false, session).await {

@@ -1,6 +1,8 @@
-//! What was encrypted with a key, and granted: a small file beside the key, so that `cgs data grant` can name the version by itself.
+//! Tracks which files were encrypted with a key and which were granted, so that `cgs data grant` can select the version
+//! automatically.
 //!
-//! It has no secret. Without it, the owner must specify the file of a table, and a grant for other data names no version.
+//! The record is a small file next to the key and contains no secrets. Without it, the owner must specify a table's
+//! file, and a grant for other data is not restricted to a version.
 
 use std::{
     collections::BTreeMap,
@@ -17,24 +19,24 @@ use crate::{
     support::new_file,
 };
 
-/// Most names that are kept. The one that was encrypted first is forgotten.
+/// Maximum number of file names in a record. Beyond this, the least recently encrypted name is dropped.
 const MAX_NAMES: usize = 10_000;
 
-/// The versions that the owner of a key knows.
+/// The file versions that were encrypted with a key and granted to contracts.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct KeyRecord {
-    /// The newest version by the name of its file, without the end `.age`.
+    /// The newest version number for each file name, excluding the `.age` suffix.
     #[serde(default)]
     encrypted: BTreeMap<String, u64>,
-    /// What was granted last, by contract and name.
+    /// The most recent grant for each contract and data name.
     #[serde(default)]
     granted: BTreeMap<String, GrantedSince>,
-    /// The newest file for each combination of table name, description and contract, the newest last.
+    /// The newest file for each combination of table name, description and contract, ordered oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     tables: Vec<TableFile>,
 }
 
-/// The label of a table's file.
+/// The label of an encrypted table file.
 #[derive(Debug, Serialize, Deserialize)]
 struct TableFile {
     name: String,
@@ -43,43 +45,45 @@ struct TableFile {
     contract: Option<String>,
 }
 
-/// The file that a grant for a table means, if the owner specifies none.
+/// The file that a table grant applies to if the owner does not specify a file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum DefaultFile {
-    /// The file with this number.
+    /// The file with this version number.
     Number(u64),
-    /// The newest file was granted to this other contract, so it may not be meant for the present one.
+    /// The newest file was granted to this other contract, so it may not be intended for the current contract.
     GrantedTo(String),
     /// The newest file specifies no contract, and could equally be meant for this other contract, which also has the table.
     SharedWith(String),
-    /// This record has no file that suits the table.
+    /// The key record has no file that matches the table.
     Unknown,
 }
 
-/// A grant that can be written again from this record.
+/// The details needed to reconstruct a previous grant.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct GrantedSince {
     name: String,
     since: u64,
     is_asked: bool,
-    /// For a table: the digest of its description.
+    /// The digest of the table description, if the grant is for a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     description: Option<String>,
 }
 
 impl KeyRecord {
-    /// Reads the record of a key; an empty one if there is none.
+    /// Loads the record for a key file, or returns an empty record if there is none.
     pub(super) fn of(key: &Path) -> Self {
         let text = std::fs::read_to_string(file_of(key)).unwrap_or_default();
         serde_json::from_str(&text).unwrap_or_default()
     }
 
-    /// Changes the record of a key. Of a key that is no file, such as a pipe, nothing is kept.
+    /// Applies `change` to a key's record and saves it. Does nothing if the key is not a regular file (for example, a
+    /// pipe).
     pub(super) fn update(key: &Path, change: impl FnOnce(&mut Self)) -> Result {
         if !key.is_file() {
             return Ok(());
         }
-        // Other commands wait until this one is done. Some network file systems know no locks.
+        // Lock the key file to serialise concurrent commands. Errors are ignored because some network file systems do
+        // not support locks.
         let opened = File::open(key).map_err(CliError::file(key))?;
         let _ = opened.lock();
         let mut record = Self::of(key);
@@ -88,7 +92,7 @@ impl KeyRecord {
         new_file::replace(&file_of(key), text.as_bytes())
     }
 
-    /// Notes a version that was encrypted.
+    /// Records a newly encrypted file version.
     pub(super) fn add(&mut self, label: &DataLabel) {
         let newest = self.encrypted.entry(label.name.clone()).or_default();
         *newest = label.number.max(*newest);
@@ -114,14 +118,14 @@ impl KeyRecord {
         }
     }
 
-    /// Returns the names of the files that were encrypted, the newest first.
+    /// Returns the names of the encrypted files, newest first.
     pub(super) fn names(&self) -> Vec<&str> {
         let mut files: Vec<_> = self.encrypted.iter().collect();
         files.sort_by_key(|(_, number)| std::cmp::Reverse(**number));
         files.into_iter().map(|(name, _)| name.as_str()).collect()
     }
 
-    /// Returns the newest version of data with a name.
+    /// Returns the label of the newest file encrypted for the data called `name`.
     pub(super) fn newest(&self, name: &str) -> Option<DataLabel> {
         let labels = self
             .encrypted
@@ -132,7 +136,7 @@ impl KeyRecord {
             .max_by_key(|label| label.number)
     }
 
-    /// Returns the label of the next version: its number is higher than those so far, also if the clock was set back.
+    /// Returns `label` with a version number above all previous versions, even if the clock was set back.
     pub(super) fn next(&self, label: DataLabel) -> DataLabel {
         let after = self
             .newest(&label.name)
@@ -143,12 +147,14 @@ impl KeyRecord {
         }
     }
 
-    /// Returns the file that the owner means by granting a table to a contract. It is never older than the file granted before.
+    /// Returns the default file for granting a table to a contract, which is never older than the previously granted
+    /// file.
     ///
-    /// If another contract also has the table, a new file without a contract is the default only for the first signature.
+    /// If another contract also has the table, a new file that specifies no contract is the default only when the table
+    /// is first signed.
     pub(super) fn default_file(&self, contract: &str, name: &str, description: &str, is_signing: bool) -> DefaultFile {
         let named = || self.tables.iter().filter(|file| file.name == name);
-        // A file that was encrypted without --table, or by an earlier version, has no entry among the tables.
+        // A file encrypted without `--table`, or by an older version of cgs, has no entry in `tables`.
         let plain = self.newest(name).map(|label| label.number);
         let plain = plain.filter(|number| named().all(|file| file.number < *number));
         let described = || named().filter(|file| file.description == description);
@@ -178,7 +184,8 @@ impl KeyRecord {
         }
     }
 
-    /// Returns the contracts for which a table was signed without a file, and for which none has been encrypted since.
+    /// Returns the contracts for which the table was signed without a file, and for which no file has been encrypted
+    /// since.
     pub(super) fn awaiting_file(&self, name: &str, description: &str) -> Vec<&str> {
         let has_file = |contract: &str| {
             let mut files = self.tables.iter();
@@ -194,7 +201,7 @@ impl KeyRecord {
         awaiting.map(|(contract, _)| contract).collect()
     }
 
-    /// Returns the contracts to which data of this name were granted.
+    /// Returns the contracts to which the data called `name` was granted.
     pub(super) fn contracts(&self, name: &str) -> Vec<&str> {
         self.grants_of(name).map(|(contract, _)| contract).collect()
     }
@@ -205,7 +212,7 @@ impl KeyRecord {
         grants.filter_map(move |(id, granted)| Some((id.strip_suffix(end.as_str())?, granted)))
     }
 
-    /// Returns what was granted last under a name.
+    /// Returns the files most recently granted to `contract` under `name`.
     pub(super) fn granted(&self, contract: &str, name: &str) -> Option<GrantedFiles> {
         let granted = self.granted.get(&id(contract, name))?;
         Some(match &granted.description {
@@ -222,7 +229,7 @@ impl KeyRecord {
         })
     }
 
-    /// Notes a grant.
+    /// Records a grant, replacing any previous grant for the same contract and name.
     pub(super) fn set_granted(&mut self, contract: &str, name: &str, files: &GrantedFiles) {
         let id = id(contract, name);
         match files {
@@ -251,7 +258,7 @@ impl KeyRecord {
     }
 }
 
-/// Formats the number in a file's label as the time of its encryption, in UTC.
+/// Formats a file label's version number, which is its encryption time, as a UTC timestamp.
 pub(super) fn file_time(number: u64) -> String {
     let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(number) * 1_000_000).ok();
     time.and_then(|time| time.format(&Rfc3339).ok())
@@ -262,7 +269,7 @@ fn id(contract: &str, name: &str) -> String {
     format!("{contract}/{name}")
 }
 
-/// Returns the path of the record: `data.key.versions` beside `data.key`.
+/// Returns the path of a key's record, for example `data.key.versions` for `data.key`.
 fn file_of(key: &Path) -> PathBuf {
     let mut name = key.as_os_str().to_owned();
     name.push(".versions");
@@ -308,7 +315,7 @@ mod tests {
             (default(&record, "study"), default(&record, "other")),
             (Number(3), Unknown)
         );
-        // Another machine has encrypted a later file.
+        // Simulate granting a newer file that was encrypted on another machine.
         grant(&mut record, "study", 9);
         assert_eq!(default(&record, "study"), Number(9));
     }
@@ -325,7 +332,7 @@ mod tests {
             (granting(&record, "study"), signing(&record, "other")),
             (Number(2), Number(2))
         );
-        // The table of `other` was signed on another machine.
+        // The table for contract `other` was signed on another machine.
         assert_eq!(granting(&record, "other"), SharedWith("study".into()));
         grant(&mut record, "other", 2);
         assert_eq!(granting(&record, "other"), Number(2));

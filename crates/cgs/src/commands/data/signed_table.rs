@@ -5,7 +5,7 @@ use tabular::Table;
 
 use crate::{context::Session, error::Result};
 
-/// Returns the name of the data of a table, without their owner.
+/// Returns a table's data name without the owner prefix.
 pub(super) fn name_of(table: &Table) -> &str {
     table.data.split_once('/').map_or(&table.data, |(_, name)| name)
 }
@@ -15,7 +15,7 @@ pub(super) fn digest(table: &Table) -> String {
     hex::encode(crypto::sha256(table.file_schema().as_bytes()))
 }
 
-/// Returns the description that the caller has signed for data of this name, if they are a table.
+/// Returns the table description that the caller has signed for the data called `name`, or `None` if there is none.
 pub(super) async fn signed(contract: &str, name: &str, session: &Session) -> Result<Option<Table>> {
     if !tabular::is_name(name) {
         return Ok(None);

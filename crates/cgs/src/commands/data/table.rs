@@ -1,4 +1,5 @@
-//! Tables in words: proposes a description for a file, and converts the file by it while it is encrypted.
+//! Table descriptions: infers a description from a data file, and converts the file according to its description during
+//! encryption.
 
 use std::{
     fs::File,
@@ -19,9 +20,9 @@ use crate::{
     support::{files, members::People, new_file::Work},
 };
 
-/// The budget in a description, until its owner names another one.
+/// The budget name in a generated table description, which the owner can change.
 const BUDGET: &str = "privacy of people";
-/// Most candidates for the person column that an error lists.
+/// Maximum number of candidates for the person column to list in an error.
 const MAX_CANDIDATES: usize = 10;
 
 /// Arguments of `cgs table describe`.
@@ -41,7 +42,7 @@ pub(crate) struct DescribeArgs {
     person: Option<String>,
 }
 
-/// Prints the description that a file seems to have.
+/// Infers a table description from a data file and prints it.
 pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     let from = Place::of(&args.file, "standard input");
     let data = match &args.data {
@@ -57,7 +58,8 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     let found = Work::run(move |work| {
         let read = |source: &mut dyn Read, total| {
             let mut progress = Progress::new(total, work);
-            // The whole file is read, because its end can have later dates or new words, for which it would be refused.
+            // Read the whole file. Its last rows may contain later dates or new values, which a description inferred
+            // from a sample would reject.
             let found = guess(Followed::new(source, &mut progress), u64::MAX, person.as_deref());
             progress.end();
             found.map_err(|why| explain(why, &place, &place))
@@ -93,7 +95,7 @@ pub(super) async fn describe(args: DescribeArgs, context: &Context) -> Result {
     Ok(context.output.json(&table.to_document())?)
 }
 
-/// Returns the name of a table for a file: `claims` for `claims 2025.csv`.
+/// Derives a table name from a file name, for example `claims` from `claims 2025.csv`.
 fn table_name(file: &Path) -> String {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     let is_part = |c: &char| c.is_ascii_alphanumeric() || *c == '_';
@@ -105,7 +107,7 @@ fn table_name(file: &Path) -> String {
     }
 }
 
-/// Asks the owner to choose the person column.
+/// Returns an error that asks the data owner to choose the person column.
 fn unknown_person(found: &Guess, from: &Place) -> CliError {
     let candidates = found.candidates.iter().filter_map(|at| found.columns.get(*at));
     let candidates: Vec<String> = candidates
@@ -147,7 +149,7 @@ pub(crate) struct SignArgs {
     since: Option<PathBuf>,
 }
 
-/// Signs for a table as its owner: proposes the description, stores the key of the data, and accepts.
+/// Signs a table as its owner: proposes the table description, stores the data key and accepts the proposal.
 pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -> Result {
     let SignArgs {
         contract,
@@ -195,7 +197,8 @@ pub(super) async fn sign(args: SignArgs, session: &Session, context: &Context) -
     })
 }
 
-/// Refuses a description that names another owner: clean rooms would look for data of that one.
+/// Rejects a table description that specifies a different owner, because clean rooms would look for that owner's data
+/// instead.
 fn check_owner(table: &Table, me: &str, people: &People) -> Result {
     let owner = table.data.split_once('/').map_or("", |(owner, _)| owner);
     if people.id(owner).is_ok_and(|id| id == me) {
@@ -208,7 +211,8 @@ fn check_owner(table: &Table, me: &str, people: &People) -> Result {
     ))
 }
 
-/// Refuses a description with a budget that the contract does not have, since it never changes again.
+/// Rejects a table description whose budget does not exist in the contract, because the description cannot be changed
+/// after signing.
 async fn check_budget(table: &Table, contract: &str, session: &Session) -> Result {
     let budgets = session.budgets(contract).await?;
     if budgets.iter().any(|budget| budget.name == table.budget) {
@@ -226,21 +230,21 @@ async fn check_budget(table: &Table, contract: &str, session: &Session) -> Resul
     ))
 }
 
-/// Reads a description from a file.
+/// Reads a table description from a file.
 pub(super) fn read(file: &Path) -> Result<Table> {
     let document: Value = files::json(file)?;
     Table::from_document(&document).map_err(|why| usage!("{}: {why}", file.display()))
 }
 
-/// How a file is converted.
+/// Options for converting a data file to a table.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Conversion<'a> {
     pub(super) table: &'a Table,
-    /// Whether values that do not fit are left out. Otherwise they end it.
+    /// Whether to omit values that do not match the description. Otherwise, such values fail the conversion.
     pub(super) leaves_out: bool,
 }
 
-/// Converts a file, or standard input, to the text that clean rooms read.
+/// Converts a file, or standard input, to the text format that clean rooms read.
 pub(super) fn write(
     conversion: Conversion<'_>,
     source: Option<File>,
@@ -267,7 +271,7 @@ pub(super) fn write(
     converted.map_err(|why| explain(why, from, to))
 }
 
-/// Names the file of an error.
+/// Converts a `FileError` to a `CliError` that identifies the affected file.
 fn explain(why: FileError, from: &Place, to: &Place) -> CliError {
     match why {
         FileError::Read(why) => from.fault()(why),
@@ -283,7 +287,7 @@ fn explain(why: FileError, from: &Place, to: &Place) -> CliError {
     }
 }
 
-/// Says how many rows were written, and how many values were left out.
+/// Summarises how many rows were written and how many invalid values were omitted.
 pub(super) fn counted(converted: &Converted) -> String {
     let mut text = format!("{} rows", converted.rows);
     if converted.left_out > 0 {
@@ -293,7 +297,7 @@ pub(super) fn counted(converted: &Converted) -> String {
     text
 }
 
-/// Describes what was encrypted, for programs.
+/// Returns the row counts and warnings of a conversion as JSON.
 pub(super) fn as_json(converted: &Converted) -> Value {
     json!({
         "rows": converted.rows, "rowsWithoutPerson": converted.without_person, "valuesLeftOut": converted.left_out,
@@ -301,7 +305,7 @@ pub(super) fn as_json(converted: &Converted) -> Value {
     })
 }
 
-/// A source that shows its progress, and ends with the work.
+/// A reader that reports its progress, and fails once the command is interrupted.
 struct Followed<'a, 'b, R> {
     source: R,
     progress: &'a mut Progress<'b>,

@@ -1,5 +1,5 @@
-//! The clean room of the demonstration: requests keys, decrypts the data, trains a model, and records events, all of which is
-//! verified. Its result leaves only after the reviewers have approved it.
+//! The demo's clean room, which requests keys, decrypts the data, trains a model and records events. Each of these
+//! steps is verified. The result is released only after the reviewers approve it.
 
 use base64::{
     Engine as _,
@@ -31,21 +31,21 @@ use crate::{
     },
 };
 
-/// The audience of the ID token: a fictitious cloud.
+/// The ID token's audience, which is a fictitious cloud provider.
 const AUDIENCE: &str = "api%3A%2F%2Fcloud.example";
 
-/// The file that leaves the clean room.
+/// Name of the result file that leaves the clean room.
 const RESULT: &str = "adapter.csv";
 
 /// An encrypted input of the clean room.
 #[derive(Debug)]
 pub(super) struct ProtectedInput {
     data: DataSet,
-    /// The id of the secret with its key.
+    /// ID of the secret that holds the input's data key.
     pub(super) secret: String,
 }
 
-/// Encrypts the inputs, and stores their keys at the service.
+/// Encrypts the inputs and stores their keys in the service.
 pub(super) async fn protect_inputs(scenario: &Scenario<'_>) -> Result<[ProtectedInput; 2]> {
     let directory = scenario.environment.folder("data")?;
     let protect = async |party: &Party, name: &'static str, data: &str, content: &str| {
@@ -118,7 +118,7 @@ pub(super) async fn run(scenario: &Scenario<'_>, [vitals, model]: &[ProtectedInp
     Ok(())
 }
 
-/// Requests an ID token and a certificate, and stores them with the keys that verify them.
+/// Requests an ID token and a certificate, and saves them along with the keys needed to verify them.
 async fn identify(scenario: &Scenario<'_>, room: &CleanRoom) -> Result {
     let directory = scenario.environment.folder("issued")?;
     let keep = |name: &str, text: &str| write(&directory.join(name), text);
@@ -143,7 +143,7 @@ async fn identify(scenario: &Scenario<'_>, room: &CleanRoom) -> Result {
         .await
 }
 
-/// Verifies the signature of a token with the published keys (RFC 7515, RS256).
+/// Verifies a token's signature against the published JWKS (RFC 7515, RS256).
 fn check_token(token: &str, keys: &Value) -> Result {
     let malformed = |why: &str| CliError::Demo(format!("invalid ID token: {why}"));
     let decode = |text: &str| URL_SAFE_NO_PAD.decode(text).map_err(|_| malformed("not valid base64"));
@@ -159,7 +159,8 @@ fn check_token(token: &str, keys: &Value) -> Result {
     Ok(key.verify(Scheme::RS256, signed.as_bytes(), &decode(signature)?)?)
 }
 
-/// Encrypts and announces a result, has the data owner and the model owner approve it, and opens it as a recipient.
+/// Encrypts and announces a result, obtains approval from the data owner and the model owner, and decrypts it as a
+/// recipient.
 async fn release(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Result {
     let plain = Plaintext::of(result)?;
     let description = json!({
@@ -186,7 +187,7 @@ async fn release(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Re
             "requests the result key before approval and is refused: {code}"
         ))
         .await?;
-    // Decrypts the file with the key for a reviewer or recipient, and checks that it is the announced one.
+    // Decrypts the result file as a reviewer or recipient, and checks that it matches the announced result.
     let open = async |party: &Party| {
         let announced = party.result(CONTRACT, id).await?;
         let key = party.result_key(CONTRACT, &announced).await?;
@@ -200,7 +201,7 @@ async fn release(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Re
         )?;
         Ok::<_, CliError>(announced)
     };
-    // The hospital is a recipient too, so it may open the file only once no approval but its own is missing.
+    // The hospital is also a recipient, so it can open the file only after all other reviewers have approved.
     for party in [&scenario.birch, &scenario.ada] {
         let opened = open(party).await?;
         let after = party.approve_result(CONTRACT, &opened, None).await?;
@@ -217,7 +218,7 @@ async fn release(scenario: &Scenario<'_>, room: &CleanRoom, result: &[u8]) -> Re
     helio.tell("receives the result key and decrypts the weights").await
 }
 
-// A sidecar, and requests to its local API.
+// The sidecar process and requests to its local API.
 
 /// A running `cgs sidecar`.
 #[derive(Debug)]
@@ -227,7 +228,8 @@ pub(super) struct CleanRoom {
 }
 
 impl CleanRoom {
-    /// Starts a clean room and waits until it is ready. It gets the pin of the previous one, and writes its own on exit.
+    /// Starts a clean room and waits until it is ready. The sidecar loads the previous clean room's pinned receipt, and
+    /// saves its own on exit.
     pub(super) async fn start(scenario: &Scenario<'_>) -> Result<Self> {
         let room = Room {
             directory: &scenario.environment.directory().join("clean-room"),
@@ -246,12 +248,12 @@ impl CleanRoom {
         self.timeline.tell("clean room", what).await
     }
 
-    /// Sends a POST request to the local API.
+    /// Sends a POST request to the sidecar's local API and returns the response, whatever its status.
     pub(super) async fn ask(&self, path: &str, body: Option<&Value>) -> Result<Answer> {
         self.sidecar.ask(Method::POST, path, body).await
     }
 
-    /// Sends a POST request that must succeed.
+    /// Sends a POST request to the sidecar's local API, and fails unless the status is 200.
     async fn post(&self, path: &str, body: Option<&Value>) -> Result<Answer> {
         let answer = self.ask(path, body).await?;
         if answer.status == 200 {
@@ -266,7 +268,7 @@ impl CleanRoom {
         expect(consent.text("/status"), state, "the consent status")
     }
 
-    /// Requests the key of a data set and decrypts it, with events before and after.
+    /// Requests an input's data key and decrypts the input, recording audit events before and after.
     async fn open(&self, input: &ProtectedInput) -> Result<String> {
         let name = input.data.name;
         self.record(&format!("opening {name}")).await?;
@@ -284,7 +286,6 @@ impl CleanRoom {
         Ok(data)
     }
 
-    /// Records an audit event.
     pub(super) async fn record(&self, message: &str) -> Result {
         let event = json!({ "source": "sepsis-trainer", "message": message });
         match self.sidecar.ask(Method::PUT, "/events", Some(&event)).await? {
@@ -293,28 +294,28 @@ impl CleanRoom {
         }
     }
 
-    /// Stops the sidecar, which writes its pin.
+    /// Stops the sidecar, which saves its pinned receipt.
     pub(super) async fn stop(&mut self) {
         self.sidecar.process.stop().await;
     }
 }
 
-// The report of releases and events, each with a verified receipt.
+// The report of key releases and audit events, each with a verified receipt.
 
-/// A release or an event.
+/// A key release or audit event in the report.
 struct Activity {
     transaction: TxId,
     what: String,
-    /// SHA-256 of the record, if the receipt must have it as claims digest.
+    /// SHA-256 hash of the record, if the receipt's claims digest must match it.
     claims: Option<String>,
 }
 
-/// Reports the releases and events in the order of the ledger, and stores a receipt for each.
+/// Reports key releases and audit events in ledger order, and saves a receipt for each.
 pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
     let birch = &scenario.birch;
     let directory = scenario.environment.folder("receipts")?;
     let mut activities = Vec::new();
-    // As they were recorded, since receipts claim the digest of the exact record.
+    // Fetch the releases as raw JSON, because each receipt's claims digest covers the exact record.
     let path = format!("/app/contracts/{CONTRACT}/releases?from_seqno=1");
     for record in birch
         .connection()
@@ -362,7 +363,8 @@ pub(super) async fn report(scenario: &Scenario<'_>) -> Result {
     birch.tell(text).await
 }
 
-/// Converts a release. The receipt claims the digest of the record as it was written.
+/// Converts a key release record to an `Activity`. The receipt's claims digest covers the record exactly as it was
+/// written.
 fn released(record: &Value) -> Option<Activity> {
     let mut record = record.as_object()?.clone();
     record.shift_remove("seqno");

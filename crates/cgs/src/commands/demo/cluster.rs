@@ -1,4 +1,4 @@
-//! The service on three nodes, of which one fails.
+//! Runs the demo service on three nodes and simulates the failure of the primary.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use crate::{
     output::short,
 };
 
-/// Nodes beside the first one.
+/// Number of nodes to start in addition to the first.
 const FURTHER: usize = 2;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Starts two more nodes. The parties admit them, and learn their addresses.
+/// Starts two more nodes. The parties admit the nodes and learn their addresses.
 pub(super) async fn grow(scenario: &mut Scenario<'_>) -> Result {
     for _ in 0..FURTHER {
         scenario.environment.start_further_node()?;
@@ -30,7 +30,7 @@ pub(super) async fn grow(scenario: &mut Scenario<'_>) -> Result {
     })
     .await?;
     let actions: Result<Vec<Action>> = ids.iter().map(|id| Validity::default().trusting(id)).collect();
-    // An operator or the votes of some may suffice.
+    // The proposal may pass without every party's vote, since an operator or a subset of the members can suffice.
     scenario
         .accept(helio.propose(&actions?).await?, "the proposal to trust two more nodes")
         .await?;
@@ -68,7 +68,8 @@ pub(super) async fn lose_primary(scenario: &mut Scenario<'_>) -> Result {
         Ok(group.primary_id.clone().filter(is_next))
     })
     .await?;
-    // Each party asks the new primary from now on: the other node may not have what another party has just written.
+    // Direct every party to the new primary, because the remaining backup may not yet have replicated another party's
+    // latest write.
     for party in scenario.parties() {
         until(TAKEOVER_TIMEOUT, "all parties to find the new primary", async || {
             Ok(party.consensus().await?.primary_id.filter(|id| *id == next))
@@ -88,7 +89,8 @@ pub(super) async fn lose_primary(scenario: &mut Scenario<'_>) -> Result {
         .await
 }
 
-/// Asks until there is a result. Nodes may be unreachable, or without a primary, in the meantime.
+/// Polls `look` until it returns a value or `limit` elapses. Tolerates nodes that are unreachable or have no primary in
+/// the meantime.
 async fn until<T>(limit: Duration, what: &str, look: impl AsyncFn() -> Result<Option<T>>) -> Result<T> {
     let started = Instant::now();
     while started.elapsed() < limit {

@@ -1,4 +1,4 @@
-//! The contract of the demonstration, its terms and its deployment.
+//! The demo's contract, its terms and its deployment.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{Action, now};
@@ -23,33 +23,35 @@ use crate::{
     },
 };
 
-/// The id of the contract.
+/// ID of the demo's contract.
 pub(super) const CONTRACT: &str = "sepsis-early-warning";
 
-/// The program that the parties agree on, and its version.
+/// Name and version of the workload that the parties agree on.
 const PROGRAM: [&str; 2] = ["sepsis-trainer", "1.4"];
 
-/// Places in the deployment template.
+/// JSON pointers into the deployment template.
 const CONTAINER_POLICY: &str = "/resources/0/properties/confidentialComputeProperties/ccePolicy";
 
 const PROGRAM_IMAGE: &str = "/resources/0/properties/containers/0/properties/image";
 
-/// The first draft of the contract: the words of the parties, then the specification of the clean room, from which its deployment
-/// follows. The program fetches the data itself, and decrypts them with secrets of the sidecar. Templates have 1.0 for whole numbers,
-/// which scripts record as 1.
+/// Returns the first draft of the contract: the parties' text, followed by the clean room specification from which the
+/// deployment is generated.
+///
+/// The workload fetches the data itself and decrypts it with secrets from the sidecar. Templates write whole numbers as
+/// `1.0`, which scripts record as `1`.
 pub(super) fn draft() -> Result<Value> {
     let text = include_str!("contract.json").replace("IMAGE", &image(PROGRAM));
     serde_json::from_str(&text).map_err(|why| CliError::Demo(format!("invalid contract: {why}")))
 }
 
-/// Returns the reference of an image. Its digest is made up, since the demonstration loads none.
+/// Returns a container image reference. The digest is synthetic, because the demo never pulls an image.
 fn image([name, version]: [&str; 2]) -> String {
     let digest = hex::encode(sha256(format!("{name} {version}").as_bytes()));
     format!("registry.helio.example/{name}:{version}@sha256:{digest}")
 }
 
-/// Generates the deployment template of the contract for a service. It has the container policy of the genuine evidence in
-/// place of its own, since no processor here could prove another one.
+/// Generates the contract's deployment template for a service. The generated container policy is replaced with the
+/// policy from the recorded genuine evidence, because no CPU in the demo could attest to a different policy.
 fn spec(contract: &Value, endpoint: &str, certificate: &str) -> Result<Value> {
     let failed = |why: String| CliError::Demo(format!("failed to generate a deployment from the contract: {why}"));
     let measured = |image: [&str; 2]| {
@@ -82,21 +84,21 @@ fn spec(contract: &Value, endpoint: &str, certificate: &str) -> Result<Value> {
     Ok(template)
 }
 
-/// Amendment of the model owner: only adapter weights leave the clean room.
+/// Applies the model owner's amendment: only adapter weights leave the clean room.
 pub(super) fn with_sealed_weights(mut contract: Value) -> Value {
     let output = json!({ "what": "adapter weights; the base model stays sealed" });
     extend(&mut contract, "/output", output);
     contract
 }
 
-/// Amendment of the data owner: privacy budget and deletion.
+/// Applies the data owner's amendment: a privacy budget and a deletion deadline.
 pub(super) fn with_privacy(mut contract: Value) -> Value {
     let privacy = json!({ "privacy": { "epsilon": 1.0, "deletedAfterDays": 30 } });
     extend(&mut contract, "/inputs/vitals-2025", privacy);
     contract
 }
 
-/// Puts the next version of the program into a deployment template.
+/// Updates a deployment template to use the next version of the workload.
 pub(super) fn with_next_version(mut template: Value) -> Value {
     let [program, _] = PROGRAM;
     if let Some(reference) = template.pointer_mut(PROGRAM_IMAGE) {
@@ -105,14 +107,15 @@ pub(super) fn with_next_version(mut template: Value) -> Value {
     template
 }
 
-/// Returns the time in so many years, from 00:00 UTC on.
+/// Returns the timestamp for 00:00 UTC on the day `years` years from now.
 pub(super) fn in_years(years: i64) -> Moment {
     const DAY: i64 = 86_400;
     Moment((now().div_euclid(DAY) + years * 365) * DAY)
 }
 
 impl Scenario<'_> {
-    /// The terms that the service enforces: an end, and the approval of results by the owners of data and model.
+    /// Returns the terms that the service enforces: an expiry date, and approval of results by the data owner and the
+    /// model owner.
     pub(super) fn terms(&self) -> Terms {
         let [helio, ada, birch] = self.parties().map(|party| &party.id);
         let results = ResultTerms {
@@ -129,7 +132,8 @@ impl Scenario<'_> {
         }
     }
 
-    /// Has the parties vote for the deployment with what a clean room must prove, and the service make its keys.
+    /// Votes in the deployment and its attestation policy, and has the service generate the keys that the deployment
+    /// needs.
     pub(super) async fn deploy(&self) -> Result {
         let Self { helio, ada, birch, .. } = self;
         let contract = helio.contract(CONTRACT).await?.data;
@@ -187,7 +191,7 @@ impl Scenario<'_> {
     }
 }
 
-/// Checks before voting that the required evidence is for the containers that are deployed.
+/// Checks, before the vote, that the attestation policy's host data matches the container policy being deployed.
 fn check_policy(actions: &[Action]) -> Result<String> {
     let part = |action: &str, pointer: &str| {
         let action = actions.iter().find(|one| one.name == action);
@@ -203,7 +207,7 @@ fn check_policy(actions: &[Action]) -> Result<String> {
     Ok(digest)
 }
 
-/// The faults that a member sees before voting, one line each.
+/// Returns the deployment warnings that a member sees before voting, one per line.
 async fn warnings(service: &client::Service, proposal: &str, actions: &[Action]) -> Result<String> {
     let mut lines = String::new();
     for plan in deployment::plans_of(service, proposal, actions).await? {
@@ -242,7 +246,7 @@ mod tests {
         );
     }
 
-    /// Places and texts of what a member is warned of.
+    /// Returns the location and message of each warning that a member would see for `template`.
     fn warnings(template: &Value) -> Vec<String> {
         let data = with_privacy(with_sealed_weights(draft().unwrap()));
         let policy = local_service::policy();

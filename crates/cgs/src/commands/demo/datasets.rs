@@ -10,18 +10,18 @@ use crate::{
     support::local_service::write,
 };
 
-/// A file that the owner of the data encrypted.
+/// A data file encrypted by its owner.
 #[derive(Debug)]
 pub(super) struct DataSet {
-    /// Its name in the contract.
+    /// The data set's name in the contract.
     pub(super) name: &'static str,
     /// The encrypted file, which the host may read.
     pub(super) file: PathBuf,
 }
 
 impl DataSet {
-    /// Encrypts data into a file with AES-256-GCM, with its name as additional data. Returns the key in base64, which the owner
-    /// gives only to the service.
+    /// Encrypts `data` to a file with AES-256-GCM, using `name` as additional authenticated data. Also returns the
+    /// base64-encoded key, which the owner gives only to the service.
     pub(super) fn protect(name: &'static str, data: &str, directory: &Path) -> Result<(Self, Zeroizing<String>)> {
         let file = directory.join(format!("{name}.csv.enc"));
         let key = AesKey::generate()?;

@@ -1,4 +1,4 @@
-//! The working directory of the demonstration, and the nodes in it.
+//! The demo's working directory and the nodes that run in it.
 
 use std::path::{Path, PathBuf};
 
@@ -13,13 +13,12 @@ use crate::{
     },
 };
 
-/// The working directory and the nodes.
 #[derive(Debug)]
 pub(super) struct Environment {
     place: Workplace,
-    /// Whether the nodes go on after the demonstration.
+    /// Whether the nodes keep running after the demo.
     pub(super) stays: bool,
-    /// The node in use, then those that can take its place.
+    /// The node in use, followed by the nodes that can replace it.
     nodes: Vec<TrialNode>,
     pub(super) profiles: Profiles,
     pub(super) machine: Machine,
@@ -42,7 +41,7 @@ impl Environment {
         &self.place.path
     }
 
-    /// Makes a folder in the working directory.
+    /// Creates a subdirectory of the working directory and returns its path.
     pub(super) fn folder(&self, name: &str) -> Result<PathBuf> {
         let folder = self.place.path.join(name);
         make_directory(&folder)?;
@@ -53,12 +52,12 @@ impl Environment {
         self.place.temporary.is_none()
     }
 
-    /// The node in use.
+    /// Returns the node that the demo currently uses.
     pub(super) fn node(&self) -> Result<&TrialNode> {
         self.nodes.first().ok_or_else(no_node)
     }
 
-    /// Starts the node of a new service, and returns the certificate of the service once it responds.
+    /// Starts the first node of a new service, and returns the service certificate once the node responds.
     pub(super) async fn start_node(&mut self, founder: Founder<'_>) -> Result<String> {
         let directory = self.directory().join("node");
         let arguments = self.machine.node_arguments();
@@ -67,7 +66,7 @@ impl Environment {
         self.nodes.last_mut().ok_or_else(no_node)?.until_answering().await
     }
 
-    /// Starts another node, which asks the first one to join the service.
+    /// Starts an additional node, which sends a join request to the first node.
     pub(super) fn start_further_node(&mut self) -> Result {
         let directory = self.directory().join(format!("node-{}", self.nodes.len() + 1));
         let arguments = self.machine.node_arguments();
@@ -76,25 +75,24 @@ impl Environment {
         Ok(())
     }
 
-    /// Kills the node with this address. If it is the one in use, the next one takes its place.
+    /// Kills the node at `address`. If that node was in use, the next node replaces it.
     pub(super) fn kill_node_at(&mut self, address: &str) -> Result {
         let position = self.nodes.iter().position(|node| node.address == address);
         let Some(position) = position.filter(|_| self.nodes.len() > 1) else {
             return Err(CliError::Demo(format!("no node at {address:?} can be stopped")));
         };
-        // A process is killed when it is dropped.
+        // Dropping the node kills its process.
         drop(self.nodes.remove(position));
         Ok(())
     }
 
-    /// Stops the nodes that are running.
     pub(super) async fn stop(&mut self) {
         for node in self.nodes.iter_mut().rev() {
             node.process.stop().await;
         }
     }
 
-    /// Leaves the nodes running, keeps the files, and returns the process id of the node in use.
+    /// Leaves the nodes running, keeps the files, and returns the process ID of the node in use.
     pub(super) fn leave_running(&mut self) -> u32 {
         if let Some(temporary) = self.place.temporary.take() {
             self.place.path = temporary.keep();
@@ -117,7 +115,7 @@ fn no_node() -> CliError {
     CliError::Demo("no node is running".into())
 }
 
-/// Ends the demonstration with an error unless a result is the expected one.
+/// Returns an error, which stops the demo, unless `got` equals `expected`.
 pub(super) fn expect(got: &str, expected: &str, subject: &str) -> Result {
     if got == expected {
         Ok(())

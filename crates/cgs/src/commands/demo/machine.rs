@@ -1,8 +1,9 @@
-//! The machine of the clean room: a recorded one, or a simulated one with Intel TDX and a GPU.
+//! The machine that runs the demo's clean room: either recorded evidence, or a simulated machine with Intel TDX and a
+//! GPU.
 //!
-//! The makers of a simulated machine have root keys of their own, which exist for one demonstration only. The nodes of the
-//! demonstration are told these roots, and run as `cgs demo` instead of `cgs node`, which has no such option. A node with evidence
-//! of its own refuses to start with them, so no protected service accepts a simulated machine.
+//! A simulated machine's hardware vendors have their own root keys, which exist for a single demo run. The demo's nodes
+//! are configured to trust these roots, and run as `cgs demo` because `cgs node` has no such option. A node that has
+//! its own evidence refuses to start with these roots, so a service running in a TEE never accepts a simulated machine.
 
 use attestation::{
     EvidenceKind, ParsedEvidence, Trail, Verifier, quote_nonce_of, report_data_of,
@@ -29,17 +30,17 @@ pub(super) enum Kind {
     Tdx,
 }
 
-/// A machine with its evidence.
+/// A clean room machine, with its attestation evidence and the policies that admit it.
 #[derive(Debug)]
 pub(super) struct Machine {
-    /// The evidence with its key, as `cgs sidecar --attestation-report` reads it.
+    /// The evidence and its key, in the format that `cgs sidecar --attestation-report` reads.
     pub(super) report: String,
-    /// Kinds and claims of the policies that admit clean rooms. Each is an alternative, and the first is that of the recorded
-    /// evidence, for which the deployment is made.
+    /// The type and claims of each alternative attestation policy. The first policy matches the recorded evidence, for
+    /// which the deployment is generated.
     pub(super) policies: Vec<Value>,
-    /// What the clean room says about itself when it starts.
+    /// The message printed when the clean room starts.
     pub(super) description: &'static str,
-    /// SHA-256 of the root certificates of a simulated machine.
+    /// SHA-256 hashes of a simulated machine's root certificates.
     roots: Vec<String>,
 }
 
@@ -113,7 +114,8 @@ fn of_recorded() -> Value {
     json!({ "claims": local_service::policy() })
 }
 
-/// Returns the policy that admits what a machine proves, as `cgs policy propose --evidence` makes it.
+/// Returns the attestation policy that admits a machine's evidence, as `cgs policy propose --evidence` would generate
+/// it.
 fn policy(attestation: &Value) -> Result<Value> {
     let refused = |why: attestation::Rejection| CliError::Demo(format!("the simulated machine was rejected: {why}"));
     let evidence = EvidenceKind::parse_any(attestation.to_string().as_bytes()).map_err(refused)?;
@@ -124,7 +126,8 @@ fn policy(attestation: &Value) -> Result<Value> {
     Ok(json!({ "policyType": kind.name, "claims": kind.admitting(&proven.claims) }))
 }
 
-/// Runs a node that accepts the simulated machines of its demonstration. It has a runtime of its own, and so a thread.
+/// Runs a node that trusts the demo's simulated machines. The node starts its own async runtime, so it needs a separate
+/// thread.
 pub(super) fn run_node(file: &str, args: &NodeArgs) -> Result {
     args.accept_root.iter().for_each(|root| simulated::accept_root(root));
     let mut line = vec!["cgs", "node", "--config", file];

@@ -9,12 +9,13 @@ use serde_json::json;
 
 use crate::{context::Context, error::Result, output::Printer};
 
-/// Pause after each line at a terminal.
+/// Pause after each line when printing to a terminal.
 const PAUSE: Duration = Duration::from_millis(90);
 
 const WIDTH: usize = 17;
 
-/// Prints a short story, or every step with its time and actor for `--verbose` and JSON output.
+/// Prints the demo's progress: a short summary by default, or every step with its time and actor for `--verbose` and
+/// JSON output.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Timeline {
     output: Printer,
@@ -35,12 +36,12 @@ impl Timeline {
         }
     }
 
-    /// Prints the heading of a part of the story.
+    /// Prints a section heading.
     pub(super) fn heading(self, title: &str) -> Result {
         self.say(format!("\n{title}"))
     }
 
-    /// Prints a sentence of the short story, once the steps that it summarises have succeeded.
+    /// Prints one sentence of the short summary. Call this after the steps that it summarises have succeeded.
     pub(super) async fn summarise(self, text: impl std::fmt::Display) -> Result {
         if self.verbose || self.output.is_json() {
             return Ok(());
@@ -56,7 +57,7 @@ impl Timeline {
         }
     }
 
-    /// Prints a step, unless the short story is told instead. Further lines of `what` are indented.
+    /// Prints a step in verbose or JSON mode. Continuation lines of `what` are indented.
     pub(super) async fn tell(self, who: &str, what: impl Into<String>) -> Result {
         let seconds = self.started.elapsed().as_secs_f64();
         let what = what.into();
@@ -74,7 +75,7 @@ impl Timeline {
         Ok(())
     }
 
-    /// Prints a remark, in text output only.
+    /// Prints a line of text, unless the output is JSON.
     pub(super) fn say(self, text: impl std::fmt::Display) -> Result {
         if self.output.is_json() {
             Ok(())
@@ -83,7 +84,7 @@ impl Timeline {
         }
     }
 
-    /// Prints the addresses of the pages.
+    /// Prints the URL of each party's web UI.
     pub(super) fn pages(self, pages: &[(&str, String)]) -> Result {
         if self.output.is_json() {
             return pages

@@ -1,4 +1,4 @@
-//! The parties of the demonstration: who they are, and their connections to the service.
+//! The demo's parties and their connections to the service.
 
 use std::{ops::Deref, path::Path};
 
@@ -12,17 +12,16 @@ use crate::{
     support::local_service,
 };
 
-/// Validity of the members' certificates in days.
 const DAYS: u32 = 30;
 
-/// One of the three organisations.
+/// One of the three organisations in the demo.
 #[derive(Debug)]
 pub(super) struct Organisation {
-    /// The name of its profile and its files.
+    /// Name used for the organisation's profile and key files.
     pub(super) login: &'static str,
-    /// The name in its member record.
+    /// Name in the organisation's member record.
     pub(super) name: &'static str,
-    /// Its role in the contract.
+    /// Description of the organisation's role in the contract.
     pub(super) role: &'static str,
 }
 
@@ -43,12 +42,12 @@ pub(super) const BIRCH: Organisation = Organisation {
 };
 
 impl Organisation {
-    /// Generates its keys.
+    /// Generates the organisation's member keys in `directory`.
     pub(super) fn make_keys(&self, directory: &Path) -> Result<MemberFiles> {
         generate_files(self.login, directory, true, DAYS)
     }
 
-    /// The action that adds it as a member, as `cgs member add` writes it.
+    /// Returns the action that adds this organisation as a member, as `cgs member add` would write it.
     pub(super) fn as_member(&self, files: &MemberFiles) -> Result<Action> {
         let text = |file: &Path| std::fs::read_to_string(file).map_err(CliError::file(file));
         let key = files.encryption_certificate.as_deref().map(text).transpose()?;
@@ -57,7 +56,7 @@ impl Organisation {
         Ok(Action::new("set_member", member))
     }
 
-    /// Stores its profile and connects to the service, as `cgs login` does.
+    /// Saves the organisation's profile and connects to the service, as `cgs login` does.
     pub(super) async fn log_in(
         &self,
         files: &MemberFiles,
@@ -75,11 +74,11 @@ impl Organisation {
     }
 }
 
-/// An organisation that takes part. It can do whatever its connection to the service can.
+/// An organisation that is logged in to the demo service. Dereferences to its service connection.
 pub(super) struct Party {
     pub(super) login: &'static str,
     pub(super) name: &'static str,
-    /// Its member id.
+    /// The party's member ID.
     pub(super) id: String,
     service: Service,
     timeline: Timeline,
@@ -94,12 +93,13 @@ impl Deref for Party {
 }
 
 impl Party {
-    /// Tells what it does.
+    /// Prints a step performed by this party.
     pub(super) async fn tell(&self, what: impl Into<String>) -> Result {
         self.timeline.tell(self.name, what).await
     }
 
-    /// Stores the addresses of all nodes in the profile, as each command does at its end, and opens the service with them.
+    /// Saves the addresses of all nodes in the profile, as every command does on exit, and reconnects using those
+    /// addresses.
     pub(super) async fn reconnect(&mut self, profiles: &Profiles) -> Result {
         self.network().await?;
         self.keep_pin().await?;

@@ -1,4 +1,4 @@
-//! The steps of the demonstration, in the order in which it tells them.
+//! The steps of the demo, in the order in which they run.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ use crate::{
     support::local_service::{Founder, run_cgs, until_open, vote_for},
 };
 
-/// Plays all steps, and leaves requests to the others if the service stays. On several nodes, one is killed.
+/// Runs every step of the demo. If the service is to keep running, also leaves proposals for the other parties to vote
+/// on. With several nodes, one node is killed along the way.
 pub(super) async fn play(environment: &mut Environment, timeline: Timeline, has_several_nodes: bool) -> Result {
     introduce(timeline)?;
     timeline.heading("1. Set up the service")?;
@@ -71,7 +72,7 @@ fn introduce(timeline: Timeline) -> Result {
 }
 
 impl<'a> Scenario<'a> {
-    /// Founds the service, and has the parties join it.
+    /// Creates the service and has the other parties join it.
     async fn begin(environment: &'a mut Environment, timeline: Timeline) -> Result<Self> {
         let keys = environment.directory().join("keys");
         let of_helio = HELIO.make_keys(&keys)?;
@@ -120,7 +121,7 @@ impl<'a> Scenario<'a> {
         [&self.helio, &self.ada, &self.birch]
     }
 
-    /// Has all parties vote for a proposal, which must be accepted.
+    /// Casts every party's vote for a proposal, and fails unless the proposal is accepted.
     pub(super) async fn accept(&self, proposal: Proposal, subject: &str) -> Result {
         let parties = self.parties().map(|party| &**party);
         expect(&vote_for(proposal, &parties).await?, "Accepted", subject)
@@ -147,7 +148,7 @@ impl<'a> Scenario<'a> {
             .await
     }
 
-    /// Has the parties write the contract together. One of them does not know the newest version.
+    /// Drafts the contract jointly. One party submits an edit based on an outdated version.
     async fn write_contract(&self) -> Result {
         let Self { helio, ada, birch, .. } = self;
         let terms = self.terms();
@@ -203,7 +204,7 @@ impl<'a> Scenario<'a> {
             .await
     }
 
-    /// Has the parties accept the contract, and returns it.
+    /// Proposes the contract, casts the parties' votes and returns the accepted contract.
     async fn agree(&mut self, has_several_nodes: bool) -> Result<Contract> {
         let contract = self.helio.contract_json(CONTRACT).await?;
         let action = Action::new("set_contract", json!({ "contractId": CONTRACT, "contract": contract }));
@@ -246,7 +247,7 @@ impl<'a> Scenario<'a> {
         Ok(accepted)
     }
 
-    /// Has a party withdraw its consent, and another clean room ask for its data.
+    /// Withdraws one party's consent, then checks that a new clean room is refused that party's data key.
     async fn withdraw(&self, [vitals, _]: &[ProtectedInput; 2]) -> Result {
         self.ada.set_consent(CONTRACT, Switch::Disabled).await?;
         self.ada
@@ -281,7 +282,7 @@ impl<'a> Scenario<'a> {
         Ok(())
     }
 
-    /// Proves the contract from files alone, in processes that get nothing else.
+    /// Verifies the contract offline, in subprocesses that are given nothing but files.
     async fn prove(&self, accepted: &Contract) -> Result {
         let transaction = transaction(&accepted.version)?;
         let file = self.environment.directory().join("receipt.json");
@@ -332,7 +333,7 @@ impl<'a> Scenario<'a> {
             .await
     }
 
-    /// Leaves requests that await the answers of the others: the next version of the program, and a later end.
+    /// Leaves two proposals open for the other parties to vote on: the next workload version, and a later expiry date.
     async fn ask_for_more(&self) -> Result {
         let helio = &self.helio;
         let ask = async |action: &str, arguments: Value, reason: &str, wish: &str| {
@@ -351,7 +352,8 @@ impl<'a> Scenario<'a> {
             "to upgrade to sepsis-trainer 1.5",
         )
         .await?;
-        // The inbox begins with the latest request, and this one has nothing to worry about. Times of requests have whole seconds.
+        // The inbox lists the newest request first, and the extension, which has no warnings, should be at the top.
+        // Request times have a resolution of one second.
         tokio::time::sleep(Duration::from_millis(1100)).await;
         ask(
             "extend_contract",
@@ -368,9 +370,9 @@ fn transaction(id: &str) -> Result<TxId> {
     id.parse().map_err(malformed)
 }
 
-// Assessment of the service, before a party becomes an active member.
+// Assessment of the service before a party becomes an active member.
 
-/// Has an invited party assess the service against its invitation, and accept.
+/// Logs in an invited party, assesses the service against its invitation and activates its membership.
 async fn join(
     party: &Organisation,
     files: &MemberFiles,

@@ -2,7 +2,7 @@
 
 use super::{Timeline, environment::Environment, parties::Party};
 
-/// The parties at their service.
+/// The state of a running demo: its environment and the three logged-in parties.
 pub(super) struct Scenario<'a> {
     pub(super) environment: &'a mut Environment,
     pub(super) timeline: Timeline,

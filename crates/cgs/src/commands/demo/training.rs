@@ -1,6 +1,6 @@
-//! The computation in the clean room: fine-tunes one party's model with the other party's patient data.
+//! The demo's workload, which fine-tunes one party's model on another party's patient data.
 //!
-//! Logistic regression, trained by gradient descent on generated patients.
+//! The model is a logistic regression, trained by gradient descent on synthetic patients.
 
 use std::fmt::Write as _;
 
@@ -21,10 +21,9 @@ const STEP: f64 = 0.5;
 /// The model owner's CSV file: a model that was trained elsewhere and performs poorly on this data.
 pub(super) const BASE_MODEL: &str = "heart_rate,respiration,temperature,bias\n1.4,0.2,0.3,-1.2\n";
 
-/// A patient.
 #[derive(Debug, Clone, PartialEq)]
 struct Patient {
-    /// The normalised features, then 1 for the bias.
+    /// The normalised features, followed by a constant 1 for the bias.
     inputs: [f64; 4],
     sepsis: bool,
 }
@@ -33,28 +32,27 @@ struct Patient {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Model([f64; 4]);
 
-/// The quality of a model on the test set.
+/// A model's performance on the test set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Measured {
     /// True positives.
     pub(super) found: usize,
-    /// All cases of sepsis.
+    /// Total number of sepsis cases.
     pub(super) cases: usize,
     /// False positives.
     pub(super) false_alarms: usize,
 }
 
-/// The result of the training.
 #[derive(Debug)]
 pub(super) struct Trained {
     pub(super) patients: usize,
     pub(super) before: Measured,
     pub(super) after: Measured,
-    /// The difference to the base model, the only output of the clean room.
+    /// The weight differences from the base model. This is the clean room's only output.
     pub(super) adapter: Model,
 }
 
-/// Generates the hospital's CSV file.
+/// Generates the hospital's CSV file of synthetic vital signs.
 pub(super) fn vitals() -> String {
     let mut text = String::from("patient,heart_rate,respiration,temperature,sepsis\n");
     let mut random = Random(7);
@@ -74,7 +72,7 @@ pub(super) fn vitals() -> String {
     text
 }
 
-/// Fine-tunes and measures the model.
+/// Fine-tunes the base model, and evaluates it before and after training.
 pub(super) fn train(vitals: &str, model: &str) -> Result<Trained> {
     let patients: Vec<Patient> = rows::<5>(vitals)?.into_iter().map(Patient::from).collect();
     let base = rows(model)?
@@ -96,7 +94,7 @@ pub(super) fn train(vitals: &str, model: &str) -> Result<Trained> {
 }
 
 impl Model {
-    /// The rounded weights as a CSV file.
+    /// Formats the weights as CSV, rounded to three decimal places.
     pub(super) fn to_csv(&self) -> String {
         let weights = self.0.map(|weight| ((weight * 1000.0).round() / 1000.0).to_string());
         format!("heart_rate,respiration,temperature,bias\n{}\n", weights.join(","))
@@ -108,7 +106,7 @@ impl Model {
         1.0 / (1.0 + (-products.sum::<f64>()).exp())
     }
 
-    /// One step of gradient descent.
+    /// Returns the model after one step of gradient descent.
     fn step(&self, patients: &[Patient]) -> Self {
         let mut next = self.clone();
         let rate = STEP / f64::from(PATIENTS);
@@ -147,7 +145,7 @@ impl From<[f64; 5]> for Patient {
     }
 }
 
-/// Parses the numbers of a CSV file after its header.
+/// Parses the numeric rows of a CSV file, skipping the header.
 fn rows<const N: usize>(text: &str) -> Result<Vec<[f64; N]>> {
     let row = |line: &str| {
         let numbers: Result<Vec<f64>, _> = line.split(',').map(str::parse).collect();
@@ -167,7 +165,7 @@ pub(super) fn malformed(line: &str) -> CliError {
 struct Random(u64);
 
 impl Random {
-    /// A number from 0 to 1.
+    /// Returns a uniformly distributed number between 0 and 1.
     fn next(&mut self) -> f64 {
         self.0 = self
             .0
@@ -176,7 +174,7 @@ impl Random {
         f64::from((self.0 >> 33) as u32) / f64::from(1_u32 << 31)
     }
 
-    /// An approximately normal number: a sum of uniform ones.
+    /// Returns an approximately normally distributed number, computed as a sum of uniform samples.
     fn about(&mut self, mean: f64, spread: f64) -> f64 {
         let sum: f64 = (0..6).map(|_| self.next()).sum();
         mean + spread * (sum - 3.0) * 2.0_f64.sqrt()

@@ -1,4 +1,4 @@
-//! `cgs deployment generate --answers`: the clean room that answers questions.
+//! `cgs deployment generate --answers`: generates the clean room that runs the query engine.
 
 use std::path::PathBuf;
 
@@ -34,7 +34,7 @@ pub(super) struct ImagesFile {
 }
 
 impl ImagesFile {
-    /// Reads the file; `None` if none is named.
+    /// Reads the `--release-images` file, or returns `None` if the option was not given.
     pub(super) fn read(&self) -> Result<Option<ReleaseImages>> {
         let read = |file: &PathBuf| {
             let images = ReleaseImages::read(&files::text(file)?);
@@ -45,7 +45,7 @@ impl ImagesFile {
 }
 
 impl AnswersRoom {
-    /// Returns the images of the clean room; `None` if it is not wanted.
+    /// Returns the query engine's images, or `None` if `--answers` was not given.
     pub(super) fn images(&self) -> Result<Option<ReleaseImages>> {
         if self.answers.is_none() {
             return Ok(None);
@@ -60,7 +60,8 @@ impl AnswersRoom {
         images.ok_or_else(missing).map(Some)
     }
 
-    /// Generates the clean room, if it is wanted, and says which release of `cgs` it has. `release` has the agent for evidence.
+    /// Generates the query engine's clean room if `--answers` was given, and reports which cgs version it uses.
+    /// `release` supplies the attestation agent.
     pub(super) fn generate(
         &self,
         order: &Order<'_>,
@@ -78,7 +79,7 @@ impl AnswersRoom {
         Ok(Some(generated))
     }
 
-    /// Returns the options for the next command.
+    /// Returns the command-line options to repeat in a suggested follow-up command.
     pub(super) fn options(&self) -> Option<String> {
         let answers = format!("--answers {}", shell_word(self.answers.as_ref()?));
         let images = self.images.release_images.as_deref();

@@ -68,7 +68,7 @@ pub(crate) struct GenerateArgs {
 }
 
 pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Context) -> Result {
-    // Before the files of Azure's release, which nobody should fetch in vain.
+    // Resolve the images first, so that the user does not download Azure's release files only to fail here.
     let images = args.answers.images()?;
     let release = if args.images.is_given() {
         None
@@ -149,7 +149,7 @@ pub(super) async fn run(args: &GenerateArgs, session: &Session, context: &Contex
     })
 }
 
-/// Names what is wrong with the contract, and what Azure may not take.
+/// Warns about problems in the contract, and about anything that Azure may reject.
 fn warn(order: &Order<'_>, generated: &Generated, release: &Release, session: &Session, context: &Context) {
     let connection = session.connection();
     let urls: Vec<String> = connection.urls().map(str::to_owned).collect();
@@ -190,7 +190,7 @@ fn write(directory: &Path, generated: &Generated) -> Result<Vec<PathBuf>> {
         files::save(&path, text)?;
         Ok(path)
     };
-    // A small clean room has no input for other tools.
+    // A small clean room does not generate input files for other tools, so skip empty files.
     files
         .into_iter()
         .filter(|(_, text)| !text.is_empty())

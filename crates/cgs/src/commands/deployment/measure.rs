@@ -1,4 +1,4 @@
-//! `cgs deployment measure`: the claims of pods and of virtual machines of one's own.
+//! `cgs deployment measure`: computes the expected attestation claims for pods and for custom virtual machines.
 
 use std::{
     collections::BTreeSet,
@@ -16,10 +16,11 @@ use crate::{
     support::files,
 };
 
-/// Parameter of the kernel by which the agent in a Kata guest learns what its port answers.
+/// Kernel parameter that configures which REST APIs the agent in a Kata guest serves.
 const REST_API: &str = "agent.guest_components_rest_api";
 
-/// What firmware puts before the measured command line if there is an initial file system, so that it is in a copy of `/proc/cmdline`.
+/// Prefix that the firmware adds to the measured kernel command line when there is an initrd. It therefore appears in a
+/// copy of `/proc/cmdline`.
 const OF_FIRMWARE: &str = "initrd=initrd ";
 
 /// Compute the attestation policy for a pod or your own virtual machine
@@ -131,7 +132,7 @@ pub(super) fn run(args: &DeploymentMeasureArgs, context: &Context) -> Result {
     Ok(context.output.json(&claims)?)
 }
 
-/// Warns of a pod in which any program may run.
+/// Warns if a pod's policy may allow any program to run.
 fn warn_of_policy(pod: &Pod, context: &Context) {
     match pod.policy() {
         Some(policy) if deployment::allows_all(policy) => context.note(
@@ -146,7 +147,7 @@ fn warn_of_policy(pod: &Pod, context: &Context) {
     }
 }
 
-/// Returns the numbers of processors that the guests of pods may have: those in the arguments, or those that their limits give.
+/// Returns the possible vCPU counts of the pods' guests, taken from the arguments or derived from the pods' limits.
 fn processors_of(specs: &[PodSpec], args: &DeploymentMeasureArgs, context: &Context) -> Result<Vec<u32>> {
     let counts: Result<BTreeSet<u32>, _> = specs.iter().map(PodSpec::processors).collect();
     let unknown = match counts {
@@ -183,7 +184,8 @@ fn processors_of(specs: &[PodSpec], args: &DeploymentMeasureArgs, context: &Cont
     Ok(args.cpus.clone())
 }
 
-/// Warns of a command line that the guest of a pod will not have, or with which it gives no evidence to a sidecar.
+/// Warns if the kernel command line differs from what the pod's guest will have, or would prevent the guest from
+/// providing evidence to a sidecar.
 fn warn_of_command_line(pod: &Pod, has_sidecar: bool, append: &str, context: &Context) {
     let words: Vec<&str> = append.split_ascii_whitespace().collect();
     let is_missing = |parameter: &&String| !words.contains(&parameter.as_str());
@@ -214,7 +216,7 @@ fn warn_of_command_line(pod: &Pod, has_sidecar: bool, append: &str, context: &Co
     }
 }
 
-/// Returns one measurement for each number of processors.
+/// Returns one launch measurement for each vCPU count.
 fn measurements(
     args: &DeploymentMeasureArgs,
     firmware: &Path,

@@ -10,10 +10,10 @@ use deployment::{Artifact, Files, Release, ReleaseError};
 
 use crate::error::{CliError, Result, argument, bail, usage};
 
-/// Largest file that is read. Others in an image layout are layers of images.
+/// Maximum size of a file to read. Larger files in an OCI image layout are image layers.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// Most files that are read.
+/// Maximum number of files to read.
 const MAX_FILES: usize = 1000;
 
 /// Options that name a release.
@@ -31,7 +31,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Reads and verifies the release; `None` if none was named. The clean room that answers questions needs only a part of it.
+    /// Reads and verifies the Azure release, or returns `None` if `--sidecars` was not given. The query engine's clean
+    /// room needs only part of the release.
     pub(super) fn read(&self, is_for_answers: bool) -> Result<Option<Release>> {
         let Some(directory) = &self.sidecars else {
             return Ok(None);
@@ -55,7 +56,7 @@ impl Source {
         Ok(Some(release))
     }
 
-    /// Reads the release, or says how to get one.
+    /// Reads the Azure release, or fails with instructions for downloading it.
     pub(super) fn require(&self, is_for_answers: bool) -> Result<Release> {
         let latest = ReleaseError::Missing(Vec::new());
         let first = Release::read(&Files::new(), None).err().unwrap_or(latest);
@@ -71,7 +72,7 @@ impl Source {
     }
 }
 
-/// Reads the small files of a directory. A missing one has none.
+/// Adds a directory's small files to `files`. A missing directory is treated as empty.
 fn read(directory: &Path, prefix: &str, files: &mut Files) -> Result {
     let entries = match fs::read_dir(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
@@ -97,7 +98,7 @@ fn read(directory: &Path, prefix: &str, files: &mut Files) -> Result {
     Ok(())
 }
 
-/// Names the commands that copy artifacts to an image layout.
+/// Returns a message listing the commands that copy the missing artifacts into an OCI image layout.
 fn missing(directory: &Path, artifacts: &[Artifact]) -> String {
     let directory = directory.display().to_string();
     let commands = artifacts.iter().map(|artifact| artifact.copy_command(&directory));

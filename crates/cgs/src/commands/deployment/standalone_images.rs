@@ -40,7 +40,7 @@ impl OwnImages {
         self.images.is_some()
     }
 
-    /// Generates the clean room.
+    /// Generates the clean room's deployment from the images in the `--images` directory.
     pub(super) fn generate(&self, order: &Order<'_>) -> Result<Generated> {
         let directory = self.images.as_deref().unwrap_or(Path::new("."));
         let [sidecar, evidence] =
@@ -54,7 +54,7 @@ impl OwnImages {
     }
 }
 
-/// The images of a clean room, measured.
+/// A clean room's container images, with their layer measurements.
 pub(super) struct Found {
     sidecar: standalone::Image,
     evidence: standalone::Image,
@@ -62,9 +62,9 @@ pub(super) struct Found {
 }
 
 impl Found {
-    /// Finds the images of the programs in a contract, and of the sidecar and the agent for evidence.
+    /// Finds and measures the images of the contract's workloads, the sidecar and the attestation agent.
     pub(super) fn read(directory: &Path, data: &Value, [sidecar, evidence]: [&str; 2]) -> Result<Self> {
-        // A layout in the directory itself.
+        // The directory itself may be an OCI image layout.
         let mut files = vec![directory.to_path_buf()];
         for entry in fs::read_dir(directory).map_err(CliError::file(directory))? {
             files.push(entry.map_err(CliError::file(directory))?.path());
@@ -99,7 +99,7 @@ fn find(files: &[PathBuf], reference: &str) -> Result<standalone::Image> {
     if !reference.contains("@sha256:") {
         bail!("the image reference {reference:?} has no digest; expected NAME@sha256:DIGEST");
     }
-    // Files of other kinds have no images.
+    // Ignore files that cannot be read as image archives or layouts.
     let file = files.iter().find(|file| Image::is_in(file, reference).unwrap_or(false));
     let file = file.ok_or_else(|| {
         usage!(

@@ -12,7 +12,7 @@ use crate::{
     support::history::RangeArgs,
 };
 
-/// Most clean rooms that are listed: those that received something last.
+/// Maximum number of clean rooms to list. The clean rooms with the most recent key releases are shown.
 const MAX_ROOMS: usize = 100;
 
 /// Show a contract's deployment and what its clean rooms have received
@@ -31,21 +31,21 @@ pub(crate) struct StatusArgs {
     range: RangeArgs,
 }
 
-/// The releases for one piece of evidence.
+/// Summary of the key releases to one clean room, identified by its evidence.
 #[derive(Debug, Default)]
 struct Room {
     releases: u64,
-    /// The last release.
+    /// Sequence number of the most recent key release.
     seqno: u64,
     transaction: String,
     kinds: BTreeSet<String>,
 }
 
-/// Clean rooms by the digest of their evidence.
+/// Key release summaries, keyed by the digest of each clean room's evidence.
 #[derive(Debug, Default)]
 struct Rooms {
     rooms: BTreeMap<String, Room>,
-    /// Number of earlier ones that are not listed.
+    /// Number of older clean rooms that were dropped from the list.
     others: u64,
 }
 
@@ -66,7 +66,7 @@ impl Rooms {
         }
     }
 
-    /// The clean rooms, the last one first.
+    /// Returns the clean rooms, most recently active first.
     fn sorted(&self) -> Vec<(&String, &Room)> {
         let mut rooms: Vec<_> = self.rooms.iter().collect();
         rooms.sort_by_key(|(_, room)| std::cmp::Reverse(room.seqno));
@@ -160,7 +160,7 @@ fn has_template(judged: &Judged) -> bool {
         .is_some_and(|template: &Map<String, Value>| !template.is_empty())
 }
 
-/// Says whether a template is accepted, and what is wrong with it.
+/// Summarises whether a deployment template has been accepted and whether the check found problems in it.
 fn judgement(accepted: Option<&Judged>, contract: &str, context: &Context) -> String {
     let Some(judged) = accepted.filter(|judged| has_template(judged)) else {
         return "no template has been accepted".into();

@@ -1,4 +1,4 @@
-//! What the parties bring: `OWNER/NAME=VALUE` on the command line.
+//! Parses the `OWNER/NAME=VALUE` arguments that supply the parties' data and secrets.
 
 use std::{collections::BTreeSet, convert::Infallible, fmt, path::PathBuf, str::FromStr};
 
@@ -6,10 +6,10 @@ use crypto::Zeroizing;
 
 use crate::error::{Result, argument, bail};
 
-/// Longest name, in characters.
+/// Maximum length of an owner name or item name, in characters.
 const MAX_NAME: usize = 64;
 
-/// A thing with its owner and its name.
+/// A parsed `OWNER/NAME=VALUE` argument.
 #[derive(Debug, Clone)]
 pub(super) struct Given<T> {
     pub(super) owner: String,
@@ -17,7 +17,7 @@ pub(super) struct Given<T> {
     pub(super) value: T,
 }
 
-/// The value of a secret. Its `Debug` output omits it.
+/// A secret's value, which is omitted from `Debug` output.
 #[derive(Clone)]
 pub(super) struct Value(pub(super) Zeroizing<String>);
 
@@ -40,7 +40,7 @@ impl<T: FromStr<Err = Infallible>> FromStr for Given<T> {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let expected = || "expected OWNER/NAME=…, such as ada/patients=patients.csv".to_owned();
-        // No part of the text is repeated, since it may be a secret.
+        // Errors never quote the input, because it may contain a secret.
         let (id, value) = text.split_once('=').ok_or_else(expected)?;
         let (owner, name) = id.split_once('/').ok_or_else(expected)?;
         if !is_name(owner) || !is_name(name) {
@@ -58,7 +58,7 @@ impl<T: FromStr<Err = Infallible>> FromStr for Given<T> {
     }
 }
 
-/// Returns whether a text can be the name of a file.
+/// Returns whether `text` is a valid name, which must be usable as a file name.
 fn is_name(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     text.len() <= MAX_NAME
@@ -66,7 +66,7 @@ fn is_name(text: &str) -> bool {
         && text.bytes().all(is_allowed)
 }
 
-/// Returns the owners in the order of their names, or the usual party if nothing is brought.
+/// Returns the owners of the data and secrets, sorted by name, or just the default party `usual` if there are none.
 pub(super) fn parties(data: &[Given<PathBuf>], secrets: &[Given<Value>], usual: &str) -> Result<Vec<String>> {
     for one in data {
         if !one.value.exists() {

@@ -1,4 +1,4 @@
-//! The program that `cgs dev` runs, with the terminal of this process.
+//! The workload process that `cgs dev` runs, attached to the same terminal.
 
 use std::{
     env,
@@ -20,13 +20,14 @@ use crate::{
     support::local_service::this_program,
 };
 
-/// Time that a program has to end by itself after Ctrl-C, which it gets too.
+/// Time allowed for the workload to exit after Ctrl-C, which the terminal also delivers to it.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// First argument of a process that becomes the program, and ends with its parent, however that ends.
+/// First argument that makes `cgs` exec another program, which is then terminated when its parent exits for any reason.
 pub(crate) const WITH_PARENT: &str = "run-with-parent";
 
-/// Becomes the program in the arguments. Returns only if it cannot be started.
+/// Replaces this process with the program in `arguments`, which receives SIGTERM when its parent exits. Returns only if
+/// the program cannot be started.
 pub(crate) fn run_with_parent(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let program = arguments.next().unwrap_or_default();
     let _ = set_parent_process_death_signal(Some(Signal::TERM));
@@ -35,7 +36,7 @@ pub(crate) fn run_with_parent(mut arguments: impl Iterator<Item = OsString>) -> 
     ExitCode::from(127)
 }
 
-/// Returns why a program cannot be started; `None` if it can, as far as its file shows.
+/// Returns the reason why a program cannot be started, or `None` if its file exists and is executable.
 fn obstacle(program: &OsStr) -> Option<&'static str> {
     let can_run = |file: &Path| {
         let found = file.metadata().ok().filter(std::fs::Metadata::is_file)?;
@@ -54,7 +55,7 @@ fn obstacle(program: &OsStr) -> Option<&'static str> {
     }
 }
 
-/// A program of the caller, with the terminal of this one.
+/// The user's workload process, which shares this process's terminal.
 pub(super) struct Program {
     name: String,
     pub(super) child: Child,
@@ -83,7 +84,7 @@ impl Program {
         if status.success() {
             return Ok(());
         }
-        // As shells tell of a signal.
+        // Follow the shell convention of reporting a signal as 128 plus its number.
         let by_signal = || status.signal().map(|signal| 128 + signal);
         let code = status.code().or_else(by_signal);
         Err(CliError::Program {
@@ -92,7 +93,8 @@ impl Program {
         })
     }
 
-    /// Waits for the end of the program, which has got the same signal from the terminal, and kills it after a while.
+    /// Waits for the workload to exit on the signal that it also received from the terminal, and kills it after a grace
+    /// period.
     pub(super) async fn stop(mut self) {
         let ending = async {
             while matches!(self.child.try_wait(), Ok(None)) {

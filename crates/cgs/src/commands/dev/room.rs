@@ -1,4 +1,4 @@
-//! `cgs dev --answers`: the program that answers questions, with the budget and the parties that it needs.
+//! `cgs dev --answers`: runs the query engine, with the budget and parties that it needs.
 
 use std::path::Path;
 
@@ -14,13 +14,13 @@ use crate::{
     },
 };
 
-/// Parties, if fewer are named. A question about the rows of one party is of use for another.
+/// Default parties, added if fewer than two are specified, so that one party can ask about another party's rows.
 const PARTIES: [&str; 2] = ["ada", "birch"];
-/// The budget, if none is named. The page proposes it for each table.
+/// The budget to use if none is specified. The web UI suggests this budget for each table.
 const BUDGET: &str = "privacy of people: 8; only approved analyses";
 const LOG: &str = "answers.log";
 
-/// What the parties agree on.
+/// Text of the contract for the query engine.
 const TEXT: &str = "\
 Each party describes a table of records about people. A clean room joins the tables and answers questions about them.
 
@@ -32,7 +32,7 @@ The first party reviews each answer before it is released to all parties.
 This contract is for testing on a single machine.
 ";
 
-/// Adds parties until there are two.
+/// Adds default parties until there are at least two.
 pub(super) fn with_usual_parties(mut parties: Vec<String>) -> Vec<String> {
     for usual in PARTIES {
         if parties.len() < PARTIES.len() && !parties.iter().any(|party| party == usual) {
@@ -42,7 +42,7 @@ pub(super) fn with_usual_parties(mut parties: Vec<String>) -> Vec<String> {
     parties
 }
 
-/// Returns the budgets that were named, or the usual one.
+/// Returns the specified budgets, or the default budget if there are none.
 pub(super) fn with_usual_budget(budgets: &[String]) -> Vec<String> {
     if budgets.is_empty() {
         vec![BUDGET.to_owned()]
@@ -51,13 +51,14 @@ pub(super) fn with_usual_budget(budgets: &[String]) -> Vec<String> {
     }
 }
 
-/// Returns the text of the contract and its terms for results: the first party reviews them, and all receive them.
+/// Returns the contract's text and its terms for results: the first party reviews results, and all parties receive
+/// them.
 pub(super) fn contract(recipients: &[Value], reviewer: Option<&&str>) -> (Value, Value) {
     let results = json!({ "reviewers": [reviewer], "needs": 1, "recipients": recipients });
     (TEXT.into(), results)
 }
 
-/// Starts the program in a directory of its own, with the port of the sidecar.
+/// Starts the query engine in its own directory, connected to the sidecar on `port`.
 pub(super) fn start(answers: &Answers, directory: &Path, port: u16) -> Result<Process> {
     make_directory(directory)?;
     let mut command = this_program();
@@ -66,7 +67,7 @@ pub(super) fn start(answers: &Answers, directory: &Path, port: u16) -> Result<Pr
     Process::start(command, &directory.join(LOG), None)
 }
 
-/// Explains that the program has ended.
+/// Returns the error for an unexpected exit of the query engine, including the end of its log.
 pub(super) fn ended(directory: &Path, status: std::process::ExitStatus) -> CliError {
     let log = end_of_log(&directory.join(LOG));
     CliError::Node(format!(

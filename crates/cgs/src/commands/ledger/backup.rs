@@ -10,7 +10,7 @@ use crate::{
     output::Line,
 };
 
-/// Most damaged files that are named.
+/// Maximum number of damaged files to list.
 const MAX_NAMED: usize = 5;
 
 /// Create or update a backup of the service's ledger and latest snapshot
@@ -91,8 +91,8 @@ pub(crate) async fn run(args: &BackupArgs, context: &Context) -> Result {
         .await
 }
 
-/// Returns the line of a crontab that repeats the command. Cron knows neither the `PATH` nor the settings of a shell, and takes `%` for
-/// the end of the command.
+/// Returns a crontab line that runs the backup every hour. Cron does not have the shell's `PATH` or settings, so both
+/// are spelled out, and `%` is escaped because cron treats it as the end of the command.
 fn hourly(program: &Path, profiles: &Path, profile: &str, directory: &Path) -> String {
     let [program, profiles, directory] = [program, profiles, directory].map(shell_path);
     let profile = shell_word(profile);
@@ -110,7 +110,7 @@ fn text(update: &Update, directory: &str) -> String {
     format!("{new}; the backup in {directory} is complete up to transaction {last}")
 }
 
-/// Describes the files that the disk of the copy had lost or changed.
+/// Returns a warning about backup files that were lost or corrupted on disk and have been downloaded again.
 fn repair(restored: &[Damage]) -> String {
     let named = restored
         .iter()
@@ -127,7 +127,7 @@ fn repair(restored: &[Damage]) -> String {
     )
 }
 
-/// Formats a number of bytes.
+/// Formats a byte count in kB, MB or GB.
 #[expect(clippy::cast_precision_loss, reason = "one decimal is shown")]
 pub(crate) fn size(bytes: u64) -> String {
     match bytes {

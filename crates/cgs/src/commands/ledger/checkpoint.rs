@@ -1,4 +1,5 @@
-//! What an auditor has kept of a ledger: an earlier copy, a receipt or a pin. The ledger of today has to go on from it.
+//! Checks that the current ledger extends the history that an auditor saved previously, as a ledger copy, a receipt or
+//! a pinned receipt.
 
 use std::{collections::HashSet, fs, path::Path};
 
@@ -13,11 +14,11 @@ use serde_json::Value;
 use super::in_directory;
 use crate::error::{CliError, Result, usage};
 
-/// Merkle roots that a ledger has signed, in hexadecimal.
+/// The hex-encoded Merkle roots that are signed in a ledger.
 #[derive(Default)]
 pub(super) struct Roots {
     all: HashSet<String>,
-    /// The last one, with its transaction.
+    /// The most recent signed root and its transaction ID.
     last: Option<(TxId, String)>,
 }
 
@@ -33,10 +34,12 @@ impl Roots {
         }
     }
 
-    /// Checks that a verified ledger goes on from what was kept. Returns the last transaction that this proves, if the file tells it.
+    /// Checks that a verified ledger extends the ledger copy, receipt or pinned receipt at `kept`. Returns the last
+    /// transaction that this proves, if `kept` identifies it.
     ///
     /// # Errors
-    /// [`CliError::Rewritten`] if it does not; else what is wrong with the file.
+    /// Returns [`CliError::Rewritten`] if the ledger does not extend `kept`. Other errors describe a problem with the
+    /// file.
     pub(super) fn check(&self, kept: &Path, report: &Report) -> Result<Option<TxId>> {
         let proofs = if kept.is_dir() {
             vec![of_copy(kept)?]
@@ -66,10 +69,10 @@ impl Roots {
     }
 }
 
-/// A transaction, and a root signed after it.
+/// A transaction ID, if known, and a Merkle root that was signed after that transaction.
 type Proof = (Option<TxId>, String);
 
-/// Verifies an earlier copy, and returns its last signed root.
+/// Verifies a previous ledger copy and returns its last signed root.
 fn of_copy(copy: &Path) -> Result<Proof> {
     let options = Options {
         incomplete_tail: true,
@@ -82,7 +85,7 @@ fn of_copy(copy: &Path) -> Result<Proof> {
     Ok((Some(tx_id), root))
 }
 
-/// Verifies a receipt, or those of a pin, with one of the identities that the service has had.
+/// Verifies a receipt file, or the receipts in a pin file, against any of the service's past or current identities.
 fn of_file(file: &Path, report: &Report) -> Result<Vec<Proof>> {
     let content = fs::read(file).map_err(CliError::file(file))?;
     let pins: Vec<Vec<u8>> = pinned(&content);
@@ -104,7 +107,7 @@ fn of_file(file: &Path, report: &Report) -> Result<Vec<Proof>> {
     receipts.into_iter().map(proof).collect()
 }
 
-/// Returns the receipts in the pin of a profile.
+/// Extracts the receipts from a profile's pin file.
 fn pinned(content: &[u8]) -> Vec<Vec<u8>> {
     let Ok(file) = serde_json::from_slice::<Value>(content) else {
         return Vec::new();

@@ -41,7 +41,7 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
     context
         .online(async |session| {
             let digest = accept(session, context).await?;
-            // The member is active, whatever follows.
+            // The member is now active, even if creating the spare key fails.
             let spare = if args.spare {
                 first_spare_key(session, context).await
             } else {
@@ -74,7 +74,7 @@ pub(crate) async fn run(args: &MemberActivateArgs, context: &Context) -> Result 
         .await
 }
 
-/// Makes a spare key and names it to the service, unless the member has one.
+/// Creates a spare key and registers it with the service, unless the member already has one.
 async fn first_spare_key(session: &Session, context: &Context) -> Result<Option<spare::Named>> {
     let keys = session.members_keys().await?.unwrap_or_default();
     let has_spare = keys
@@ -90,12 +90,13 @@ async fn first_spare_key(session: &Session, context: &Context) -> Result<Option<
         .map(Some)
 }
 
-/// Returns whether everybody who has the file has the key.
+/// Returns whether the key is in a file without a passphrase, so that anyone with the file can use it.
 fn is_in_the_clear(key: &Path) -> bool {
     KeyReference::parse(key).is_none() && has_passphrase(key) == Some(false)
 }
 
-/// Advises a member without a spare key to make one. The service may be of a version that knows none.
+/// Advises a member without a spare key to create one. Prints nothing if the service's version does not support spare
+/// keys.
 async fn advise_spare_key(session: &Session, context: &Context) {
     let keys = session.members_keys().await.ok().flatten().unwrap_or_default();
     let mine = keys.iter().find(|keys| session.me() == Some(&keys.member_id));

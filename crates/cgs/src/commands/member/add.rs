@@ -117,8 +117,8 @@ pub(crate) async fn run(args: &MemberAddArgs, context: &Context) -> Result {
 }
 
 impl MemberEntry {
-    /// Returns the file with the key for a recovery share: the given one, or the one beside the certificate. Operators hold a share
-    /// only if it is asked for, since they have the disks too.
+    /// Returns the file with the recovery share's encryption key: the specified file or, by default, the file next to
+    /// the certificate. Operators get a share only on explicit request, because they also have access to the disks.
     fn share_file(&self) -> Option<PathBuf> {
         let beside = || {
             let base = self.cert.to_str()?.strip_suffix("_cert.pem")?;
@@ -130,7 +130,8 @@ impl MemberEntry {
             .or_else(|| if is_wanted { beside() } else { None })
     }
 
-    /// Returns the action that admits the member with a recovery share for the key in `share_file`.
+    /// Returns the action that adds the member, with a recovery share encrypted to the key in `share_file` if one is
+    /// given.
     pub(crate) fn admission(
         &self,
         name: &str,
@@ -162,8 +163,8 @@ struct Asked<'a> {
 }
 
 impl Asked<'_> {
-    /// Returns an error if the certificate belongs to a member who would be changed by mistake, since the certificate is the
-    /// member's identity. Returns a remark if the record of a member is replaced.
+    /// Guards against changing an existing member by mistake, since a certificate is a member's identity. Returns an
+    /// error in that case, or a note if the proposal would replace an existing member's record.
     fn check(&self, certificate: &Certificate, people: &People) -> Result<Option<String>> {
         let id = certificate.member_id();
         let known = people.iter().find(|member| member.id == id);
@@ -172,7 +173,7 @@ impl Asked<'_> {
             .transpose()
     }
 
-    /// Checks a certificate that `member` has already.
+    /// Checks a request to add a certificate that already belongs to `member`.
     fn check_same(&self, member: &Member, known: &str) -> Result<String> {
         let name = self.name;
         let file = self.file.display();

@@ -1,4 +1,4 @@
-//! Changes of members by proposals: their removal and their data.
+//! Proposals that remove a member or change a member's data.
 
 use std::path::{Path, PathBuf};
 
@@ -84,7 +84,8 @@ pub(super) async fn remove(args: &RemoveArgs, context: &Context) -> Result {
         .await
 }
 
-/// Reads the keys of those who take recovery shares with the removal; `None` if nobody is named.
+/// Reads the encryption keys of the members that take over recovery shares as part of a removal. Returns `None` if no
+/// `--recovery-key` was given.
 fn successors(given: &[String], people: &People, context: &Context) -> Result<Option<Vec<Value>>> {
     let mut keys = Vec::new();
     for given in given {
@@ -121,9 +122,10 @@ async fn change(context: &Context, who: &str, proposing: Proposing, action: impl
         .await
 }
 
-// Consequences of a removal, and its decision.
+// The consequences of removing a member, and how the removal is decided.
 
-/// Describes what ends with the members whom a proposal removes or takes the vote from; one line each, the contracts first.
+/// Describes the consequences of a proposal that removes members or takes away their vote, one per line, starting with
+/// the affected contracts.
 pub(crate) async fn consequences(actions: &[Action], people: &People, session: &Session) -> Result<Vec<String>> {
     let mut lines = Vec::new();
     for id in workflows::leaving(actions, people.iter()) {
@@ -142,7 +144,7 @@ pub(crate) async fn consequences(actions: &[Action], people: &People, session: &
     Ok(lines)
 }
 
-/// Says who holds the recovery shares once a member has left that was the last holder, or the last but one.
+/// Describes who will hold the recovery shares after the removal of the last or second-to-last share holder.
 fn describe_successors(actions: &[Action], people: &People) -> Option<String> {
     let keys = actions
         .iter()
@@ -155,7 +157,8 @@ fn describe_successors(actions: &[Action], people: &People) -> Option<String> {
     ))
 }
 
-/// Refuses a removal after which nobody holds a recovery share, and says what else is needed if a single one would hold it.
+/// Rejects a removal that would leave no recovery share holder, and explains what else is needed if only one holder
+/// would remain.
 async fn check_holders(member: &Member, people: &People, session: &Session, context: &Context) -> Result {
     let holds = |one: &Member| one.holds_share() || one.holds_recovery_secret();
     if !holds(member) {
@@ -186,7 +189,7 @@ async fn check_holders(member: &Member, people: &People, session: &Session, cont
     }
 }
 
-/// Explains both ways to remove a member before the proposal is made.
+/// Explains the two ways to remove a member (unanimously, or after the waiting period) before the removal is proposed.
 async fn explain_removal(member: &Member, people: &People, session: &Session, context: &Context) -> Result {
     let action = Action::new("remove_member", json!({ "member_id": member.id }));
     let mut text = consequences(&[action], people, session).await?.join("\n");
@@ -213,7 +216,8 @@ async fn explain_removal(member: &Member, people: &People, session: &Session, co
             .join("\n");
     }
     if !text.is_empty() {
-        // The commands in it are for the member that leaves.
+        // Use `note`, which does not add the caller's profile: the commands in this message are for the departing
+        // member.
         context.note(text);
     }
     Ok(())

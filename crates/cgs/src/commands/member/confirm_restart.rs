@@ -74,7 +74,7 @@ async fn confirm(session: &Session, context: &Context) -> Result {
     context.show(&value, || format!("{mine}\n{others}"))
 }
 
-/// Says what is about to be signed.
+/// Describes the restart that the member is about to confirm.
 fn describe(checked: &Checked) -> String {
     let last = &checked.status.statement.previous_transaction_id;
     match checked.last_seen {

@@ -1,4 +1,4 @@
-//! New files with the keys and the certificate of a member.
+//! Writes new files for a member's keys and certificate.
 
 use std::path::PathBuf;
 
@@ -9,13 +9,13 @@ use crate::{
     support::key_files::{write_new, write_private},
 };
 
-/// Files of a member that begin with one name: `NAME_cert.pem`, `NAME_privk.pem`, and `NAME_enc_privk.pem` with `NAME_enc_pubk.pem` for
-/// a recovery share.
+/// A member's key files, which share a name prefix: `NAME_cert.pem` and `NAME_privk.pem`, plus `NAME_enc_privk.pem` and
+/// `NAME_enc_pubk.pem` for a recovery share.
 #[derive(Debug)]
 pub(super) struct Files {
     pub(super) directory: PathBuf,
     pub(super) name: String,
-    /// Encrypts the private keys.
+    /// Passphrase with which to encrypt the private keys.
     pub(super) passphrase: Option<Zeroizing<String>>,
     written: Vec<PathBuf>,
 }
@@ -54,10 +54,10 @@ impl Files {
         Ok(public)
     }
 
-    /// Removes what was written for something that failed.
+    /// Removes the files written so far, to clean up after a failure.
     pub(super) fn remove(&self) {
         for file in &self.written {
-            // A file that stays does no harm.
+            // A leftover file is harmless, so ignore errors.
             let _ = std::fs::remove_file(file);
         }
     }

@@ -72,7 +72,7 @@ pub(crate) struct MemberKeygenArgs {
     days: u32,
 }
 
-/// The files of a member.
+/// A member's ID and the paths of its generated files.
 #[derive(Debug, Clone)]
 pub(crate) struct MemberFiles {
     pub(crate) id: String,
@@ -81,7 +81,7 @@ pub(crate) struct MemberFiles {
     pub(crate) encryption_certificate: Option<PathBuf>,
 }
 
-/// The request for the files of a member.
+/// Options for generating a member's key files.
 #[derive(Debug)]
 struct KeyRequest {
     files: Files,
@@ -152,7 +152,7 @@ pub(crate) fn run(args: &MemberKeygenArgs, context: &Context) -> Result {
     })
 }
 
-/// Generates the files of a member. Existing files are not overwritten.
+/// Generates a member's key files. Existing files are not overwritten.
 pub(crate) fn generate_files(name: &str, directory: &Path, encryption_key: bool, days: u32) -> Result<MemberFiles> {
     let request = KeyRequest::new(name, directory, encryption_key, days)?;
     if encryption_key {
@@ -172,7 +172,7 @@ impl KeyRequest {
         })
     }
 
-    /// Returns whether the key pair for a recovery share is there. One without the other is an error.
+    /// Returns whether the recovery share's key pair exists. Fails if only one of its two files exists.
     fn has_share_key(&self) -> Result<bool> {
         let [private, public] = ["enc_privk", "enc_pubk"].map(|suffix| self.files.file(suffix));
         let way_out = match (private.exists(), public.exists()) {
@@ -193,12 +193,13 @@ impl KeyRequest {
         Err(usage!("nothing was written: {} exists, but {way_out}", found.display()))
     }
 
-    /// Returns the file with the member's own key, if it is there.
+    /// Returns the path of the member's signing key file, if it exists.
     fn kept_key(&self) -> Option<PathBuf> {
         Some(self.files.file("privk")).filter(|file| file.exists())
     }
 
-    /// Generates the key pair for a recovery share of a member that has its own key. It has a passphrase if that one has.
+    /// Generates a recovery share key pair for a member that already has a signing key. The new private key gets a
+    /// passphrase if requested or if the signing key has one.
     fn add_share_key(mut self, with_passphrase: bool, context: &Context) -> Result {
         if with_passphrase || has_passphrase(&self.files.file("privk")) == Some(true) {
             self.files.passphrase = Some(key_files::new_passphrase(&self.files.file("enc_privk"))?);
@@ -224,7 +225,8 @@ impl KeyRequest {
         })
     }
 
-    /// Checks that the certificate is not there yet: a key in a token cannot be taken back.
+    /// Fails if the certificate file already exists. This is checked up front because generating a key in a hardware
+    /// token cannot be undone.
     fn check(&self) -> Result {
         let certificate = self.files.file("cert");
         if !certificate.exists() {
@@ -237,7 +239,8 @@ impl KeyRequest {
         ))
     }
 
-    /// Starts an hour ago, so that the certificate is valid for machines whose clocks are behind.
+    /// Returns a validity period that starts an hour ago, so that machines whose clocks are behind accept the
+    /// certificate.
     fn validity(&self) -> Validity {
         Validity {
             from: client::now() - 3600,
@@ -260,7 +263,7 @@ impl KeyRequest {
         self.finish(&certificate, file)
     }
 
-    /// Creates the certificate of a key in a token or vault. The key is generated if there is none.
+    /// Creates a certificate for a key in a hardware token or vault, generating the key if it does not exist.
     fn certify(self, place: &Path, context: &Context) -> Result<MemberFiles> {
         let key = PlacedKey::open_or_generate(place)?;
         if !key.is_new {
@@ -271,7 +274,7 @@ impl KeyRequest {
         self.finish(&certificate, key.place)
     }
 
-    /// Writes the certificate, and the key pair for a recovery share if it is wanted.
+    /// Writes the certificate and, if requested, the recovery share's key pair.
     fn finish(mut self, certificate: &Certificate, key: PathBuf) -> Result<MemberFiles> {
         self.files.write_public("cert", &certificate.to_pem())?;
         if self.encryption_key && !self.has_share_key()? {
@@ -294,7 +297,7 @@ pub(crate) fn check_name(name: &str) -> Result {
     Ok(())
 }
 
-/// Converts the name of a member to one that [`check_name`] accepts.
+/// Converts a member's name to a file name that [`check_name`] accepts.
 pub(crate) fn file_name(name: &str) -> String {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let plain: String = name.chars().map(|c| if allowed(c) { c } else { '-' }).collect();

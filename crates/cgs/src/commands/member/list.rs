@@ -93,7 +93,7 @@ fn table(members: &[&Member], dates: &Dates, keys: &[MemberKeys], me: Option<&st
     table
 }
 
-/// The end of a member's certificate, and whether it is a later one.
+/// Describes when a member's certificate expires, whether it was renewed, and whether the member has a spare key.
 fn certificate(member: &Member, keys: &[MemberKeys]) -> String {
     let Ok(certificate) = crypto::Certificate::from_pem(&member.certificate) else {
         return "-".into();

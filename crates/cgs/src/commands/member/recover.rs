@@ -96,8 +96,8 @@ pub(crate) async fn run(args: &MemberRecoverArgs, context: &Context) -> Result {
     show(&state, pin, gives || is_given, context)
 }
 
-/// Signs the state of the open service if the others have recovered it without this member. If the member accepts a rollback, its
-/// pin is discarded by now.
+/// Acknowledges the state of a service that the other members have already recovered and opened. If the member accepted
+/// a rollback, its pinned receipt has already been discarded.
 async fn confirm(context: &Context) -> Result {
     let service = Service::open(context.profiles()?, &context.profile()?, PinPolicy::Enforce).await?;
     rollback_notice::tell_report(service.report_rollback().await?, context);
@@ -109,7 +109,7 @@ async fn confirm(context: &Context) -> Result {
     Ok(service.keep_pin().await?)
 }
 
-/// Says what is about to be recovered, and who asks for it.
+/// Describes the state that is about to be recovered and who proposed the recovery.
 async fn introduce(state: &RecoveryState, pin: Option<TxId>, recovery: &Recovery<'_>, context: &Context) -> Result {
     let last = state.last.as_deref().unwrap_or("-");
     let mut text = format!("the service was recovered up to transaction {last}");
@@ -126,7 +126,8 @@ async fn introduce(state: &RecoveryState, pin: Option<TxId>, recovery: &Recovery
     Ok(())
 }
 
-/// Decrypts the share and gives it to the service. Returns `false` if those of others were enough meanwhile.
+/// Decrypts the member's recovery share and submits it. Returns `false` if other members have submitted enough shares
+/// in the meantime.
 async fn give(recovery: &Recovery<'_>, key: Option<&Path>, context: &Context) -> Result<bool> {
     let key = ShareKey::find(key, context)?;
     let encrypted = STANDARD.decode(recovery.recovering.encrypted_share().await?);

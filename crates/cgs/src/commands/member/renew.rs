@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// Endings of the files of a member, as `cgs member keygen` names them.
+/// Suffixes of a member's file names, as `cgs member keygen` writes them.
 const ENDINGS: [&str; 4] = ["cert", "privk", "enc_privk", "enc_pubk"];
 
 /// Renew your certificate and signing key
@@ -138,23 +138,23 @@ async fn renew(args: &MemberRenewArgs, spare: Option<&SpareKey>, session: &Sessi
     Ok(())
 }
 
-/// New certificate and keys, on the disk.
+/// A renewed certificate and keys that have been written to disk.
 struct Made {
     identity: Identity,
     certificate: PathBuf,
     key: PathBuf,
-    /// The public key for the recovery share, PEM.
+    /// The new public key for the recovery share, as PEM.
     encryption_key: Option<String>,
 }
 
 impl Made {
-    /// Returns the command that has a profile use the new files.
+    /// Returns the `cgs login` command that switches a profile to the new files.
     fn login(&self, profile: &str, service: &Service) -> String {
         login_command(profile, service.connection().url(), &self.certificate, &self.key)
     }
 }
 
-/// Finds the first free name after that of the present files: `ada-2` after `ada`.
+/// Chooses the first unused name for the new files by numbering the current name, for example `ada-2` after `ada`.
 fn find(args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<Files> {
     let files = [&profile.member_certificate_file, &profile.member_key_file];
     let earlier = files
@@ -174,7 +174,7 @@ fn find(args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<Fi
     let name = name.map_or_else(|| file_name(member.name().unwrap_or("member")), str::to_owned);
     let base = without_number(&name).to_owned();
     let mut files = Files::new(directory, base.clone());
-    // The key for the recovery share is in a file also if the member's own key is in a token.
+    // The recovery share's key is in a file even if the signing key is in a hardware token.
     let mut is_encrypted = profile.member_key_file.as_deref().and_then(has_passphrase) == Some(true);
     for number in 2.. {
         is_encrypted |= has_passphrase(&files.file("enc_privk")) == Some(true);
@@ -198,7 +198,7 @@ fn find(args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<Fi
     Ok(files)
 }
 
-/// Writes all new files.
+/// Generates and writes the new certificate and keys.
 fn make(files: &mut Files, args: &MemberRenewArgs, profile: &Profile, member: &Member) -> Result<Made> {
     make_directory(&files.directory)?;
     let (identity, key) = make_identity(files, args, profile, member)?;
@@ -212,7 +212,8 @@ fn make(files: &mut Files, args: &MemberRenewArgs, profile: &Profile, member: &M
     })
 }
 
-/// Creates the certificate, and a key unless the present one is kept. Also returns the place of the key.
+/// Creates the new certificate, and a new key unless the current key is reused. Also returns the key's path or
+/// reference.
 fn make_identity(
     files: &mut Files,
     args: &MemberRenewArgs,
@@ -240,7 +241,8 @@ fn make_identity(
     Ok((Identity::new(certificate, key)?, file))
 }
 
-/// Returns the place of the key if that is a token or vault: the named one, or that of the present key unless it is lost.
+/// Returns the key reference if the key is in a hardware token or vault. This is the `--key` value or, unless the
+/// current key was lost, the current key's reference.
 fn placed_key<'a>(args: &'a MemberRenewArgs, profile: &'a Profile) -> Option<&'a Path> {
     let present = profile.member_key_file.as_deref().filter(|_| args.spare_key.is_none());
     args.key.as_deref().or(present.filter(|file| is_placed(file)))
@@ -250,12 +252,13 @@ fn is_placed(key: &Path) -> bool {
     KeyReference::parse(key).is_some()
 }
 
-/// Returns whether the key for the recovery share is renewed too.
+/// Returns whether the recovery share's key is also being renewed.
 fn has_new_share_key(args: &MemberRenewArgs, member: &Member) -> bool {
     member.public_encryption_key.is_some() && !args.same_key
 }
 
-/// Has the profile use the new files, and all others for the same service that used the earlier ones. Returns their names.
+/// Switches the profile to the new files, along with every other profile for the same service that used the old files.
+/// Returns the names of the updated profiles.
 fn follow(context: &Context, name: &str, before: &Profile, made: &Made) -> Result<Vec<String>> {
     let profiles = context.profiles()?;
     let mut moved = Vec::new();
@@ -302,7 +305,7 @@ fn show(me: &str, made: &Made, profiles: &[String], has_spare: bool, context: &C
     Ok(())
 }
 
-/// Says what remains to be done elsewhere.
+/// Prints the remaining manual steps after a renewal.
 fn advise(before: &Profile, made: &Made, has_spare: bool, context: &Context) {
     let mut text =
         "the service no longer accepts the old certificate. Update any other programs that use it, such as `cgs \

@@ -1,4 +1,4 @@
-//! `cgs member review` and `cgs member confirm`: a member's consents after it has accepted a rollback.
+//! `cgs member review` and `cgs member confirm`: review and reconfirm a member's consents after it accepts a rollback.
 
 use std::collections::BTreeSet;
 
@@ -50,9 +50,9 @@ pub(crate) async fn confirm(_: &ConfirmArgs, context: &Context) -> Result {
         .await
 }
 
-/// Reminds a member, after a signature that usually confirms everything, that its data is still held back.
+/// Reminds a member that its data is still withheld, after a signature that would normally confirm everything.
 pub(crate) async fn remind(service: &Service, context: &Context) {
-    // The signature is recorded, so a failed look at the inbox must not fail the command.
+    // The signature is already recorded, so a failure to check the inbox must not fail the command.
     if service.awaits_consent_review().await.unwrap_or_default() {
         context.remark("your data is still being withheld after the rollback. Run `cgs member review`");
     }
@@ -131,10 +131,10 @@ fn describe(permission: &Permission) -> String {
     one_line(&text).into_owned()
 }
 
-/// Returns the arguments of `cgs` that withdraw a consent or delete a secret.
+/// Returns the `cgs` arguments that withdraw a consent or delete a secret.
 fn removal(permission: &Permission) -> String {
     let (contract, name) = (shell_word(&permission.contract), shell_word(&permission.name));
-    // An id that begins with a dash would be taken for an option.
+    // An ID that starts with a dash would be parsed as an option.
     let is_option = |id: &str| id.starts_with('-');
     let has_dash = is_option(&permission.contract) || is_option(&permission.name);
     let end = if has_dash { "-- " } else { "" };

@@ -1,4 +1,4 @@
-//! The private key that opens the recovery share of a member.
+//! The private key that decrypts a member's recovery share.
 
 use std::path::{Path, PathBuf};
 
@@ -12,20 +12,22 @@ use crate::{
     support::key_files,
 };
 
-/// The ending of the file with the member's key, and that of the key for its share, as `cgs member keygen` names them.
+/// File name suffix of a member's signing key, as written by `cgs member keygen`. `SHARE_KEY` is the suffix of the
+/// recovery share's key.
 const KEY: &str = "_privk.pem";
-/// The ending of the certificate's file, which tells the name if the key is in a token or vault.
+/// File name suffix of a member's certificate, from which the base name is taken if the signing key is in a hardware
+/// token or vault.
 const CERTIFICATE: &str = "_cert.pem";
 const SHARE_KEY: &str = "_enc_privk.pem";
 
-/// The key, with the file that it was read from.
+/// A recovery share's private key and the file that it was read from.
 pub(super) struct ShareKey {
     file: PathBuf,
     pem: Zeroizing<String>,
 }
 
 impl ShareKey {
-    /// Reads the given file, or that beside the key of the member.
+    /// Reads the key from the given file or, by default, from the file next to the member's signing key.
     pub(super) fn find(given: Option<&Path>, context: &Context) -> Result<Self> {
         let file = match given {
             Some(file) => file.to_owned(),
@@ -35,7 +37,7 @@ impl ShareKey {
         Ok(Self { file, pem })
     }
 
-    /// Decrypts a share.
+    /// Decrypts the member's recovery share.
     pub(super) fn open(&self, encrypted: &[u8]) -> Result<Zeroizing<Vec<u8>>> {
         crypto::wrap::rsa_oaep_decrypt(&self.pem, encrypted).map_err(|_| {
             usage!(
@@ -47,12 +49,12 @@ impl ShareKey {
     }
 }
 
-/// Finds the key for the share beside the key of the member.
+/// Returns the path of the recovery share's key, which is stored next to the member's signing key.
 fn beside_member_key(context: &Context) -> Result<PathBuf> {
     let profile = context.profiles()?.load(&context.profile()?)?;
     let member_key = profile.member_key_file.ok_or(ClientError::NoIdentity)?;
     let (near, ending) = match profile.member_certificate_file {
-        // The key is in a token or vault.
+        // The signing key is in a hardware token or vault, so look next to the certificate instead.
         Some(certificate) if KeyReference::parse(&member_key).is_some() => (certificate, CERTIFICATE),
         _ => (member_key, KEY),
     };

@@ -61,7 +61,7 @@ pub(crate) struct MemberSpareArgs {
 }
 
 impl MemberSpareArgs {
-    /// Returns the arguments for a file in the working directory.
+    /// Returns the arguments for creating a spare key file in the current directory.
     pub(super) fn in_file(passphrase: bool) -> Self {
         Self {
             passphrase,
@@ -82,7 +82,7 @@ pub(crate) async fn run(args: &MemberSpareArgs, context: &Context) -> Result {
         .await
 }
 
-/// A spare key that the service knows.
+/// A spare key that has been registered with the service.
 pub(super) struct Named {
     pub(super) keys: MemberKeys,
     pub(super) file: PathBuf,
@@ -90,7 +90,8 @@ pub(super) struct Named {
 }
 
 impl Named {
-    /// Returns what to do with a new file, and from when on the key counts if it replaces a lost one.
+    /// Returns notes for the user: where to store a newly written key file, and when the key takes effect if it
+    /// replaces a lost spare key.
     pub(super) fn remarks(&self) -> impl Iterator<Item = String> {
         let file = self.file.display();
         let place = format!("move {file} to a safe place off this machine, and delete the local copy");
@@ -124,7 +125,7 @@ async fn name(args: &MemberSpareArgs, earlier: Option<&SpareKey>, session: &Sess
     Ok(())
 }
 
-/// Makes a spare key, or opens the given one, and names it to the service.
+/// Generates a spare key, or opens the specified key, and registers it with the service.
 pub(super) async fn make_and_name(
     args: &MemberSpareArgs,
     earlier: Option<&SpareKey>,
@@ -178,11 +179,11 @@ pub(super) async fn make_and_name(
     Err(why.into())
 }
 
-/// Finds out whether a change of keys took effect although its request failed with `why`. Returns the keys for which `is_changed` holds;
-/// `None` if there was no change, so that the new files are worth nothing.
+/// Determines whether a key change took effect even though its request failed with `why`. Returns the member keys for
+/// which `is_changed` holds, or `None` if nothing changed and the new files can be discarded.
 ///
 /// # Errors
-/// The text of `unknown`, if the service does not tell. The files must stay then.
+/// Returns the message from `unknown` if the outcome cannot be determined. The new files must be kept in that case.
 pub(super) async fn find_change(
     service: &Service,
     why: &ClientError,
@@ -200,7 +201,8 @@ pub(super) async fn find_change(
     }
 }
 
-/// Returns whether a failed change of keys has certainly had no effect. It is sent once, and unreachable nodes have not received it.
+/// Returns whether a failed key change definitely had no effect. The request is sent only once, so an unreachable node
+/// cannot have received it.
 fn is_without_effect(why: &ClientError) -> bool {
     matches!(
         why,
@@ -208,12 +210,13 @@ fn is_without_effect(why: &ClientError) -> bool {
     )
 }
 
-/// Returns whether a failed request may still be carried out, so that its absence in the records proves nothing.
+/// Returns whether a failed request may still take effect, in which case its absence from the service's records proves
+/// nothing.
 fn is_undecided(why: &ClientError) -> bool {
     !matches!(why, ClientError::Refused { .. }) || why.is_outcome_unknown()
 }
 
-/// Returns the key, its place, and whether its file was written now.
+/// Opens or generates the spare key. Returns the key, its path or reference, and whether a new file was written.
 fn make(args: &MemberSpareArgs, name: &str) -> Result<(SpareKey, PathBuf, bool)> {
     if let Some(place) = &args.key {
         if KeyReference::parse(place).is_none() {
@@ -238,14 +241,14 @@ fn make(args: &MemberSpareArgs, name: &str) -> Result<(SpareKey, PathBuf, bool)>
     Ok((SpareKey::new(key), file, true))
 }
 
-/// Reads a spare key. It can be in a token that waits for a touch.
+/// Reads a spare key on a blocking thread, because a hardware token may wait for the user to touch it.
 pub(super) async fn read_spare(file: &Path) -> Result<SpareKey> {
     let file = file.to_owned();
     let read = tokio::task::spawn_blocking(move || SpareKey::read(&file)).await;
     Ok(read.map_err(|why| CliError::usage(why.to_string()))??)
 }
 
-/// Returns the member with this spare key.
+/// Returns the ID of the member that owns this spare key.
 pub(super) fn find_owner<'a>(keys: &'a [MemberKeys], spare: &SpareKey) -> Result<&'a str> {
     let public = spare.public().to_pem();
     let owner = keys

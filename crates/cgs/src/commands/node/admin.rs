@@ -106,7 +106,7 @@ async fn change(
         .await
 }
 
-/// Finds a node by its id, a prefix of it, or the address or host at which clients reach it.
+/// Finds a node by its ID, an ID prefix, or the address or host name at which clients reach it.
 pub(super) fn find<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp) -> Result<&'a str> {
     let found: Vec<&NodeRecord> = nodes
         .iter()
@@ -121,7 +121,8 @@ pub(super) fn find<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp)
     }
 }
 
-/// As [`find`], for a node that is to leave. It may have been removed already, so that its address is found as well.
+/// Like [`find`], but for a node that is being removed. Also matches the address of a retired node, since the removal
+/// may already have happened.
 pub(super) fn find_leaving<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &FollowUp) -> Result<&'a NodeRecord> {
     let is_there = |node: &&NodeRecord| node.status == "Retired" && is_at(node, who);
     let mut retired = nodes.iter().filter(is_there);
@@ -137,7 +138,7 @@ pub(super) fn find_leaving<'a>(nodes: &'a [NodeRecord], who: &str, follow_up: &F
     }
 }
 
-/// Lists nodes at one address, each with the command for it.
+/// Returns an error listing the nodes that share an address, each with the command that selects it.
 fn choose(nodes: &[&NodeRecord], address: &str, command: impl Fn(&str) -> String) -> CliError {
     let mut text = format!("{} nodes have the address {address}. Choose one:", nodes.len());
     for node in nodes {
@@ -147,7 +148,7 @@ fn choose(nodes: &[&NodeRecord], address: &str, command: impl Fn(&str) -> String
     CliError::Ambiguous(text)
 }
 
-/// Replaces the first argument after the noun that names a node by address.
+/// Replaces the first occurrence of `address` after the `node` subcommand with `id`.
 fn with_id(mut arguments: Vec<String>, address: &str, id: &str) -> Vec<String> {
     let noun = arguments.iter().position(|word| word == "node").unwrap_or_default();
     if let Some(name) = arguments.iter_mut().skip(noun + 1).find(|word| *word == address) {
@@ -156,13 +157,13 @@ fn with_id(mut arguments: Vec<String>, address: &str, id: &str) -> Vec<String> {
     arguments
 }
 
-/// Returns whether clients reach a node at this address or host.
+/// Returns whether `who` is one of the node's published addresses or host names.
 fn is_at(node: &NodeRecord, who: &str) -> bool {
     let is_meant = |address: &str| address == who || address.rsplit_once(':').is_some_and(|(host, _)| host == who);
     addresses(node).into_iter().any(is_meant)
 }
 
-/// Returns the node that waits for admission, if there is only one.
+/// Returns the ID of the pending node, or an error unless exactly one node is waiting to join.
 fn only_pending(nodes: &[NodeRecord]) -> Result<&str> {
     let mut pending = nodes.iter().filter(|node| node.status == "Pending");
     match (pending.next(), pending.next()) {
@@ -174,7 +175,7 @@ fn only_pending(nodes: &[NodeRecord]) -> Result<&str> {
     }
 }
 
-/// The command that shows all nodes.
+/// The command that lists all nodes, for use in messages.
 pub(super) const LIST: &str = "cgs node list";
 
 #[cfg(test)]

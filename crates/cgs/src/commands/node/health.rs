@@ -12,10 +12,10 @@ use crate::{
 };
 use outage::Outage;
 
-/// Number of missing log entries from which a node counts as behind.
+/// Number of missing log entries at which a node is reported as lagging.
 const MIN_LAG: u64 = 100;
 
-/// Milliseconds without an answer after which a node counts as silent.
+/// Milliseconds without a response after which a node is reported as unresponsive.
 pub(super) const MIN_SILENCE: u64 = 2000;
 
 /// Returns the published addresses of a node.
@@ -26,7 +26,7 @@ pub(crate) fn addresses(node: &NodeRecord) -> Vec<&str> {
         .collect()
 }
 
-/// The nodes of a service.
+/// A service's nodes, together with their consensus state and any outage.
 pub(crate) struct Group {
     pub(super) nodes: Vec<NodeRecord>,
     pub(super) consensus: Consensus,
@@ -34,10 +34,11 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Asks the service for its nodes. Looks for a primary for the time `limit`, since the nodes may be electing one.
+    /// Fetches the cluster's status. Waits up to `limit` for a primary, since an election may be in progress.
     pub(crate) async fn read(service: &Service, limit: Duration) -> Result<Self> {
         let consensus = service.consensus_within(limit).await?;
-        // The primary answers this, if it was found: other nodes may be late, or not even know that they were removed.
+        // The primary serves this request if one was found. Other nodes may be lagging, or unaware that they have been
+        // removed.
         let nodes = service.nodes().await?;
         let outage = Outage::find(service, &nodes, &consensus).await?;
         Ok(Self {
@@ -47,13 +48,14 @@ impl Group {
         })
     }
 
-    /// Returns the nodes that answer this client while there is no primary; `None` if a primary has told more about them.
+    /// Returns the nodes that respond to this client during an outage, or `None` if a primary has reported on their
+    /// health.
     pub(super) fn answering(&self) -> Option<&BTreeSet<String>> {
         let outage = self.outage.as_ref().filter(|_| !self.consensus.is_from_primary())?;
         Some(&outage.answering)
     }
 
-    /// Returns the role of a node. The last primary is a backup while there is none.
+    /// Returns a node's role. While there is no primary, the previous primary is reported as a backup.
     pub(super) fn role(&self, id: &str) -> Option<NodeRole> {
         match self.consensus.role(id) {
             Some(NodeRole::Primary) if self.answering().is_some() => Some(NodeRole::Backup),
@@ -61,7 +63,7 @@ impl Group {
         }
     }
 
-    /// Describes how far a node follows the primary, or whether it answers if there is none.
+    /// Describes a node's replication health or, if there is no primary, whether the node responds.
     pub(super) fn health(&self, id: &str) -> NodeHealth {
         match self.answering().filter(|_| self.role(id).is_some()) {
             None => health(id, &self.consensus),
@@ -70,7 +72,8 @@ impl Group {
         }
     }
 
-    /// Says how many nodes the service has, and how many of them do not answer; `None` for a single one that does.
+    /// Summarises how many nodes the service has and how many are not responding. Returns `None` for a single
+    /// responsive node.
     pub(crate) fn summary(&self) -> Option<String> {
         match (self.members().count(), self.silent().count()) {
             (0 | 1, 0) => None,
@@ -81,7 +84,7 @@ impl Group {
         }
     }
 
-    /// Returns the ids of the nodes that replicate the ledger.
+    /// Returns the IDs of the nodes that replicate the ledger.
     pub(crate) fn members(&self) -> impl Iterator<Item = &str> {
         self.nodes
             .iter()
@@ -89,7 +92,7 @@ impl Group {
             .filter(|id| self.role(id).is_some())
     }
 
-    /// Returns the ids of those that do not answer, as far as it is known.
+    /// Returns the IDs of the nodes that are known not to be responding.
     pub(crate) fn silent(&self) -> impl Iterator<Item = &str> {
         self.members().filter(|id| match self.answering() {
             Some(answering) => !answering.contains(*id),
@@ -97,7 +100,7 @@ impl Group {
         })
     }
 
-    /// Describes an outage, or the nodes that do not answer.
+    /// Describes the outage if there is one, or else each node that is not responding.
     pub(crate) fn faults(&self) -> Vec<String> {
         match &self.outage {
             Some(outage) => vec![outage.text(&self.nodes, &self.consensus)],
@@ -110,7 +113,7 @@ impl Group {
         }
     }
 
-    /// Returns why other trusted nodes do not vote yet.
+    /// Returns the reasons why trusted nodes are not yet voters, excluding nodes already reported as unresponsive.
     pub(super) fn waiting(&self) -> impl Iterator<Item = &str> {
         let is_silent = |why: &str| {
             self.nodes
@@ -121,13 +124,13 @@ impl Group {
         waiting.filter(move |why| self.outage.is_none() && !is_silent(why))
     }
 
-    /// Returns whether a member of the group does not answer the primary.
+    /// Returns whether a node is not responding to the primary.
     fn is_silent(&self, id: &str) -> bool {
         let answer = self.consensus.acks.get(id);
         answer.is_some_and(|answer| answer.last_received_ms.is_none_or(|silence| silence >= MIN_SILENCE))
     }
 
-    /// Says which address of a node does not answer.
+    /// Describes an unresponsive node, including the address at which the primary tries to reach it.
     fn silence(&self, node: &NodeRecord) -> String {
         let known = self
             .consensus
@@ -193,12 +196,12 @@ impl fmt::Display for NodeHealth {
     }
 }
 
-/// Whether a node answers and has nearly all of the log, so that it can take the place of another one.
+/// Whether a node is responding and nearly caught up with the log, so that it can replace another node.
 pub(super) fn is_current(id: &str, group: &Consensus) -> bool {
     health(id, group) == NodeHealth::UpToDate
 }
 
-/// Describes how far a node follows the primary, as far as the primary has said so.
+/// Describes a node's replication health, as reported by the primary.
 fn health(id: &str, group: &Consensus) -> NodeHealth {
     match group.acks.get(id) {
         None if group.primary_id.as_deref() != Some(id) => NodeHealth::Unknown,

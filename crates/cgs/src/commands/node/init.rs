@@ -1,4 +1,4 @@
-//! Writes the configuration of a new service, or of a further node for an existing one.
+//! Writes the node configuration for a new service, or for an additional node of an existing service.
 
 use std::{
     io::{self, BufRead, IsTerminal, Read},
@@ -16,21 +16,19 @@ use crate::{
     support::{files, key_files, new_file::make_directory},
 };
 
-/// Longest name that is read from a terminal.
+/// Maximum length of a founding member's name read from the terminal, in bytes.
 const MAX_NAME_BYTES: u64 = 256;
 
 const README: &str = include_str!("init/new_service.md");
 
-/// Difference between the ports for clients and for other nodes.
+/// Offset of the node-to-node port from the client port.
 const NODE_PORT_DISTANCE: u16 = 10;
 
-/// File with the configuration.
 const CONFIGURATION: &str = "node.json";
 
-/// Name of the founding member if nobody gives one.
 const FOUNDER: &str = "member0";
 
-/// File with the pinned certificate of the service.
+/// Name of the file that holds the pinned service certificate.
 const CERTIFICATE: &str = "service_cert.pem";
 
 /// Create a configuration for a new service, or for a node that joins an existing service
@@ -68,10 +66,10 @@ pub(crate) struct NodeInitArgs {
     service_cert: Option<PathBuf>,
 }
 
-/// The founding member.
+/// The service's founding member.
 struct Founder {
     name: String,
-    /// Its name in files.
+    /// The member's name in a form that is safe for file names.
     file: String,
 }
 
@@ -83,7 +81,7 @@ impl Founder {
         }
     }
 
-    /// The given founder, or the one that the user names at a terminal.
+    /// Takes the founder from `--founder`, or prompts for a name if there is a terminal.
     fn of(args: &NodeInitArgs, context: &Context) -> Result<Self> {
         if let Some(name) = &args.founder {
             return Ok(Self::new(name));
@@ -112,7 +110,7 @@ fn founder_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses `HOST:PORT`. The host is a name or an IP address, of which one with colons is in brackets.
+/// Parses `HOST:PORT`. The host is a name or an IP address, with IPv6 addresses in brackets.
 pub(crate) fn address(text: &str) -> Result<String, String> {
     let valid = text
         .rsplit_once(':')
@@ -181,7 +179,7 @@ pub(super) fn run(args: &NodeInitArgs, context: &Context) -> Result {
     Ok(())
 }
 
-/// The configuration of a node whose clients use the address at which it listens.
+/// Returns the configuration for a node whose published address is the same as its bind address.
 pub(crate) fn configuration(address: &str) -> Value {
     with_founder(published_at(address, address), FOUNDER)
 }
@@ -190,7 +188,7 @@ fn data_file(founder: &str) -> String {
     format!("{founder}_data.json")
 }
 
-/// Names the files of the founding member, which `cgs member keygen` writes.
+/// Sets the founding member's file names in the configuration, matching those that `cgs member keygen` writes.
 fn with_founder(mut configuration: Value, founder: &str) -> Value {
     if let Some(member) = configuration
         .pointer_mut("/command/start/members/0")
@@ -218,7 +216,7 @@ fn published_at(address: &str, published: &str) -> Value {
         Ok(ip) => format!("iPAddress:{ip}"),
         Err(_) => format!("dNSName:{host}"),
     };
-    // Unspecified addresses cannot be reached.
+    // Omit wildcard addresses such as 0.0.0.0, which clients cannot connect to.
     let hosts = [host(address), host(published)]
         .into_iter()
         .filter(|host| !is_unspecified(host));
@@ -243,7 +241,7 @@ fn published_at(address: &str, published: &str) -> Value {
         .pointer_mut("/command/start")
         .and_then(Value::as_object_mut)
     {
-        // Without this setting the node uses the shipped constitution.
+        // Without `constitution_files`, the node uses the default constitution.
         start.remove("constitution_files");
     }
     if let Some(configuration) = configuration.as_object_mut() {
@@ -252,8 +250,8 @@ fn published_at(address: &str, published: &str) -> Value {
     configuration
 }
 
-/// Returns the port for other nodes. On the loopback interface the operating system chooses it, since several services may run
-/// there.
+/// Returns the node-to-node port. On the loopback interface this is 0, so that the operating system picks a port,
+/// because several services may run on one machine.
 fn node_port(address: &str) -> u16 {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "0"));
     let is_local = host
@@ -272,7 +270,7 @@ fn is_unspecified(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
-/// The port after the one for clients, on the loopback interface.
+/// Returns the admin address: the loopback interface, on the port after the client port.
 fn admin_address(address: &str) -> String {
     let port = address
         .rsplit_once(':')
@@ -286,8 +284,10 @@ fn admin_address(address: &str) -> String {
     format!("127.0.0.1:{next}")
 }
 
-/// Writes all files, or none if another one is in the way. Those with the same content stay, so that an interrupted command can be
-/// repeated: the configuration comes first in the list, and is written last.
+/// Writes all of `files`, or none of them if one already exists with different content.
+///
+/// Existing files with the same content are kept, so that an interrupted command can be rerun. The configuration is
+/// first in the list and is written last.
 fn write_files(directory: &Path, files: &[(&str, &str)]) -> Result {
     let is_there = |name: &str| directory.join(name).symlink_metadata().is_ok();
     let is_same = |name: &str, content: &str| {
@@ -313,11 +313,11 @@ fn write_files(directory: &Path, files: &[(&str, &str)]) -> Result {
     Ok(())
 }
 
-// A further node for an existing service.
+// Configuration for a node that joins an existing service.
 
 const JOINING_README: &str = include_str!("init/further_node.md");
 
-/// Writes the configuration, and the certificate beside it.
+/// Writes a joining node's configuration, along with the service certificate.
 fn write_joining(args: &NodeInitArgs, target: &str, context: &Context) -> Result {
     let target = target_address(target)?;
     let certificate = certificate(args.service_cert.as_deref(), context)?;
@@ -344,7 +344,7 @@ fn write_joining(args: &NodeInitArgs, target: &str, context: &Context) -> Result
     Ok(())
 }
 
-/// Accepts `HOST:PORT`, or the URL of a profile.
+/// Parses the `--join` target, which is either `HOST:PORT` or a service URL as stored in a profile.
 fn target_address(target: &str) -> Result<String> {
     let target = target.strip_prefix("https://").unwrap_or(target).trim_end_matches('/');
     let with_port = if target.rsplit_once(':').is_some() {
@@ -355,7 +355,7 @@ fn target_address(target: &str) -> Result<String> {
     address(&with_port).map_err(|why| usage!("--join: {why}"))
 }
 
-/// Reads the certificate of the service: the given one, or that of the profile.
+/// Returns the service certificate as PEM, read from `file` or, by default, from the profile.
 fn certificate(file: Option<&Path>, context: &Context) -> Result<String> {
     let Some(file) = file else {
         let missing = |why: &CliError| usage!("pass the service certificate with --service-cert FILE ({why})");
@@ -438,7 +438,7 @@ mod tests {
         );
         assert_eq!(std::fs::read_dir(scratch.path()).unwrap().count(), 1);
         std::fs::remove_file(scratch.path().join("README.md")).unwrap();
-        // As an editor on Windows saves it.
+        // Add a byte order mark and CRLF, as a Windows editor would.
         std::fs::write(scratch.path().join("service_cert.pem"), "\u{feff}a\r\n").unwrap();
         assert_eq!((write(), write()), (Ok(()), Ok(())));
         assert_eq!(

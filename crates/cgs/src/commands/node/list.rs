@@ -1,4 +1,4 @@
-//! Lists the nodes of the service with their roles, and how far they follow the primary.
+//! Lists the service's nodes with their roles and replication health.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::{
     support::files::extend,
 };
 
-/// Time for which the nodes may elect a primary.
+/// Time to wait for the nodes to elect a primary.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// List the service's nodes with their roles and replication status

@@ -1,4 +1,4 @@
-//! Replaces a node by another one, step by step.
+//! Replaces one node with another, step by step.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +25,7 @@ use crate::{
 
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Time for which no node may answer, as while the primary changes.
+/// How long to tolerate an unavailable service, for example while the primary changes.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Replace a node without interrupting the service
@@ -62,13 +62,13 @@ pub(super) async fn run(args: &NodeReplaceArgs, context: &Context) -> Result {
     let (old, new) = context
         .online(async |session| Replacement { session, context }.add(args).await)
         .await?;
-    // The profile has the address of the new node now, in case that the old one was the only one.
+    // Reconnect using the profile, which now includes the new node's address, in case the old node was the only one.
     context
         .online(async |session| Replacement { session, context }.remove(&old, new.as_deref()).await)
         .await
 }
 
-/// Parses a launch measurement of SEV-SNP: 48 bytes.
+/// Parses a 48-byte SEV-SNP launch measurement from hex.
 fn measurement(text: &str) -> Result<String, String> {
     let is_valid = text.len() == 96 && text.bytes().all(|digit| digit.is_ascii_hexdigit());
     if is_valid {
@@ -84,8 +84,8 @@ struct Replacement<'a> {
 }
 
 impl Replacement<'_> {
-    /// Adds the new node. Returns the record of the old one, and the id of the new one, unless an earlier call has done all
-    /// this and the new one is not named.
+    /// Adds the new node, and returns the old node's record and the new node's ID. The ID is `None` if a previous run
+    /// already retired the old node and `--with` was not given.
     async fn add(&self, args: &NodeReplaceArgs) -> Result<(NodeRecord, Option<String>)> {
         let before = self.service().nodes().await?;
         let old = admin::find_leaving(&before, &args.id, self.context.follow_up())?;
@@ -120,7 +120,7 @@ impl Replacement<'_> {
         Ok((old.clone(), Some(new)))
     }
 
-    /// Finds the named new node, which may be at the address of the old one.
+    /// Finds the new node specified by `--with`, which may have the same address as the old node.
     fn replacement(&self, nodes: &[NodeRecord], old: &str, who: &str) -> Result<String> {
         let others: Vec<NodeRecord> = nodes.iter().filter(|node| node.id != old).cloned().collect();
         let follow_up = self.context.follow_up();
@@ -131,7 +131,7 @@ impl Replacement<'_> {
         found.map(str::to_owned)
     }
 
-    /// Removes the old node, and its record once it has left.
+    /// Removes the old node, then deletes its record once it has left the cluster.
     async fn remove(&self, old: &NodeRecord, new: Option<&str>) -> Result {
         if old.status != "Retired" {
             self.until_clients_know_another(&old.id).await?;
@@ -145,10 +145,10 @@ impl Replacement<'_> {
         })
         .await?;
         self.keep_address(old)?;
-        // Before the record with the evidence is deleted, so that this can be repeated.
+        // Do this before deleting the node's record, which holds its evidence, so that the step can be retried.
         self.refuse_software(old).await?;
         match self.service().remove_node_record(&old.id).await {
-            // Someone else has removed it.
+            // Another member has already deleted the record.
             Err(ClientError::Refused { status: 404, .. }) => {}
             done => done?,
         }
@@ -163,7 +163,7 @@ impl Replacement<'_> {
         })
     }
 
-    /// Waits until running clients have learned the address of the new node, if it will be the only one.
+    /// If the new node will be the only node, waits until running clients have had time to discover its address.
     async fn until_clients_know_another(&self, old: &str) -> Result {
         let nodes = self.service().nodes().await?;
         let staying = nodes.iter().filter(|node| node.status == "Trusted" && node.id != old);
@@ -175,7 +175,7 @@ impl Replacement<'_> {
         Ok(())
     }
 
-    /// Has the members admit no further node with the software of the old one, if no trusted node runs it any more.
+    /// Proposes removing the old node's software from the join policy, if no trusted node still runs it.
     async fn refuse_software(&self, old: &NodeRecord) -> Result {
         let actions = Admitted::by(self.service())
             .await?
@@ -200,7 +200,7 @@ impl Replacement<'_> {
         &self.session.service
     }
 
-    /// Returns the only node that waits to join, or waits for one that was not there before.
+    /// Returns the ID of the only pending node, or waits for a new node to appear.
     async fn joined(&self, before: &[NodeRecord]) -> Result<String> {
         let mut pending = before.iter().filter(|node| node.status == "Pending");
         match (pending.next(), pending.next()) {
@@ -232,7 +232,7 @@ impl Replacement<'_> {
         }
     }
 
-    /// Has the members decide on an action without which the node cannot be replaced.
+    /// Puts an action that the replacement depends on to a vote, and fails unless it is accepted.
     async fn require(&self, action: Action) -> Result {
         let closed = self.decide(std::slice::from_ref(&action)).await?;
         match closed.state.as_str() {
@@ -247,8 +247,8 @@ impl Replacement<'_> {
         }
     }
 
-    /// Has the members decide on actions: votes for the open proposal with them, or makes one, and waits for the others. Returns
-    /// the closed proposal.
+    /// Puts `actions` to a vote, reusing a matching open proposal if there is one. Casts the caller's vote, waits for
+    /// the other members and returns the closed proposal.
     async fn decide(&self, actions: &[Action]) -> Result<Proposal> {
         let made = match self.pending(actions).await? {
             Some(proposal) => proposal,
@@ -275,7 +275,7 @@ impl Replacement<'_> {
         .await
     }
 
-    /// Finds an open proposal with only these actions. The dates of a certificate may differ.
+    /// Finds an open proposal with exactly these actions, ignoring certificate validity dates.
     async fn pending(&self, actions: &[Action]) -> Result<Option<Proposal>> {
         let subject = |action: &Action| {
             let args = action.args.clone().unwrap_or_default();
@@ -289,7 +289,8 @@ impl Replacement<'_> {
         voting::find_open(self.service(), is_same).await
     }
 
-    /// Announces a step, and asks until it is done. The service may be without a primary for a moment.
+    /// Polls `look` until it returns a value, printing `what` once if it has to wait. Tolerates a brief period without
+    /// a primary.
     async fn until<T>(&self, what: &str, look: impl AsyncFn() -> Result<Option<T>>) -> Result<T> {
         let mut seen = Instant::now();
         let mut is_announced = false;
@@ -308,7 +309,7 @@ impl Replacement<'_> {
         }
     }
 
-    /// Moves the profile to a node that is left, if its address is that of the removed one.
+    /// Points the profile at a remaining node if its URL refers to the removed node.
     fn keep_address(&self, removed: &NodeRecord) -> Result {
         let profiles = self.context.profiles()?;
         let url = profiles.load(&self.session.profile)?.url;
@@ -327,7 +328,7 @@ impl Replacement<'_> {
     }
 }
 
-/// Returns the names of actions.
+/// Joins the actions' names with "and".
 fn names(actions: &[Action]) -> String {
     actions
         .iter()
@@ -336,9 +337,9 @@ fn names(actions: &[Action]) -> String {
         .join(" and ")
 }
 
-// The software of nodes on SEV-SNP, and what the join policy still admits.
+// The software that SEV-SNP nodes run, and the software that the join policy still admits.
 
-/// Digests of the software of a node in hexadecimal, as its evidence proves them and the join policy names them.
+/// Hex digests that identify a node's software, as they appear in its evidence and in the join policy.
 #[derive(Debug, PartialEq, Eq)]
 struct Software {
     measurement: String,
@@ -346,7 +347,8 @@ struct Software {
 }
 
 impl Software {
-    /// Reads the evidence of a node, which the service has verified; `None` on other platforms.
+    /// Extracts the digests from a node's evidence, which the service has already verified. Returns `None` on platforms
+    /// other than SEV-SNP.
     fn of(node: &NodeRecord) -> Option<Self> {
         let text = |name: &str| node.quote_info.get(name).and_then(Value::as_str);
         let report = text("quote").filter(|_| text("format") == Some("AMD_SEV_SNP_v1"))?;
@@ -358,7 +360,7 @@ impl Software {
     }
 }
 
-/// The software with which further nodes on SEV-SNP may join.
+/// The software that the join policy admits for new SEV-SNP nodes.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Admitted {
@@ -373,7 +375,7 @@ struct JoinPolicy {
 }
 
 impl Admitted {
-    /// Requests the join policy.
+    /// Fetches the SEV-SNP part of the service's join policy.
     async fn by(service: &Service) -> client::Result<Self> {
         let answer = service
             .connection()
@@ -382,13 +384,14 @@ impl Admitted {
         answer.json::<JoinPolicy>("the join policy").map(|policy| policy.snp)
     }
 
-    /// Returns the actions after which no further node joins with the software of `old`, as far as no trusted node has it.
+    /// Returns the actions that stop new nodes from joining with `old`'s software. Digests that a trusted node still
+    /// uses are left in the policy.
     fn without(&self, old: &NodeRecord, nodes: &[NodeRecord]) -> Vec<Action> {
         let others = nodes
             .iter()
             .filter(|node| node.id != old.id && node.status == "Trusted")
             .map(Software::of);
-        // A node whose software is unknown may run this one.
+        // Remove nothing if any node's software is unknown, because it may be the same as the old node's.
         let (Some(old), Some(others)) = (Software::of(old), others.collect::<Option<Vec<_>>>()) else {
             return Vec::new();
         };
@@ -421,7 +424,7 @@ mod tests {
         }
     }
 
-    /// Returns a node whose genuine report has another measurement and other host data.
+    /// Returns a node whose evidence is a genuine report with the measurement and host data overwritten.
     fn node(id: &str, measurement: u8, host_data: u8) -> NodeRecord {
         let mut report = include_bytes!("../../../../../tests/data/attestation/genoa/report.bin").to_vec();
         report[0x90..0xC0].fill(measurement);
@@ -464,7 +467,8 @@ mod tests {
         };
         let both = ["remove_snp_measurement", "remove_snp_host_data"];
         assert_eq!(names(policy.without(&old, &[node("new", 2, 2), retired])), both);
-        // Decided already, or never needed since Microsoft's endorsement admits the system.
+        // Nothing to remove: either the members already removed the digests, or they were never listed because
+        // Microsoft's UVM endorsement admits the system.
         assert!(admitted(&[2], &[2]).without(&old, &[node("new", 2, 2)]).is_empty());
     }
 

@@ -1,4 +1,4 @@
-//! `cgs policy propose`: the claims of a file or of host data, and the actions that add or remove them.
+//! `cgs policy propose`: reads claims from a file or from host data, and builds the actions that add or remove them.
 
 use std::path::Path;
 
@@ -38,7 +38,7 @@ pub(super) async fn run(args: &ProposeArgs, session: &Session, context: &Context
     voting::propose(session, context, &actions, args.proposing).await
 }
 
-/// Returns the actions that admit containers with these host data besides those of the present policy.
+/// Returns the actions that extend the current attestation policy to also admit containers with this host data.
 pub(crate) async fn admit(
     host_data: &str,
     contract: &str,
@@ -50,7 +50,7 @@ pub(crate) async fn admit(
     Ok(actions(contract, &voted, changes, context))
 }
 
-/// Turns changes of the present policy into actions.
+/// Converts changes to the current attestation policy into proposal actions.
 fn actions(contract: &str, voted: &Map<String, Value>, changes: Vec<PolicyChange>, context: &Context) -> Vec<Action> {
     if !voted.is_empty() && changes.iter().all(|change| change.operation == Operation::Add) {
         let replace = context.command(&format!("policy replace {contract}"));
@@ -61,17 +61,17 @@ fn actions(contract: &str, voted: &Map<String, Value>, changes: Vec<PolicyChange
     changes.into_iter().map(|change| change.action(contract)).collect()
 }
 
-/// The proposed claims.
+/// The claims to propose, as read from the command-line arguments.
 pub(super) struct Wanted {
     pub(super) change: PolicyChange,
-    /// Whether it names containers by their host data alone, and has to be completed.
+    /// Whether the change identifies containers by host data alone, so that the remaining claims must be filled in.
     pub(super) is_host_data: bool,
-    /// A remark about the source of the claims.
+    /// A note for the user about where the claims came from.
     pub(super) note: Option<String>,
 }
 
 impl Wanted {
-    /// Reads the claims; `kind` is that of claims in a file that does not say it.
+    /// Reads the claims. `kind` is the evidence kind to assume if a claims file does not specify one.
     pub(super) fn read(from: &Claims, kind: &str, operation: Operation) -> Result<Self> {
         if let Some(file) = &from.source.evidence {
             return of_evidence(file, &from.beside, operation);
@@ -117,7 +117,7 @@ impl Wanted {
     }
 }
 
-/// Returns the host data of a container policy, with a remark on how the file was read.
+/// Computes the host data for a container policy file, with a note on how the file was interpreted.
 fn of_container_policy(file: &Path) -> Result<(String, Option<String>)> {
     let failed = |why: String| usage!("{}: {why}", file.display());
     let ContainerPolicy {
@@ -144,7 +144,7 @@ fn of_container_policy(file: &Path) -> Result<(String, Option<String>)> {
     Ok((host_data, Some(note)))
 }
 
-/// Returns the claims that identify the software in evidence, which must verify.
+/// Verifies an evidence file and returns the claims that identify its software.
 fn of_evidence(file: &Path, beside: &Beside, operation: Operation) -> Result<Wanted> {
     let shown = file.display();
     let failed = |why: Rejection| usage!("{shown}: {why}");
@@ -172,7 +172,7 @@ fn of_evidence(file: &Path, beside: &Beside, operation: Operation) -> Result<Wan
     })
 }
 
-/// Converts a digest to the form that host data has in evidence.
+/// Converts a SHA-256 digest to the lowercase hex form that host data has in evidence.
 fn host_data(text: &str) -> Result<String> {
     if let Some(digest) = policy_lint::digest(text).filter(|digest| digest.len() == 32) {
         return Ok(hex::encode(digest));
@@ -187,7 +187,7 @@ fn host_data(text: &str) -> Result<String> {
     ))
 }
 
-/// Reads a file with claims; see [`PolicyChange::read`].
+/// Reads a claims file. See [`PolicyChange::read`] for the format.
 fn of_file(file: &Path, kind: &str, operation: Operation) -> Result<PolicyChange> {
     let failed = |why: String| usage!("{} {why}", file.display());
     let change = PolicyChange::read(files::object(file)?, kind).map_err(failed)?;

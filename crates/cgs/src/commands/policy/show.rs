@@ -1,4 +1,4 @@
-//! `cgs policy show`: the policies of a contract and its delegates, as text or JSON.
+//! `cgs policy show`: prints the attestation policies of a contract and its delegates, as text or JSON.
 
 use attestation::{
     EvidenceKind,
@@ -65,7 +65,8 @@ pub(super) async fn run(contract: &str, session: &Session, context: &Context) ->
     Ok(())
 }
 
-/// Prints the notes and warnings about delegates, except those that they share with the voted policy.
+/// Prints notes and warnings about the delegates' policies, omitting those that also apply to the contract's own
+/// policy.
 fn remark_delegates(voted: &Map<String, Value>, delegates: &[(Delegate, Map<String, Value>)], context: &Context) {
     let shared = remarks(voted);
     for (Delegate { kind, id }, claims) in delegates {
@@ -101,7 +102,7 @@ fn text(contract: &str, policy: &Policy, delegates: &[(Delegate, Map<String, Val
     text
 }
 
-/// Describes the policy that replaces the present one.
+/// Describes the scheduled policy that will replace the current attestation policy.
 fn later(contract: &str, next: &NextPolicy) -> String {
     format!(
         "\nfrom {}, they must attest to these claims instead{}\nuntil then, any party can keep the current policy by \
@@ -111,7 +112,7 @@ fn later(contract: &str, next: &NextPolicy) -> String {
     )
 }
 
-/// Formats the claims for each kind of evidence, which are alternatives (D10), including the default endorser (D54).
+/// Formats the claims for each kind of evidence as alternatives (D10), including the default endorser (D54).
 fn claims(claims: &Map<String, Value>) -> String {
     let parts = EvidenceKind::of_policies().map(|kind| (kind.name, with_defaults(kind.part(claims))));
     parts

@@ -1,4 +1,4 @@
-//! Ballots that are scripts. They run locally before they are signed, since a vote cannot be changed.
+//! Ballot scripts, which are test-run locally before they are signed because a vote cannot be changed.
 
 use client::Action;
 use sandbox::{Budget, Call, Context, Engine as _, Pool, RuntimeLimits, ScriptError, Tables};
@@ -9,9 +9,10 @@ use crate::{
     script_hosts,
 };
 
-/// Returns an error if a ballot throws an exception for this proposal: the service would store it, but not count it.
+/// Returns an error if a ballot script throws an exception for this proposal. The service would store such a ballot but
+/// not count it.
 ///
-/// A ballot that reads tables is not checked, since only the service has them.
+/// A ballot that reads key-value tables is not checked, because only the service has those tables.
 pub(super) fn check(ballot: &str, actions: &[Action], proposer: &str) -> Result {
     let not_tried = |why: String| usage!("failed to test the ballot script: {why}");
     let pool = Pool::new(script_hosts()).map_err(|why| not_tried(why.to_string()))?;
@@ -36,7 +37,7 @@ pub(super) fn check(ballot: &str, actions: &[Action], proposer: &str) -> Result 
     }
 }
 
-/// Empty tables that record whether the script read any.
+/// Empty key-value tables that record whether the script tried to read them.
 #[derive(Default)]
 struct NoTables {
     were_read: bool,

@@ -27,40 +27,40 @@ use crate::{
     },
 };
 
-/// A proposal with everything that is printed about it.
+/// A proposal with all the details that `cgs proposal show` prints.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ShownProposal<'a> {
     proposal: &'a Proposal,
     actions: Vec<Action>,
     votes: Vec<ShownVote>,
-    /// The values that the actions have digests of.
+    /// The personal data values whose digests appear in the actions.
     #[serde(skip_serializing_if = "Option::is_none")]
     personal_data: Option<Value>,
-    /// The effect of an open proposal.
+    /// The previewed effect, if the proposal is open.
     #[serde(skip_serializing_if = "Option::is_none")]
     effect: Option<Effect>,
     /// The reason why the effect is unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     effect_unknown: Option<String>,
-    /// Contracts and rights that end with the members whom it removes.
+    /// The contracts and rights that would end for the members that the proposal removes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     leaving: Vec<String>,
-    /// The deployments that it would make.
+    /// The deployments that the proposal would create.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deployments: Vec<Value>,
     #[serde(skip)]
     judged: Vec<Judged>,
-    /// The actions as text.
+    /// The actions, formatted as human-readable text.
     #[serde(skip)]
     readable: String,
     /// The terms of proposed contracts.
     #[serde(skip)]
     terms: Vec<WrittenTerms>,
-    /// Whether the signed and recorded forms of these terms are shown, too.
+    /// Whether to also show the signed and recorded forms of the terms.
     #[serde(skip)]
     has_details: bool,
-    /// Members whose votes count: the parties, or all with a vote.
+    /// The members whose votes count: the contract's parties, or all voting members.
     #[serde(skip)]
     deciders: BTreeSet<String>,
     /// The signed requests and the decision, with times and reasons.
@@ -68,7 +68,7 @@ struct ShownProposal<'a> {
     log: Vec<LogEntry>,
 }
 
-/// The vote of an active member; `None` if it has not voted.
+/// An active member's vote. `vote` is `None` if the member has not voted.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ShownVote {
@@ -95,7 +95,7 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
     let mut votes = Vec::new();
     for member in people.iter().filter(|member| member.is_active()) {
         let of_member = |entry: &&LogEntry| entry.kind == "ballot" && entry.by.as_ref() == Some(&member.id);
-        // Repeated ballots do not count.
+        // Only a member's first ballot counts.
         let first = log.iter().rfind(of_member);
         votes.push(ShownVote {
             member_id: member.id.clone(),
@@ -121,7 +121,7 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         actions,
     };
     if proposal.is_open() {
-        // A refusal is part of the result, so that the proposal can still be read.
+        // Report a refusal as part of the output, so that the proposal itself can still be read.
         match session.effect(&proposal.id).await {
             Ok(effect) => shown.effect = Some(effect),
             Err(ClientError::Refused { status: 401, .. }) => {
@@ -141,7 +141,7 @@ pub(super) async fn run(proposal: &Proposal, has_details: bool, session: &Sessio
         true => check_actions(&shown.actions, session).await,
         false => Ok(Vec::new()),
     };
-    // The proposal is shown even if the check failed.
+    // Show the proposal even if checking its actions failed.
     let warnings = findings.as_deref().unwrap_or_default();
     context.show(&shown, || shown.text(&people, session.me(), warnings, context))?;
     findings?.iter().for_each(|finding| context.note(finding));
@@ -198,7 +198,8 @@ impl ShownProposal<'_> {
         text
     }
 
-    /// Whether a record is that of a new contract, or of the one that it replaces, whose text and terms are shown already.
+    /// Whether a write is for a proposed contract, or the contract that it replaces, whose text and terms have already
+    /// been shown.
     fn is_told(&self, write: &Write) -> bool {
         let tables = ["public:ccf.gov.accepted_contracts", "public:ccf.gov.contract_terms"];
         let key = write.key.as_ref().and_then(Value::as_str);
@@ -246,9 +247,10 @@ impl ShownProposal<'_> {
     }
 }
 
-// The effect in words.
+// Formatting of a proposal's effect.
 
-/// Formats the effect of an open proposal. `me` is the member id of the caller. Records that `is_told` finds stand elsewhere.
+/// Formats the effect of an open proposal. `me` is the caller's member ID. Writes for which `is_told` returns true are
+/// shown elsewhere, and are not repeated.
 fn effect_in_words(
     effect: &Effect,
     people: &People,
@@ -289,14 +291,14 @@ fn effect_in_words(
     format!("{text}\n{}\n", agreement(effect, people, me))
 }
 
-/// Whether a record is removed with its member, and only has keys and signatures.
+/// Whether a write deletes a departing member's record that holds only keys or signatures.
 fn is_record_of_leaver(write: &Write) -> bool {
     let kept = ["acks", "certs", "encryption_public_keys"];
     let record = write.table.strip_prefix("public:ccf.gov.members.").unwrap_or_default();
     write.after.is_none() && kept.contains(&record)
 }
 
-/// Explains a record, with each remark on its own line. Omits remarks that are printed as `warnings`.
+/// Formats explanatory notes about a write, one per line. Omits notes that already appear in `warnings`.
 fn remarks(write: &Write, warnings: &[Finding]) -> String {
     let mut remarks = workflows::remarks(write);
     remarks.retain(|remark| !warnings.iter().any(|warning| warning.text.contains(remark.as_str())));
@@ -313,7 +315,7 @@ fn remarks(write: &Write, warnings: &[Finding]) -> String {
     remarks.iter().map(|remark| format!("({remark})\n")).collect()
 }
 
-/// Names the members whose votes are missing.
+/// Describes which members still need to approve the proposal.
 fn agreement(effect: &Effect, people: &People, me: Option<&str>) -> String {
     let name = |id: &String| {
         let mine = if me == Some(id) { " (you)" } else { "" };

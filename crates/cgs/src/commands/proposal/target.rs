@@ -1,4 +1,4 @@
-//! Selects the proposal that a command is about, so that nobody has to copy an id.
+//! Selects the proposal that a command operates on, so that users rarely need to copy an ID.
 
 use client::{Action, InboxKind, LogFilter, Proposal, summarize_actions};
 
@@ -9,10 +9,11 @@ use crate::{
     support::members::People,
 };
 
-/// Digits of the abbreviated ids that this program prints. Nobody can choose a name or create a proposal to match them.
+/// Length of the abbreviated IDs that cgs prints. At this length, an attacker cannot choose a name or create a proposal
+/// that matches a given ID.
 const PRINTED_DIGITS: usize = 12;
 const MIN_DIGITS: usize = 4;
-/// Arguments of actions with the name of their subject.
+/// Action arguments that identify the action's subject.
 const SUBJECTS: [&str; 7] = [
     "contractId",
     "documentId",
@@ -32,14 +33,14 @@ pub(crate) struct Target {
     id: Option<String>,
 }
 
-/// The proposals that a command selects without an id.
+/// The proposals that a command chooses from if no ID is given.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Default {
-    /// Those that await the vote of the caller.
+    /// Proposals that await the caller's vote.
     AwaitingVote,
-    /// Those that await the vote of the caller, or else all open ones.
+    /// Proposals that await the caller's vote or, if there are none, all open proposals.
     Open,
-    /// Open proposals of the caller.
+    /// The caller's own open proposals.
     Mine,
 }
 
@@ -50,10 +51,11 @@ struct Candidate {
 }
 
 impl Target {
-    /// Finds the proposal.
+    /// Finds the proposal that the arguments select.
     ///
     /// # Errors
-    /// There is none, or more than one; in this case the text has the full command for each.
+    /// Fails if no proposal matches, or if several do. In the latter case, the message lists the full command for each
+    /// match.
     pub(super) async fn find(&self, default: Default, session: &Session, context: &Context) -> Result<Proposal> {
         let Some(given) = &self.id else {
             return only(default, session, context).await;
@@ -105,7 +107,7 @@ impl Target {
     }
 }
 
-/// Finds the only proposal that a command can be about.
+/// Finds the proposal to use when no ID was given, which must be the only candidate.
 async fn only(default: Default, session: &Session, context: &Context) -> Result<Proposal> {
     let mut open = session.proposals().await?;
     open.retain(Proposal::is_open);
@@ -144,7 +146,7 @@ async fn only(default: Default, session: &Session, context: &Context) -> Result<
     }
 }
 
-/// Returns the only proposal, or an error with the command for each.
+/// Returns the only proposal in `found`, or an error that lists the command for each candidate.
 async fn choose(
     mut found: Vec<Proposal>,
     why: &str,
@@ -171,12 +173,13 @@ async fn choose(
     Err(CliError::Ambiguous(text))
 }
 
-/// Returns the last proposal about a contract, which is decided if no open one is about it.
+/// Returns the most recent proposal concerning a contract. If no open proposal concerns the contract, this proposal has
+/// already been decided.
 async fn latest_about(contract: &str, session: &Session) -> Result<Option<Proposal>> {
     let Ok(mut log) = session.log(&LogFilter::of_contract(contract)) else {
         return Ok(None);
     };
-    // A service of an earlier version has no log.
+    // Older service versions have no activity log.
     let Ok(Some(entries)) = log.next().await else {
         return Ok(None);
     };
@@ -196,7 +199,7 @@ async fn candidates(proposals: impl Iterator<Item = Proposal>, session: &Session
 }
 
 impl Candidate {
-    /// Returns the ids and names of what the proposal is about.
+    /// Returns the IDs and names of the contracts, documents, members and other objects that the proposal concerns.
     fn subjects(&self, people: &People) -> Vec<String> {
         let mut subjects = Vec::new();
         for args in self.actions.iter().filter_map(|action| action.args.as_ref()) {
@@ -216,7 +219,8 @@ impl Candidate {
     }
 }
 
-/// Returns the arguments of a command for the proposal with this id. It replaces the given name, which follows the noun.
+/// Rewrites a command's arguments to select the proposal `id`. The ID replaces `given` after the `proposal` subcommand,
+/// or is appended.
 fn with_id(mut arguments: Vec<String>, given: Option<&str>, id: &str) -> Vec<String> {
     let noun = arguments.iter().position(|word| word == "proposal").unwrap_or_default();
     let name = arguments

@@ -1,4 +1,5 @@
-//! Answers at the terminal. The service keeps their encrypted content, so no file is named.
+//! Displays answers in the terminal. The service stores each answer's encrypted content, so the user does not need to
+//! supply a file.
 
 use std::path::Path;
 
@@ -22,7 +23,7 @@ pub(crate) async fn show(contract: &str, result: &CleanRoomResult, session: &Ses
     print(&asked, &content, None, context)
 }
 
-/// Prints an answer for its review, and remembers that the caller has read it.
+/// Prints an answer for review, and records that the caller has read it.
 pub(crate) async fn review(contract: &str, result: &CleanRoomResult, session: &Session, context: &Context) -> Result {
     let content = read(contract, result, session).await?;
     let id = &result.id;
@@ -59,7 +60,7 @@ pub(crate) async fn save(
     )
 }
 
-/// The question that an answer belongs to, with the text of its analysis.
+/// The question that an answer belongs to, together with its analysis text.
 struct AskedAnalysis {
     question: Question,
     text: String,
@@ -87,12 +88,13 @@ impl AskedAnalysis {
     }
 }
 
-/// Fetches the encrypted content, and decrypts it. Only what the clean room has announced is accepted.
+/// Fetches and decrypts an answer's content. The content is accepted only if it matches what the clean room announced.
 async fn read(contract: &str, result: &CleanRoomResult, session: &Session) -> Result<Vec<u8>> {
     let id = &result.id;
     let encrypted = session.result_content(contract, id).await?;
     let key = session.result_key(contract, result).await?;
-    // A reviewer who is also a recipient may read the description only now.
+    // A reviewer who is also a recipient may be able to read the description only after obtaining the key, so fetch it
+    // again.
     let description = match &result.description {
         Some(description) => Some(description.clone()),
         None => session.result(contract, id).await?.description,
@@ -109,7 +111,8 @@ async fn read(contract: &str, result: &CleanRoomResult, session: &Session) -> Re
     Ok(content)
 }
 
-/// Prints the content of an answer. A failure is one, too, since it was charged.
+/// Prints an answer's content. A failure reported by the clean room also counts as an answer, because the budget was
+/// charged for it.
 fn print(asked: &AskedAnalysis, content: &[u8], next: Option<&str>, context: &Context) -> Result {
     let id = &asked.question.id;
     let answer = Answer::parse(content);
@@ -134,7 +137,7 @@ fn print(asked: &AskedAnalysis, content: &[u8], next: Option<&str>, context: &Co
     )
 }
 
-/// Formats numbers with their exactness.
+/// Formats an answer's figures as a table, with their margins of error.
 fn table(counts: &Counts) -> String {
     let has_sum = counts.sum_within.is_some();
     let mut head: Vec<String> = counts.by.iter().map(|by| by.to_uppercase()).collect();

@@ -5,7 +5,7 @@ use crypto::streaming_aead::Plaintext;
 
 use crate::error::{CliError, Result};
 
-/// Refuses content that is not what the clean room has announced.
+/// Rejects content whose digest or size differs from what the clean room announced.
 pub(crate) fn check_content(id: &str, description: &ResultDescription, read: &Plaintext) -> Result {
     if hex::encode(read.digest) == description.digest && read.size == description.size {
         return Ok(());

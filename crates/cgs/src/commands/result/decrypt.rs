@@ -44,7 +44,8 @@ pub(super) async fn run_open(args: &OpenArgs, is_review: bool, session: &Session
     let id = &result.id.clone();
     check_state(contract, &result, is_review)?;
     let key = session.result_key(contract, &result).await?;
-    // A reviewer who is also a recipient may read the description only now.
+    // A reviewer who is also a recipient may be able to read the description only after obtaining the key, so fetch it
+    // again.
     let result = if result.description.is_some() {
         result
     } else {
@@ -76,12 +77,12 @@ pub(super) async fn run_open(args: &OpenArgs, is_review: bool, session: &Session
     })
 }
 
-/// Opens the answer to a question, whose encrypted content the service has.
+/// Opens the answer to a question, whose encrypted content is stored by the service.
 async fn open_answer(args: &OpenArgs, is_review: bool, session: &Session, context: &Context) -> Result {
     let OpenArgs { contract, to, .. } = args;
     let result = find(contract, &args.result, session).await?;
     let id = &result.id;
-    // A rejection deletes the content of an answer.
+    // A rejected answer has no content, because rejection deletes it.
     if !result.has_content && result.state != ResultState::Rejected {
         return Err(argument!(
             "{id} is a file stored by its clean room. Specify the encrypted file and an output path: ENCRYPTED_FILE \

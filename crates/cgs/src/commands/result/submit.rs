@@ -57,7 +57,7 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
         )
     })?;
     let source = open(file)?;
-    // A long file takes minutes to read. Any response will do.
+    // Check that the sidecar is reachable before reading the file, which can take minutes. Any response is enough.
     send(&args.sidecar, Method::GET, "/ready", None).await?;
     let plain = Plaintext::of(source).map_err(CliError::file(file))?;
     let mut data =
@@ -65,7 +65,7 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
     if let (Some(location), Some(data)) = (&args.location, data.as_object_mut()) {
         data.insert("location".into(), location.as_str().into());
     }
-    // Nothing is announced that cannot be written.
+    // Reserve disk space first, so that a result is never announced unless it can be written.
     let output = ReservedFile::new(to, streaming_aead::encrypted_length(plain.size))?;
     let announced = ask(&args.sidecar, "/results", Some(&data)).await?;
     let id = announced.text("/resultId").to_owned();
@@ -85,7 +85,7 @@ pub(super) async fn run(args: &SubmitArgs, context: &Context) -> Result {
             file.display()
         )))
     })?;
-    // The announcement may have been sent twice, if a response was lost: only the last key is valid.
+    // If a response was lost, the announcement may have been sent twice, and only the last key is valid.
     if ask(&args.sidecar, &format!("/results/{id}"), None)
         .await?
         .text("/commitment")
@@ -110,7 +110,7 @@ fn open(file: &Path) -> Result<BufReader<File>> {
     File::open(file).map(BufReader::new).map_err(CliError::file(file))
 }
 
-/// Sends a POST request that must succeed.
+/// Sends a POST request to the sidecar, and fails unless the status is 200.
 pub(crate) async fn ask(sidecar: &str, path: &str, body: Option<&Value>) -> Result<Answer> {
     let answer = send(sidecar, Method::POST, path, body).await?;
     if answer.status == 200 {
@@ -126,7 +126,7 @@ pub(crate) async fn ask(sidecar: &str, path: &str, body: Option<&Value>) -> Resu
 }
 
 async fn send(sidecar: &str, method: Method, path: &str, body: Option<&Value>) -> Result<Answer> {
-    // People copy the address from their program, which needs a URL.
+    // Accept an `http://` URL as well, because users copy the sidecar's location from their workload's configuration.
     let address = sidecar.strip_prefix("http://").unwrap_or(sidecar).trim_end_matches('/');
     let answer = local_api::ask(address, method, path, body).await;
     answer.map_err(|why| unexpected(sidecar, &format!("{why}. Is `cgs sidecar` running there?")))

@@ -1,4 +1,4 @@
-//! `cgs service recover`: leads an operator from a copy of the ledger to the open service.
+//! `cgs service recover`: guides an operator through recovering a service from a copy of its ledger.
 
 pub(super) mod remains;
 
@@ -27,13 +27,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 const CONFIGURATION: &str = "node.json";
 
-/// The files with which a node on the platform `virtual` opens its keys.
+/// The files that a node on the `virtual` platform needs to unseal its keys.
 const KEYS: [&str; 2] = ["identity.sealed", "sealing.key"];
 
-/// The certificate of the service before its recovery, beside the configuration.
+/// File, next to the node configuration, that holds the service certificate from before the recovery.
 const EARLIER_CERTIFICATE: &str = "previous_service_cert.pem";
 
-/// Validity of the new service certificate, as for a new service.
+/// Validity of the recovered service's certificate in days, the same as for a new service.
 const CERTIFICATE_DAYS: u32 = 365;
 
 /// Recover a service after its machines are lost or a node in a TEE reboots
@@ -90,7 +90,8 @@ pub(super) async fn run(args: &ServiceRecoverArgs, context: &Context) -> Result 
     prepare(args, directory, prepared, context)
 }
 
-/// Continues with the node of this machine.
+/// Continues the recovery once the local node is running. If this machine has no profile, prints the next steps
+/// instead.
 async fn with_node(args: &ServiceRecoverArgs, found: &Prepared, context: &Context) -> Result {
     let url = format!("https://{}", found.published);
     if context.profile().is_ok() {
@@ -105,7 +106,7 @@ async fn with_node(args: &ServiceRecoverArgs, found: &Prepared, context: &Contex
     })
 }
 
-/// Proposes to open the recovered service, and follows it until it is open.
+/// Proposes opening the recovered service, and waits until it is open.
 async fn open(args: &ServiceRecoverArgs, url: Option<&str>, context: &Context) -> Result {
     let recovery = Recovery::connect(context, url).await?;
     let mut state = recovery.state().await?;
@@ -138,7 +139,7 @@ async fn open(args: &ServiceRecoverArgs, url: Option<&str>, context: &Context) -
 }
 
 impl Prepared {
-    /// Whether something listens at the address of the node.
+    /// Whether anything is listening on the node's bind address.
     fn is_running(&self) -> bool {
         let connects = |address: &str| {
             let mut resolved = address.to_socket_addrs().into_iter().flatten();
@@ -148,28 +149,29 @@ impl Prepared {
     }
 }
 
-/// Joins a path of a configuration with the directory in which its node runs.
+/// Resolves a path from a node's configuration against the node's working directory.
 fn below(directory: &Path, path: &Path) -> PathBuf {
     directory.join(path)
 }
 
-// The node that recovers the service: its ledger and its configuration.
+// The recovery node's ledger and configuration.
 
-/// A node with a configuration.
+/// A node directory's configuration and the paths that it specifies.
 struct Prepared {
-    /// The configuration as it is written.
+    /// The configuration as raw JSON.
     text: Value,
     ledger: PathBuf,
     snapshots: PathBuf,
     state: PathBuf,
-    /// Whether the node has its keys, and goes on with others: a start recovers nothing then.
+    /// Whether the node still has its keys and would rejoin other nodes, in which case starting it does not perform a
+    /// recovery.
     returns: bool,
     bind: String,
     published: String,
 }
 
 impl Prepared {
-    /// Reads the configuration in the directory of a service; `None` if there is none.
+    /// Reads the node configuration in `directory`, or returns `None` if there is none.
     fn find(directory: &Path) -> Result<Option<Self>> {
         let file = directory.join(CONFIGURATION);
         if !file.exists() {
@@ -206,7 +208,7 @@ impl Prepared {
         }))
     }
 
-    /// Begins with the configuration of a new node.
+    /// Creates the default setup for a new node in `directory`.
     fn new(directory: &Path, address: &str) -> Self {
         let mut text = init::configuration(address);
         if let Some(command) = text.get_mut("command").and_then(Value::as_object_mut) {
@@ -223,7 +225,7 @@ impl Prepared {
         }
     }
 
-    /// Has the node recover its service.
+    /// Switches the configuration's command to `Recover`.
     fn recover(&mut self) {
         let section = json!({
             "previous_service_identity_file": EARLIER_CERTIFICATE,
@@ -261,7 +263,8 @@ fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<Prepared>,
     }
     let expected = args.service_cert.as_deref().map(key_files::of_service).transpose()?;
     let expected = args.service_cert.as_deref().zip(expected.as_ref());
-    // A copy of another service, or a damaged one, is refused where it is.
+    // Verify the source before copying it, so that a damaged ledger or a different service's ledger is rejected in
+    // place.
     let remains = match Source::find(args, &prepared, context)? {
         Some(source) => {
             let remains = Remains::read(&source.ledger, &source.snapshots, source.log.as_deref(), expected)?;
@@ -300,19 +303,19 @@ fn prepare(args: &ServiceRecoverArgs, directory: &Path, found: Option<Prepared>,
     Ok(())
 }
 
-/// Files from which a node takes its ledger.
+/// The files from which a recovery node gets its ledger.
 pub(super) struct Source {
     pub(super) ledger: PathBuf,
-    /// The directory beside the ledger that may have snapshots.
+    /// The directory next to the ledger that may contain snapshots.
     pub(super) snapshots: PathBuf,
-    /// The raft log of a stopped node. It may have answered transactions that are in no ledger file yet.
+    /// A stopped node's Raft log, which may contain acknowledged transactions that are not yet in any ledger file.
     pub(super) log: Option<PathBuf>,
-    /// The lock of the stopped node, held until the copy is complete.
+    /// The stopped node's lock, held until the copy is complete.
     _lock: Option<fs::File>,
 }
 
 impl Source {
-    /// Finds the files that --from names; `None` if the node has a ledger.
+    /// Locates the files specified by `--from`. Returns `None` if the node already has a ledger.
     fn find(args: &ServiceRecoverArgs, prepared: &Prepared, context: &Context) -> Result<Option<Self>> {
         let has_ledger = files::check_ledger(&prepared.ledger).is_ok();
         let Some(from) = &args.from else {
@@ -338,7 +341,7 @@ impl Source {
         Self::at(from, context).map(Some)
     }
 
-    /// Finds the files in a copy of a ledger, or in the directory of a stopped node.
+    /// Locates the ledger files in a ledger copy or in a stopped node's directory.
     pub(super) fn at(from: &Path, context: &Context) -> Result<Self> {
         if let Some(node) = Prepared::find(from)? {
             return Self::of_node(node, context);
@@ -358,7 +361,7 @@ impl Source {
         })
     }
 
-    /// Takes the files of a stopped node, which is left as it is.
+    /// Uses a stopped node's files as the source, without modifying the node.
     fn of_node(node: Prepared, context: &Context) -> Result<Self> {
         let lock = fs::OpenOptions::new().write(true).open(node.state.join("lock")).ok();
         if lock
@@ -382,20 +385,22 @@ impl Source {
         })
     }
 
-    /// Copies the files to the directories of a node, or none: a repeated command would take a part for the whole.
+    /// Copies the files to a node's directories, and removes them again on failure. Otherwise, rerunning the command
+    /// would mistake a partial copy for a complete one.
     fn copy_to(&self, node: &Prepared) -> Result {
         let mut made = Vec::new();
         let copied = self.copy_parts(node, &mut made);
         if copied.is_err() {
             for directory in &made {
-                // The first error says more.
+                // Ignore a cleanup failure, because the copy error is more informative.
                 let _ = fs::remove_dir_all(directory);
             }
         }
         copied
     }
 
-    /// Copies the ledger last, since a node that has one needs nothing more. Adds the new directories to `made`.
+    /// Copies the Raft log, snapshots and ledger, adding each new directory to `made`. The ledger goes last, because a
+    /// node that has a ledger is considered ready.
     fn copy_parts(&self, node: &Prepared, made: &mut Vec<PathBuf>) -> Result {
         if let Some(log) = &self.log {
             make_directory(&node.state)?;
@@ -417,7 +422,7 @@ impl Source {
     }
 }
 
-/// Copies files to a new directory, which appears only when it is complete.
+/// Copies the wanted files to a new directory, which gets its final name only once it is complete.
 fn copy(from: &Path, to: &Path, is_wanted: impl Fn(&str) -> bool) -> Result {
     if to.exists() && fs::read_dir(to).map_err(CliError::file(to))?.next().is_some() {
         bail!("{} is not empty. Move its files elsewhere", to.display());
@@ -435,7 +440,7 @@ fn copy(from: &Path, to: &Path, is_wanted: impl Fn(&str) -> bool) -> Result {
             .and_then(|file| file.sync_all())
             .map_err(CliError::file(&target))?;
     }
-    // An empty directory may be in the way.
+    // Remove the target if it is an empty directory, so that the rename can succeed.
     let _ = fs::remove_dir(to);
     let partial = partial.keep();
     fs::rename(&partial, to).map_err(CliError::file(to))?;

@@ -1,4 +1,5 @@
-//! `cgs service rehearse`: reads a copy of the ledger as a recovery does, and changes nothing.
+//! `cgs service rehearse`: a recovery drill that reads a copy of the ledger as a recovery would, without changing
+//! anything.
 
 use std::{
     path::PathBuf,
@@ -26,7 +27,7 @@ use crate::{
     },
 };
 
-/// Time for the living service to say how far it is.
+/// Maximum time to wait for the live service to report its last transaction.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Run a recovery drill to check that the service can be recovered from a backup
@@ -86,7 +87,7 @@ pub(super) async fn run(args: &ServiceRehearseArgs, context: &Context) -> Result
     }
 }
 
-/// Parses a length of time: `90s`, `30m`, `2h` or `1d`.
+/// Parses a duration such as `90s`, `30m`, `2h` or `1d`.
 fn span(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is not a valid duration. Use a value such as 90s, 30m, 2h or 1d");
     let unit = text.chars().next_back().ok_or_else(wrong)?;
@@ -102,7 +103,7 @@ fn span(text: &str) -> Result<Duration, String> {
     number.checked_mul(seconds).map(Duration::from_secs).ok_or_else(wrong)
 }
 
-/// Reads who has a recovery share, and has rehearsed.
+/// Reads the recovery share holders and the dates of their last recovery drills from the ledger state.
 fn rehearsals_of(tx: &mut Tx, needed: u64) -> Result<Rehearsals> {
     let damaged = |why: governance::GovernanceError| usage!("invalid ledger: {why}");
     let mut holders = Vec::new();
@@ -121,7 +122,8 @@ fn rehearsals_of(tx: &mut Tx, needed: u64) -> Result<Rehearsals> {
     Ok(Rehearsals::new(needed, holders))
 }
 
-/// Asks the nodes that the copy names for their last transaction; `None` if none answers for this service.
+/// Asks the nodes listed in the ledger copy for their last committed transaction. Returns `None` if no node responds as
+/// this service.
 async fn living_service(remains: &Remains) -> Option<TxId> {
     let urls = node::published_addresses(&remains.state);
     let mut urls = urls.into_iter().map(|address| format!("https://{address}"));
@@ -132,12 +134,12 @@ async fn living_service(remains: &Remains) -> Option<TxId> {
     timeout(QUESTION_TIMEOUT, service.commit()).await.ok()?.ok()
 }
 
-/// What a recovery from the copy would lose.
+/// The data that would be lost by recovering from the ledger copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Loss {
-    /// Number of transactions; `None` if no node answers.
+    /// Number of lost transactions, or `None` if no node responds.
     transactions: Option<u64>,
-    /// Seconds since the copy was signed, as far as anything has happened since.
+    /// Seconds since the copy's last signature, or 0 if no transactions have happened since.
     seconds: Option<u64>,
 }
 
@@ -167,19 +169,19 @@ impl Loss {
     }
 }
 
-/// The findings of a rehearsal.
+/// The findings of a recovery drill.
 struct Rehearsed {
     remains: Remains,
     living: Option<TxId>,
     loss: Loss,
     duration: Duration,
     rehearsals: Rehearsals,
-    /// Why no recovery could begin.
+    /// The reason why a recovery could not start, if there is one.
     obstacle: Option<String>,
 }
 
 impl Rehearsed {
-    /// Returns why the rehearsal has failed, each cause with the way out.
+    /// Returns the reasons why the recovery drill failed, each with its remedy.
     fn faults(&self, args: &ServiceRehearseArgs, now: i64) -> Vec<String> {
         let mut faults = Vec::new();
         faults.extend(self.obstacle.clone());
@@ -215,7 +217,7 @@ impl Rehearsed {
             "isRecoverable": self.obstacle.is_none(),
             "faults": faults,
         });
-        // One line, since records of many weeks are in one file.
+        // Print JSON on a single line, so that the reports of many drills can be appended to one file.
         let shown = context.output.entry(&value, || {
             let mut table = Table::pairs();
             self.remains.describe(&mut table);
@@ -237,7 +239,7 @@ impl Rehearsed {
     }
 }
 
-/// Writes a length of time in its largest unit.
+/// Formats a duration in the largest unit that gives a count of at least two, for example `2 hours`.
 fn in_words(seconds: u64) -> String {
     let units = [(86_400, "day"), (3600, "hour"), (60, "minute")];
     let (number, unit) = units

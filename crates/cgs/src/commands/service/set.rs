@@ -88,7 +88,6 @@ pub(crate) struct ScriptLimits {
     proposing: Proposing,
 }
 
-/// Seconds of a day.
 const DAY: i64 = 24 * 3600;
 
 /// A validity period.
@@ -124,7 +123,8 @@ pub(crate) async fn run(setting: &Setting, context: &Context) -> Result {
         .await
 }
 
-/// Refuses a threshold that the service would refuse after the vote: fewer members hold a share.
+/// Rejects a recovery threshold that exceeds the number of share holders, which the service would reject only after the
+/// vote.
 async fn check_threshold(shares: u64, session: &Session) -> Result {
     let members = session.members().await?;
     let holders: Vec<&str> = members
@@ -144,7 +144,7 @@ async fn check_threshold(shares: u64, session: &Session) -> Result {
 }
 
 impl Setting {
-    /// Returns the action. `find` returns the id of a node.
+    /// Returns the proposal action for this setting. `find` resolves a node argument to a node ID.
     fn action(&self, find: impl Fn(&str) -> Result<String>) -> Result<(Action, Proposing)> {
         let (name, arguments, proposing) = match self {
             Self::RecoveryThreshold { shares, proposing } => (
@@ -191,7 +191,7 @@ impl Setting {
 }
 
 impl Validity {
-    /// Returns the action that admits a node for this period.
+    /// Returns the action that trusts `node`, with a certificate for this validity period.
     pub(crate) fn trusting(self, node: &str) -> Result<Action> {
         Ok(Action::new("transition_node_to_trusted", self.arguments(Some(node))?))
     }
@@ -200,8 +200,8 @@ impl Validity {
         self.arguments_at(client::now(), node)
     }
 
-    /// Returns the arguments of an action, for one node if it is named. The new certificate takes the place of the present one at once,
-    /// so a period without the present moment is refused.
+    /// Returns the validity arguments for an action, limited to `node` if one is given. The new certificate replaces
+    /// the current certificate immediately, so a period that does not include `now` is rejected.
     fn arguments_at(self, now: i64, node: Option<&str>) -> Result<Value> {
         let from = self.from.map(|date| date.midnight().assume_utc());
         let end = from
@@ -225,7 +225,7 @@ impl Validity {
     }
 }
 
-/// A few minutes ago, so that the certificate is valid for machines whose clocks are behind.
+/// Returns the time five minutes before `now`, so that machines whose clocks are behind accept the certificate.
 fn lately(now: i64) -> OffsetDateTime {
     OffsetDateTime::from_unix_timestamp(now - 300).unwrap_or(OffsetDateTime::UNIX_EPOCH)
 }

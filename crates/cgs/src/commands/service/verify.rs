@@ -15,7 +15,7 @@ use crate::{
 
 /// File in the profile that stores the assessed state.
 pub(crate) const JUDGED: &str = "judged.json";
-/// The evidence format of nodes without hardware protection.
+/// The evidence format reported by nodes that run without a TEE.
 const VIRTUAL_PLATFORM: &str = "Insecure_Virtual";
 
 /// Verify a service before you trust it
@@ -81,7 +81,7 @@ pub(super) async fn run(args: &ServiceVerifyArgs, session: &Session, context: &C
     print(&assessment, is_accepted(&assessment, &args.accept), context)?;
     match assessment.verdict() {
         Verdict::NotAsExpected => {
-            // Discards an earlier assessment, which could otherwise still be acknowledged.
+            // Discard any previous assessment, which the member could otherwise still acknowledge.
             context.profiles()?.forget(&session.profile, JUDGED)?;
             Err(CliError::Verdict(Exit::NotAsExpected))
         }
@@ -98,7 +98,7 @@ pub(super) async fn run(args: &ServiceVerifyArgs, session: &Session, context: &C
     }
 }
 
-/// Whether everything that could not be verified is accepted.
+/// Whether the caller has explicitly accepted every finding that could not be verified.
 fn is_accepted(assessment: &Assessment, accepted: &[Accepted]) -> bool {
     let mut unverified = assessment
         .findings
@@ -122,7 +122,8 @@ fn print(assessment: &Assessment, is_accepted: bool, context: &Context) -> Resul
     context.show(&value, || text(assessment, is_accepted, &difference, context.verbose))
 }
 
-/// The difference between the shipped constitution and this one; empty if there is none.
+/// Returns a diff between the default constitution and the service's constitution, or an empty string if they are
+/// identical.
 pub(crate) fn constitution_difference(assessment: &Assessment) -> String {
     text_diff::texts(
         "default constitution",
@@ -132,7 +133,6 @@ pub(crate) fn constitution_difference(assessment: &Assessment) -> String {
     )
 }
 
-/// The verdict as text.
 pub(crate) fn verdict(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Verified => "verified",
@@ -141,7 +141,8 @@ pub(crate) fn verdict(verdict: Verdict) -> &'static str {
     }
 }
 
-/// Whether a finding is shown only with `--verbose`: a passed check that identifies nothing, or the count of drills.
+/// Whether a finding is shown only with `--verbose`. This applies to passed checks that do not identify the service or
+/// its software, and to the recovery drill count.
 fn is_detail(finding: &Finding) -> bool {
     const IDENTIFYING: [&str; 4] = ["service", EVIDENCE, "constitution", "application"];
     match finding.level {
@@ -151,7 +152,7 @@ fn is_detail(finding: &Finding) -> bool {
     }
 }
 
-/// Lists the findings, and counts the passed checks that are left out.
+/// Formats the findings, followed by a count of the passed checks that were omitted.
 fn describe_findings(findings: &[Finding], verbose: bool) -> String {
     let (hidden, shown): (Vec<&Finding>, Vec<&Finding>) =
         findings.iter().partition(|finding| !verbose && is_detail(finding));

@@ -1,4 +1,5 @@
-//! Starts the service of a founder who has only the page: the commands `cgs node init` and `cgs node`, with the key of the page.
+//! Creates a service for a founding member who uses only the web UI, by running `cgs node init` and `cgs node` with the
+//! web UI's member key.
 
 use std::{
     fs, io,
@@ -19,17 +20,17 @@ use crate::{
     support::local_service::{NODE, Process, this_program},
 };
 
-/// Time for the node to answer.
+/// Maximum time to wait for the new node to respond.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Directory of the services beside the keys. No profile can have this name.
+/// Directory, next to the keys, that holds the created services. No profile can have this name.
 const SERVICES: &str = ".services";
 
-/// Most services with the same name.
+/// Maximum number of service directories with the same base name.
 const MAX_SAME: usize = 100;
 
-/// Runs this program for the page.
+/// Creates services on behalf of the web UI by running `cgs` subprocesses.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Founding;
 
@@ -51,7 +52,7 @@ impl Founder for Founding {
         let init = this_program()
             .args(["node", "init"])
             .arg(&directory)
-            // In one piece, since a name can begin with a hyphen.
+            // Pass the option and its value as one argument, because a name can start with a hyphen.
             .arg(format!("--founder={}", key.name))
             .args(["--address", &listen.to_string(), "--published-address", address])
             .stdin(Stdio::null())
@@ -70,8 +71,9 @@ impl Founder for Founding {
     }
 }
 
-/// Returns where a node listens that the other members reach at `address`: on all interfaces, or only on the loopback one if they
-/// are on this machine. `None` for a text that is not `HOST:PORT`, with an IPv6 address in brackets.
+/// Returns the bind address for a node that other members reach at `address`: the loopback interface if `address` is
+/// local, and otherwise all interfaces. Returns `None` unless `address` is `HOST:PORT`, with any IPv6 address in
+/// brackets.
 fn listen_address(address: &str) -> Option<SocketAddr> {
     let address = init::address(address).ok()?;
     let (host, port) = address.rsplit_once(':')?;
@@ -81,31 +83,31 @@ fn listen_address(address: &str) -> Option<SocketAddr> {
         Ok(IpAddr::V4(_)) => Ipv4Addr::UNSPECIFIED.into(),
         Ok(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),
         Err(_) if host == "localhost" => Ipv4Addr::LOCALHOST.into(),
-        // A name can have addresses of both families.
+        // A host name can resolve to both IPv4 and IPv6 addresses.
         Err(_) if serves_both_families() => Ipv6Addr::UNSPECIFIED.into(),
         Err(_) => Ipv4Addr::UNSPECIFIED.into(),
     };
     Some(SocketAddr::new(ip, port))
 }
 
-/// Returns whether sockets for IPv6 also accept connections over IPv4. Machines without IPv6 have none, and
-/// `net.ipv6.bindv6only` separates them.
+/// Returns whether IPv6 sockets also accept IPv4 connections. This is false on machines without IPv6, or with
+/// `net.ipv6.bindv6only` set.
 fn serves_both_families() -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST.to_ipv6_mapped(), 0)).is_ok()
 }
 
-/// Returns where programs on this machine reach a node, at one address at least.
+/// Returns the loopback or bound addresses at which local programs can try to reach a node. At least one of them works.
 fn own_addresses(listen: SocketAddr) -> Vec<SocketAddr> {
     let ips: Vec<IpAddr> = match listen.ip() {
         ip if !ip.is_unspecified() => vec![ip],
         IpAddr::V4(_) => vec![Ipv4Addr::LOCALHOST.into()],
-        // Machines that have switched IPv6 off still have sockets for it.
+        // Machines with IPv6 disabled can still create IPv6 sockets, so try IPv4 too.
         IpAddr::V6(_) => vec![Ipv6Addr::LOCALHOST.into(), Ipv4Addr::LOCALHOST.into()],
     };
     ips.into_iter().map(|ip| SocketAddr::new(ip, listen.port())).collect()
 }
 
-/// Returns a directory for the service that does not exist yet.
+/// Returns an unused directory path for the new service.
 fn free_directory(key: &MemberKey) -> Result<PathBuf, String> {
     let profiles = key.file.parent().and_then(Path::parent);
     let services = profiles
@@ -127,7 +129,7 @@ fn free_directory(key: &MemberKey) -> Result<PathBuf, String> {
         })
 }
 
-/// Writes the public part of the founder's key where the configuration expects it.
+/// Writes the founder's certificate and recovery share public key to the files that the node configuration expects.
 fn store_certificates(directory: &Path, key: &MemberKey) -> Result<(), String> {
     let failed = |path: &Path| {
         let path = path.display().to_string();
@@ -138,7 +140,7 @@ fn store_certificates(directory: &Path, key: &MemberKey) -> Result<(), String> {
     let configuration: Value = serde_json::from_slice(&configuration).map_err(|why| why.to_string())?;
     let member = configuration.pointer("/command/start/members/0");
     let named = |name: &str| member.and_then(|member| member.get(name)?.as_str());
-    // After the certificate follows the public key for a recovery share.
+    // The recovery share's public key follows the certificate.
     let end = "-----END CERTIFICATE-----";
     let (certificate, share) = key
         .public
@@ -165,8 +167,8 @@ fn store_certificates(directory: &Path, key: &MemberKey) -> Result<(), String> {
     Ok(())
 }
 
-/// Starts the node, which goes on when the page ends. Returns the certificate of the service once the node answers at one of its
-/// addresses.
+/// Starts the node, which keeps running after the web UI exits. Returns the service certificate once the node accepts
+/// connections at one of `addresses`.
 fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
     let log = directory.join("node.log");
     let node = Process::spawn(&NODE, &log, None, true);
@@ -186,7 +188,7 @@ fn start(directory: &Path, addresses: &[SocketAddr]) -> Result<String, String> {
         }
         thread::sleep(POLL_INTERVAL);
     }
-    // The node is stopped, since nobody would know of it.
+    // Returning drops and stops the node, which would otherwise keep running unnoticed.
     Err(format!(
         "The service is not responding. Check its log in {}.",
         directory.display()
@@ -216,7 +218,7 @@ mod tests {
         }
     }
 
-    /// A name can have addresses of both families.
+    /// A host name can resolve to both IPv4 and IPv6 addresses.
     #[test]
     fn a_node_with_a_host_name_is_reachable_in_both_families() {
         let port = crate::support::local_service::free_port().unwrap();

@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-/// The only account type in the shipped constitution. For users it has no effect.
+/// The only account type in the default constitution. It has no effect on users.
 pub(crate) const ACCOUNT: &str = "microsoft";
 
 /// Subcommands.
@@ -101,7 +101,7 @@ pub(crate) async fn run(verb: &UserIdentityCommand, context: &Context) -> Result
 }
 
 async fn add(args: &AddArgs, session: &Session, context: &Context) -> Result {
-    // A subject is unique for its issuer, as an object id is for its tenant.
+    // A subject is unique within its issuer, just as an object ID is unique within its tenant.
     let known = args
         .id
         .as_ref()
@@ -133,7 +133,7 @@ async fn add(args: &AddArgs, session: &Session, context: &Context) -> Result {
     voting::propose_person(session, context, action, args.publishing, args.proposing).await
 }
 
-/// The warning for a repository of GitHub that is named without ids.
+/// Returns a warning for a GitHub subject that identifies a repository by name only, without IDs.
 fn without_ids(repository: &str) -> String {
     format!(
         "warning: this subject identifies {repository} by name, without IDs. Anyone who later acquires that name \
@@ -143,7 +143,7 @@ fn without_ids(repository: &str) -> String {
     )
 }
 
-/// The id and tenant of the user who accepted an invitation.
+/// Returns the user ID and tenant ID of the user who accepted an invitation.
 async fn accepted_by(invitation: &str, session: &Session) -> Result<(String, String)> {
     let found = session.user_invitation(invitation).await?;
     match found.user_info {

@@ -13,8 +13,8 @@ use crate::{
     support::{files::Source, members::People, terms},
 };
 
-/// Writes the draft, and prints its version. While a proposal is open nothing is written, since the proposed text does not change
-/// with the draft. A proposal that was made concurrently is reported as a conflict.
+/// Writes the draft and prints its version. Nothing is written while a proposal is open, because changing the draft
+/// would not change the proposed text. A concurrent proposal is reported as a conflict.
 pub(super) async fn write(target: &TextTarget<'_>, source: &Source, base: Option<&Base>) -> Result {
     let data = &source.read()?;
     let change = DraftChange {
@@ -36,7 +36,7 @@ pub(super) async fn write(target: &TextTarget<'_>, source: &Source, base: Option
         let again = Some(change.again(&before.version));
         return Err(target.in_vote("nothing was written", &before.proposal, again).await?);
     }
-    // If the draft has another version, the service refuses the change.
+    // The service rejects the write if the draft is no longer at this version.
     let replaced = before.map(|(before, version)| CurrentText {
         version: version.clone(),
         ..before
@@ -54,7 +54,7 @@ pub(super) async fn write(target: &TextTarget<'_>, source: &Source, base: Option
         Err(other) => return Err(other),
     };
     target.settle(&written).await?;
-    // That is rarely intended.
+    // Switching between plain text and JSON is rarely intended, so point it out.
     match replaced.map(|replaced| (replaced.data.is_string(), data.is_string())) {
         Some((true, false)) => context.note(format!("note: the format of {id} changed from plain text to JSON")),
         Some((false, true)) => context.note(format!("note: the format of {id} changed from JSON to plain text")),
@@ -73,7 +73,7 @@ pub(super) async fn write(target: &TextTarget<'_>, source: &Source, base: Option
     })
 }
 
-/// A new draft, or an update of one.
+/// A request to create or update a draft.
 struct DraftChange<'a> {
     target: &'a TextTarget<'a>,
     source: &'a Source,
@@ -83,8 +83,8 @@ struct DraftChange<'a> {
 }
 
 impl DraftChange<'_> {
-    /// Adds this change to a draft that was changed concurrently, if the caller has asked for it and both changes touch different
-    /// places. Otherwise nothing is written.
+    /// Merges this change into a concurrently modified draft. Writes nothing unless the caller passed `--merge` and the
+    /// two changes do not overlap.
     async fn merge(&self, now: &CurrentText) -> Result<WrittenDraft> {
         let id = self.target.id;
         let version = &now.version;
@@ -98,7 +98,7 @@ impl DraftChange<'_> {
         if !self.base.is_some_and(|base| base.merge) {
             return Err(self.explain_conflict(now, base, true));
         }
-        // The caller knows its own text. The rest must be shown, since the merged text counts as read.
+        // The merged text will be recorded as reviewed, so show the caller the changes made by others.
         let file = self.source.file.display().to_string();
         let others = text_diff::documents(&file, "merged draft", self.data, &merged);
         self.target.context.note(format!(
@@ -108,7 +108,7 @@ impl DraftChange<'_> {
         self.target.put(&merged, Some(now)).await
     }
 
-    /// Reports a concurrent change, with the difference between the current draft and this one.
+    /// Returns the error for a concurrent change, including a diff between the current draft and the caller's file.
     fn explain_conflict(&self, now: &CurrentText, base: &str, can_merge: bool) -> CliError {
         let id = self.target.id;
         let version = &now.version;
@@ -129,7 +129,7 @@ impl DraftChange<'_> {
         ))
     }
 
-    /// The command that writes this change on top of a version.
+    /// Returns the command line that writes this change on top of `version`.
     fn again(&self, version: &str) -> String {
         self.command(version, "")
     }
@@ -138,7 +138,7 @@ impl DraftChange<'_> {
         let TextTarget { id, context, .. } = self.target;
         let noun = self.target.kind.name();
         let source = self.source;
-        // The command line of a new draft has no version to replace.
+        // A command line that created a new draft has no version to substitute, so build the command from scratch.
         let command = context.follow_up().repeat_with_version(version).unwrap_or_else(|| {
             let form = if source.text { " --text" } else { "" };
             let id = shell_word(id);
@@ -155,8 +155,8 @@ impl DraftChange<'_> {
 }
 
 impl TextTarget<'_> {
-    /// Explains that the proposed text does not change with the draft, and lists the steps to propose the change. `again` is the
-    /// command that writes the draft, if it is not written yet.
+    /// Returns an error explaining that editing the draft does not change the proposed text, and listing the steps to
+    /// propose the change. `again` is the command that writes the draft, if it has not been written yet.
     pub(super) async fn in_vote(&self, result: &str, proposal: &str, again: Option<String>) -> Result<CliError> {
         let Self {
             id, session, context, ..
@@ -174,7 +174,7 @@ impl TextTarget<'_> {
         let (who, end) = if session.me() == Some(&proposer) {
             ("Withdraw your proposal".to_owned(), withdraw)
         } else {
-            // Users with tokens may not list the members.
+            // Users who authenticate with a token may not be allowed to list the members.
             let people = People::new(session.members().await.unwrap_or_default());
             let name = people.name(&proposer);
             let who = format!("Vote against the proposal, or ask {name} to withdraw it (`{withdraw}`)");

@@ -1,4 +1,4 @@
-//! Drafts in the user's editor, merged with concurrent changes.
+//! Edits drafts in the user's editor and merges concurrent changes.
 
 use client::ContractState;
 use crypto::shell_path;
@@ -16,12 +16,12 @@ use crate::{
     support::files::{self, Form},
 };
 
-/// Most concurrent changes that are merged before the caller has to start again.
+/// Maximum number of concurrent changes to merge before the caller must start over.
 const MAX_MERGES: usize = 20;
 
 impl TextTarget<'_> {
-    /// Opens the current draft in the editor and writes the result. Concurrent changes are merged. If something fails, the edited
-    /// text stays in its file.
+    /// Opens the current draft in the editor and writes the result, merging any concurrent changes. On failure, the
+    /// file with the edited text is kept.
     pub(crate) async fn edit(&self, as_text: bool) -> Result {
         let Self { id, context, .. } = self;
         let noun = self.kind.name();
@@ -95,19 +95,19 @@ impl TextTarget<'_> {
     }
 }
 
-/// A draft that is being edited.
 struct Editing<'a> {
     target: &'a TextTarget<'a>,
     form: Form,
     /// The version that the text in the file is based on.
     base: CurrentText,
     file: EditedFile,
-    /// Length of the markers of a conflict in the file.
+    /// Length of the conflict markers in the file, if it has an unresolved conflict.
     unresolved: Option<usize>,
 }
 
 impl Editing<'_> {
-    /// Edits until the draft is written. Returns it with the difference; `None` without a change.
+    /// Edits and merges until the draft is written. Returns the written draft and its diff, or `None` if nothing
+    /// changed.
     async fn run(&mut self) -> Result<Option<(WrittenDraft, String)>> {
         for _ in 0..MAX_MERGES {
             let Some(mut mine) = self.edited().await? else {
@@ -143,7 +143,7 @@ impl Editing<'_> {
         text_diff::documents(&format!("{id}, version {version}"), "your change", data, mine)
     }
 
-    /// Opens the editor until the text is well-formed. Returns the document; `None` if nothing was changed.
+    /// Reopens the editor until the text is well-formed. Returns the parsed document, or `None` if nothing changed.
     async fn edited(&mut self) -> Result<Option<Value>> {
         loop {
             let text = self.file.edit().await?;
@@ -175,8 +175,8 @@ impl Editing<'_> {
         self.form.parse(self.file.path(), text)
     }
 
-    /// Merges the text with the current draft. Returns the merged document; `None` if both changes touch the same place, which
-    /// the file then shows.
+    /// Merges the edited text with the current draft and returns the result. If the changes overlap, writes conflict
+    /// markers to the file and returns `None`.
     async fn merge(&mut self, mine: &Value) -> Result<Option<Value>> {
         let TextTarget { id, context, .. } = self.target;
         let now = self.target.now().await?;

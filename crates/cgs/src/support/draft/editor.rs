@@ -1,4 +1,4 @@
-//! Texts in the user's editor.
+//! Opens a temporary file in the user's editor.
 
 use std::{
     fs::Permissions,
@@ -18,23 +18,23 @@ use crate::{
     support::files,
 };
 
-/// Directories in memory, the first with the higher priority.
+/// Memory-backed directories, in order of preference.
 const IN_MEMORY: [&str; 1] = ["/dev/shm"];
-/// Most characters of an id in the name of a file.
+/// Maximum number of characters of an ID to use in a file name.
 const MAX_NAME_CHARS: usize = 64;
 
-/// A private file with a text to edit. It is removed with its directory, which also has the backups of the editor, unless it is
-/// [kept](Self::keep).
+/// A private temporary file for editing. Unless it is [kept](Self::keep), the file is removed along with its directory,
+/// which also holds the editor's backup files.
 pub(super) struct EditedFile {
     directory: TempDir,
     path: PathBuf,
-    /// The text as it was written last by this program.
+    /// The content that cgs last wrote to the file.
     written: String,
-    /// Whether the last editor has returned without a change, and may have a window with the text all the same.
+    /// Whether the editor last exited without changes but may still have the file open in a window.
     is_perhaps_open: bool,
 }
 
-/// Editors that return at once, since they have a window of their own, with the option that makes them wait.
+/// GUI editors that exit immediately by default, each with the option that makes it wait.
 const WITH_WINDOW: [(&[&str], &str); 6] = [
     (
         &[
@@ -69,9 +69,9 @@ const WITH_WINDOW: [(&[&str], &str); 6] = [
     (&["geany"], "--new-instance"),
     (&["gnome-text-editor"], "--standalone"),
 ];
-/// Short forms of these options.
+/// Short forms of the wait options in `WITH_WINDOW`.
 const WAITING: [&str; 5] = ["-w", "-f", "-b", "-i", "-s"];
-/// Editors in the terminal, which return when the user has finished.
+/// Terminal editors, which exit only when the user has finished.
 const IN_TERMINAL: [&str; 16] = [
     "vi",
     "vim",
@@ -91,10 +91,11 @@ const IN_TERMINAL: [&str; 16] = [
     "mcedit",
 ];
 
-/// Returns the command line of an editor that waits until the text is closed, and whether it is known to wait.
+/// Adds a wait option to an editor's command line where one is needed. Also returns whether the editor is known to wait
+/// until the file is closed.
 fn waiting(editor: &str) -> (String, bool) {
     let words: Vec<&str> = editor.split_whitespace().collect();
-    // The program stands after assignments of variables.
+    // Skip any environment variable assignments to find the program name.
     let program = words
         .iter()
         .find(|word| !word.contains('=') && **word != "env")
@@ -114,7 +115,7 @@ fn waiting(editor: &str) -> (String, bool) {
 }
 
 impl EditedFile {
-    /// Writes a text to a new file. That of a sealed text is in memory, where the system has such a directory.
+    /// Writes `text` to a new temporary file. A sealed text goes in a memory-backed directory if the system has one.
     pub(super) fn create(id: &str, extension: &str, text: &str, is_sealed: bool) -> Result<Self> {
         let base = is_sealed.then(in_memory).flatten().unwrap_or_else(std::env::temp_dir);
         let directory = tempfile::Builder::new()
@@ -144,8 +145,8 @@ impl EditedFile {
         Ok(())
     }
 
-    /// Opens the editor, waits for its end, and returns the text. A line end after the last line is not a change, since editors
-    /// add it.
+    /// Opens the editor, waits for it to exit and returns the text. A trailing newline does not count as a change,
+    /// because editors add it automatically.
     pub(super) async fn edit(&mut self) -> Result<String> {
         let has_waited = open(&self.path).await?;
         if !has_waited && !self.is_changed() {
@@ -159,17 +160,17 @@ impl EditedFile {
         Ok(text)
     }
 
-    /// Whether a window of an editor may still have the text, so that the file must stay.
+    /// Whether an editor window may still have the file open, in which case the file must be kept.
     pub(super) fn is_perhaps_open(&self) -> bool {
         self.is_perhaps_open
     }
 
-    /// Whether the file has another text than this program has written.
+    /// Whether the file's content differs from what cgs last wrote.
     pub(super) fn is_changed(&self) -> bool {
         std::fs::read(&self.path).map_or(true, |bytes| bytes != self.written.as_bytes())
     }
 
-    /// Leaves the file where it is, and returns its path.
+    /// Prevents the file from being removed, and returns its path.
     pub(super) fn keep(self) -> PathBuf {
         // The path stays valid: only the removal of the directory is cancelled.
         let _ = self.directory.keep();
@@ -177,7 +178,7 @@ impl EditedFile {
     }
 }
 
-/// Returns a directory in memory that the user can write to.
+/// Returns a memory-backed directory that the user can write to.
 fn in_memory() -> Option<PathBuf> {
     let own = std::env::var_os("XDG_RUNTIME_DIR")
         .map(PathBuf::from)
@@ -186,7 +187,8 @@ fn in_memory() -> Option<PathBuf> {
     all.find(|path| path.is_dir() && access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok())
 }
 
-/// Waits at a terminal until the user has closed the text in a window of its own. Without a terminal, nobody can tell.
+/// Prompts the user to press Enter after saving the file in a GUI editor. Returns immediately if there is no terminal
+/// to prompt on.
 async fn wait_for_window() -> Result {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(());
@@ -200,7 +202,8 @@ async fn wait_for_window() -> Result {
     Ok(())
 }
 
-/// Runs the editor of `$VISUAL` or `$EDITOR`, which may have arguments. Returns whether it is known to wait for the user.
+/// Runs the editor given by `$VISUAL` or `$EDITOR`, which may include arguments. Returns whether the editor is known to
+/// wait for the user.
 async fn open(file: &Path) -> Result<bool> {
     let named = ["VISUAL", "EDITOR"]
         .into_iter()
@@ -217,7 +220,7 @@ async fn open(file: &Path) -> Result<bool> {
     let (editor, waits) = waiting(&editor);
     let mut command = Command::new("sh");
     command.arg("-c").arg(format!("{editor} \"$@\"")).arg("sh").arg(file);
-    // Ctrl-C is for the editor.
+    // Ignore Ctrl-C in this process while the editor runs, since it is meant for the editor.
     let _interrupts = signal(SignalKind::interrupt())?;
     let status = tokio::task::spawn_blocking(move || command.status())
         .await
@@ -230,7 +233,7 @@ async fn open(file: &Path) -> Result<bool> {
     ))
 }
 
-/// Asks at the terminal whether to edit the text again; without a terminal, the answer is no.
+/// Asks the user whether to edit the text again. Returns `false` if there is no terminal.
 pub(super) fn asks_again(why: &str) -> Result<bool> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(false);

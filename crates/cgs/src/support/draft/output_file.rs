@@ -40,7 +40,8 @@ impl OutputFile {
 }
 
 impl TextTarget<'_> {
-    /// Writes `content` to the output file, if there is one. Only the user can read the file of a sealed text.
+    /// Writes `content` to the output file, if one was given. For a sealed text, only the current user can read the
+    /// file.
     pub(crate) async fn save(&self, output: &OutputFile, content: &Value, is_sealed: bool) -> Result {
         let Some(file) = output.path() else { return Ok(()) };
         // --force does not replace a private key, so it must not be suggested for one.
@@ -99,7 +100,8 @@ impl TextTarget<'_> {
         for version in versions.iter().rev() {
             match earlier(draft(), &version.version, self.session).await {
                 Ok(previous) if is_same(&previous.data) => return Ok(false),
-                // The service does not keep previous versions of a sealed text, which only rules out that version.
+                // The service does not keep previous versions of a sealed text. That error rules out only this version,
+                // so keep looking.
                 Err(why) if !matches!(why.exit(), Exit::Failed | Exit::Refused) => return Err(why),
                 _ => {}
             }

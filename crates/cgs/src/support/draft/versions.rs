@@ -1,4 +1,4 @@
-//! Earlier versions of drafts.
+//! Lists and shows previous versions of drafts.
 
 use client::{ApproverKind, Author, ChangeKind, ClientError, ContractState, DraftVersion, EarlierDraft};
 use serde::Serialize;
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// A version in the list.
+/// A row in the list of a draft's versions.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct VersionRow {
@@ -45,7 +45,7 @@ impl VersionRow {
 }
 
 impl TextTarget<'_> {
-    /// Prints the versions of the text, the latest first.
+    /// Prints the versions of the contract or document, newest first.
     pub(crate) async fn list_versions(&self) -> Result {
         let Self {
             kind,
@@ -95,7 +95,7 @@ impl TextTarget<'_> {
     }
 }
 
-/// Returns the accepted version, if there is one.
+/// Returns the row for the accepted version, or `None` if the text has not been accepted.
 async fn accepted(now: &CurrentText, session: &Session) -> Option<VersionRow> {
     if now.state != ContractState::Accepted {
         return None;
@@ -105,7 +105,7 @@ async fn accepted(now: &CurrentText, session: &Session) -> Option<VersionRow> {
         TextKind::Document => ChangeKind::AcceptedDocuments,
         TextKind::UserDocument => ChangeKind::AcceptedUserDocuments,
     };
-    // Without a known time, the list has the version all the same.
+    // List the version even if its acceptance time cannot be fetched.
     let changes = session.changes(kind).await.unwrap_or_default();
     let change = changes.into_iter().find(|change| change.id == now.id);
     let time = change.and_then(|change| change.time);
@@ -116,7 +116,8 @@ fn date(time: Option<i64>) -> String {
     time.map_or_else(|| "-".into(), minute)
 }
 
-/// Prints an earlier version, or writes its text to a file. It does not count as read: members sign the current text.
+/// Prints a previous version, or writes its text to a file. This does not mark the text as reviewed, because members
+/// sign only the current text.
 pub(crate) async fn show(
     kind: TextKind,
     earlier: &EarlierDraft,
@@ -158,8 +159,8 @@ fn author(by: Option<&Author>, people: &People) -> String {
     }
 }
 
-/// Returns the text of an earlier version for a merge: as this profile has read it, or else from the service; `None` if neither
-/// has it.
+/// Returns the text of a previous version to use as a merge base. Tries the profile's review record first and then the
+/// service, and returns `None` if neither has the version.
 pub(super) async fn known(target: &TextTarget<'_>, now: &CurrentText, version: &str) -> Option<Value> {
     let TextTarget {
         id, session, context, ..
@@ -171,7 +172,7 @@ pub(super) async fn known(target: &TextTarget<'_>, now: &CurrentText, version: &
     earlier.ok().map(|draft| draft.data)
 }
 
-/// Whether the service has answered that there was no such version.
+/// Whether the service responded that the requested version does not exist.
 pub(crate) fn is_unknown(why: &CliError) -> bool {
     matches!(why, CliError::Client(ClientError::Refused { code, .. }) if code == "VersionNotFound")
 }

@@ -6,7 +6,7 @@ use client::{Member, Profile};
 use crypto::{Certificate, shell_path, shell_word};
 use signer::KeyReference;
 
-/// Returns the command that has a profile use another certificate and key.
+/// Returns the `cgs login` command that switches a profile to a different certificate and key.
 pub(crate) fn login_command(profile: &str, url: &str, certificate: &Path, key: &Path) -> String {
     format!(
         "cgs login {profile} --url {url} --member-cert {} --member-key {}",
@@ -15,7 +15,7 @@ pub(crate) fn login_command(profile: &str, url: &str, certificate: &Path, key: &
     )
 }
 
-/// Returns a name without the number that a renewal has added: `ada` for `ada-2`.
+/// Strips the numeric suffix that a renewal adds to a name, for example `ada-2` becomes `ada`.
 pub(crate) fn without_number(name: &str) -> &str {
     let numbered = name
         .rsplit_once('-')
@@ -23,14 +23,17 @@ pub(crate) fn without_number(name: &str) -> &str {
     numbered.map_or(name, |(base, _)| base)
 }
 
-/// Explains to a member whom the service does not know that its certificate was renewed: the new files are beside the earlier ones.
-/// Another directory of profiles does not follow by itself, nor does any if the machine stopped meanwhile.
+/// For a member that the service does not recognise, explains that its certificate was renewed, if the new files are
+/// found next to the old ones.
+///
+/// A renewal does not update profiles in other profile directories, and updates none if the machine stopped part-way
+/// through.
 pub(crate) fn explain_earlier(name: &str, profile: &Profile, members: &[Member]) -> Option<String> {
     const MAX_RENEWALS: u32 = 100;
     let earlier = profile.member_certificate_file.as_deref()?;
     let base = without_number(earlier.file_name()?.to_str()?.strip_suffix("_cert.pem")?);
     let read = |file: &Path| Certificate::from_pem(&std::fs::read_to_string(file).ok()?).ok();
-    // Files of other members can have such names, too.
+    // Match on the member ID, because other members' files can have the same naming pattern.
     let id = read(earlier)?.member_id();
     let me = members.iter().find(|member| member.id == id)?;
     let present = Certificate::from_pem(&me.certificate).ok()?;
@@ -47,8 +50,8 @@ pub(crate) fn explain_earlier(name: &str, profile: &Profile, members: &[Member])
     ))
 }
 
-/// Explains to a member whom the service does not know that its vault has renewed the certificate: the profile may name it without a
-/// version, as those of earlier releases do.
+/// For a member that the service does not recognise, explains that its vault has renewed the certificate. This happens
+/// if the profile refers to the certificate without a version, as profiles from older cgs versions do.
 pub(crate) async fn explain_renewal(name: &str, profile: Profile, members: Vec<Member>) -> Option<String> {
     let find = move || {
         let file = profile.member_certificate_file?;

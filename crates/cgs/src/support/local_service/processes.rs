@@ -18,15 +18,15 @@ use crate::{
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A child process that runs this program as a node or a sidecar.
+/// A child process that runs `cgs` as a node or a sidecar.
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Option<Child>,
 }
 
 impl Process {
-    /// Starts `cgs` with these arguments, as [`Self::start`] does. Unless `outlives` is set, the child stops with this process, however
-    /// that ends.
+    /// Starts `cgs` with `arguments`, using [`Self::start`]. Unless `outlives` is set, the child stops when this
+    /// process exits for any reason.
     pub(crate) fn spawn(arguments: &[&str], log: &Path, output: Option<&Path>, outlives: bool) -> Result<Self> {
         let mut command = this_program();
         command.args(arguments);
@@ -36,7 +36,8 @@ impl Process {
         Self::start(command, log, output)
     }
 
-    /// Starts a command in the directory of its log. Standard output goes into the log too, unless a file is named for it.
+    /// Starts a command in the directory that contains `log`. Standard output also goes to the log, unless an `output`
+    /// file is given.
     pub(crate) fn start(mut command: Command, log: &Path, output: Option<&Path>) -> Result<Self> {
         let directory = new_file::directory(log);
         let log = OpenOptions::new()
@@ -48,7 +49,8 @@ impl Process {
             Some(file) => File::create(file).map_err(CliError::file(file))?,
             None => log.try_clone()?,
         };
-        // In its own process group, so that Ctrl-C reaches only this process, which then stops its children.
+        // Put the child in its own process group, so that Ctrl-C reaches only this process, which then stops its
+        // children.
         command.process_group(0).stdin(Stdio::null()).stdout(output).stderr(log);
         command.current_dir(directory);
         Ok(Self {
@@ -56,7 +58,7 @@ impl Process {
         })
     }
 
-    /// The exit status, once the process has ended.
+    /// Returns the exit status, or `None` if the process has not exited.
     pub(crate) fn has_ended(&mut self) -> Result<Option<ExitStatus>> {
         match &mut self.child {
             Some(child) => Ok(child.try_wait()?),
@@ -64,10 +66,10 @@ impl Process {
         }
     }
 
-    /// Sends SIGTERM, and kills the process after a timeout.
+    /// Sends SIGTERM, and kills the process if it has not exited after a timeout.
     pub(crate) async fn stop(&mut self) {
         let Some(mut child) = self.child.take() else { return };
-        // An error means that the process has ended already.
+        // An error means that the process has already exited.
         let _ = kill_process(Pid::from_child(&child), Signal::TERM);
         let deadline = tokio::time::Instant::now() + STOP_TIMEOUT;
         while tokio::time::Instant::now() < deadline {
@@ -80,7 +82,7 @@ impl Process {
         let _ = child.wait();
     }
 
-    /// Leaves the process running and returns its id.
+    /// Detaches the process so that it keeps running, and returns its process ID.
     pub(crate) fn leave(&mut self) -> u32 {
         self.child.take().map_or(0, |child| child.id())
     }

@@ -1,4 +1,4 @@
-//! Trials of analyses on made-up rows, and their margins of error, for the pages.
+//! Test-runs analyses on synthetic rows and computes their margins of error, for the web UI.
 
 use std::{
     io::{Read, Write as _},
@@ -13,25 +13,26 @@ use web_ui::{AnalysisTrial, TrialError};
 
 use super::{Answers, POLL_INTERVAL, Running, VERSIONS};
 
-/// Time for an answer. Made-up rows are few.
+/// Timeout for a test run, which processes only a few synthetic rows.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time for the margins of error, for which a page waits. The program itself stops after two seconds of processor time.
+/// Timeout for computing margins of error, which blocks a page load. The engine itself stops after two seconds of CPU
+/// time.
 const ACCURACY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Longest answer in bytes.
+/// Maximum size of the engine's output, in bytes.
 const MAX_ANSWER: u64 = 1 << 20;
-/// Longest error of the program that is shown, in characters.
+/// Maximum length of an engine error message that is shown, in characters.
 const MAX_SHOWN: usize = 500;
 
 /// Runs `python3 -m answers try` and `python3 -m answers accuracy`. The web UI limits how many run at the same time.
 #[derive(Debug, Default)]
 pub(crate) struct PageTrials {
     for_trials: Mutex<Option<Answers>>,
-    /// Separate, because it needs no libraries.
+    /// The engine for computing margins of error. It is cached separately because it needs no libraries.
     for_accuracy: Mutex<Option<Answers>>,
 }
 
 impl PageTrials {
-    /// Uses a program that is installed.
+    /// Creates a runner that uses an already installed engine.
     pub(crate) fn with(answers: Answers) -> Self {
         Self {
             for_trials: Mutex::new(Some(answers.clone())),
@@ -55,7 +56,7 @@ impl AnalysisTrial for PageTrials {
     }
 }
 
-/// Returns the known program, or the program that `find` returns if none is known.
+/// Returns the cached engine, calling `find` if none is cached or its sources were deleted.
 fn known_or(known: &Mutex<Option<Answers>>, find: fn() -> Result<Answers, String>) -> Result<Answers, TrialError> {
     let mut program = known.lock().unwrap_or_else(PoisonError::into_inner);
     Ok(match &*program {
@@ -64,7 +65,7 @@ fn known_or(known: &Mutex<Option<Answers>>, find: fn() -> Result<Answers, String
     })
 }
 
-/// Finds the program for the commands that need no libraries, if this machine has a recent Python.
+/// Sets up the engine for commands that need no libraries, provided that Python 3.10 or later is installed.
 fn with_any_python() -> Result<Answers, String> {
     let answers = Answers::without_libraries().map_err(|why| why.to_string())?;
     let mut check = Command::new(&answers.python);
@@ -75,7 +76,7 @@ fn with_any_python() -> Result<Answers, String> {
         .ok_or_else(|| "Python 3.10 or later must be installed on this machine as python3.".to_owned())
 }
 
-/// Finds the program, as far as this machine has its libraries.
+/// Sets up the engine, provided that its libraries are installed on this machine.
 fn installed() -> Result<Answers, String> {
     let found = Answers::find().map_err(|why| why.to_string())?;
     let missing =
@@ -100,7 +101,7 @@ fn run(answers: &Answers, command: &str, request: &Value, timeout: Duration) -> 
     let mut child = Running(child.map_err(failed)?);
     let request = request.to_string();
     if let Some(mut stdin) = child.0.stdin.take() {
-        // A program that does not read it says why on its standard error.
+        // Ignore write errors. If the engine does not read the request, it explains why on standard error.
         thread::spawn(move || stdin.write_all(request.as_bytes()));
     }
     let said = child.0.stdout.take().map(read);
@@ -113,7 +114,7 @@ fn run(answers: &Answers, command: &str, request: &Value, timeout: Duration) -> 
         thread::sleep(POLL_INTERVAL);
     }
     let text = |reader: Option<JoinHandle<Vec<u8>>>| reader.and_then(|reader| reader.join().ok()).unwrap_or_default();
-    // One that is refused is an answer, too.
+    // A refusal is also a valid JSON response, so only unparseable output counts as a failure.
     serde_json::from_slice(&text(said)).map_err(|_| {
         let errors = text(errors);
         let errors = String::from_utf8_lossy(&errors);
@@ -128,11 +129,11 @@ fn run(answers: &Answers, command: &str, request: &Value, timeout: Duration) -> 
     })
 }
 
-/// Reads a stream while the program goes on.
+/// Reads a stream on a background thread while the engine runs.
 fn read(stream: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
     thread::spawn(move || {
         let mut text = Vec::new();
-        // What was read until an error shows what is wrong.
+        // Ignore read errors, since the partial output still helps to explain the failure.
         let _ = stream.take(MAX_ANSWER).read_to_end(&mut text);
         text
     })

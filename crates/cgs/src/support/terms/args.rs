@@ -57,7 +57,7 @@ struct ResultArgs {
 }
 
 impl ResultArgs {
-    /// Returns the term; `None` without reviewers.
+    /// Returns the `results` term, or `None` if no reviewers were given.
     fn read(&self, people: &People) -> Result<Option<ResultTerms>> {
         if self.reviewers.is_empty() {
             return Ok(None);
@@ -105,7 +105,8 @@ pub(crate) struct Ends {
 }
 
 impl Ends {
-    /// Adds the end, the limits and the budgets to terms. Secrets without an owner are those of the member `me`.
+    /// Adds the expiry date, limits and budgets to `terms`. Secrets without an explicit owner belong to the member
+    /// `me`.
     pub(crate) fn add_to(&self, terms: &mut Terms, people: &People, me: Option<&str>) -> Result {
         terms.valid_until = self.until.as_deref().map(terms::parse_moment).transpose()?;
         let limits = self.limits.iter().map(|limit| terms::parse_limit(limit, me, people));
@@ -115,12 +116,12 @@ impl Ends {
         Ok(())
     }
 
-    /// Returns an error for an end in the past.
+    /// Returns an error if the expiry date is in the past.
     pub(crate) fn check_ahead(&self) -> Result {
         self.until.as_deref().map_or(Ok(()), terms::check_end)
     }
 
-    /// Returns an error for a limit per period without an expiry date, which the service would refuse.
+    /// Returns an error for a periodic limit without an expiry date, which the service would reject.
     fn check_windows(&self, people: &People, me: Option<&str>) -> Result {
         if self.until.is_some() {
             return Ok(());
@@ -135,7 +136,8 @@ impl Ends {
         Ok(())
     }
 
-    /// Explains when a contract ends whose end is a date without a time: many expect that day to be the last one.
+    /// If the expiry is a date without a time, returns a note that the contract expires at the start of that day. Many
+    /// users expect that day to be included.
     pub(crate) fn remark(&self) -> Option<String> {
         let until = self
             .until
@@ -158,7 +160,8 @@ impl TermsArgs {
         self.ends.remark()
     }
 
-    /// Returns the terms; `None` if no option was given. An end in the past is an error.
+    /// Builds the terms from the options, or returns `None` if none were given. Fails if the expiry date is in the
+    /// past.
     pub(crate) async fn read(&self, session: &Session) -> Result<Option<Value>> {
         if self.is_empty() {
             return Ok(None);
@@ -173,7 +176,8 @@ impl TermsArgs {
         self.terms.is_none() && self.parties.is_empty() && self.ends.is_empty() && self.replaces.is_none()
     }
 
-    /// As [`Self::read`], among these people, and whenever the contract ends. Secrets without an owner are those of the member `me`.
+    /// Like [`Self::read`], but resolves names against `people` and allows any expiry date. Secrets without an explicit
+    /// owner belong to the member `me`.
     pub(crate) fn terms(&self, people: &People, me: Option<&str>) -> Result<Option<Value>> {
         if self.is_empty() {
             return Ok(None);
@@ -196,8 +200,8 @@ impl TermsArgs {
     }
 }
 
-/// Replaces the names of parties, owners, reviewers and recipients in terms by their ids. What is neither stays for the service to
-/// judge.
+/// Replaces the names of parties, budget owners, reviewers and recipients in the terms with member IDs. Values that are
+/// neither names nor IDs are left for the service to validate.
 fn with_ids(mut terms: Value, people: &People) -> Result<Value> {
     for place in member_list_pointers(&terms) {
         let members = terms.pointer_mut(&place).and_then(Value::as_array_mut);
@@ -218,7 +222,7 @@ fn with_ids(mut terms: Value, people: &People) -> Result<Value> {
     Ok(terms)
 }
 
-/// Returns the keys for terms, whose values are those of the options of `contract create`.
+/// Converts terms to YAML keys, whose values use the same syntax as the options of `contract create`.
 pub(crate) fn keys(terms: &Terms, names: &Names) -> Value {
     let Terms {
         parties,

@@ -12,18 +12,18 @@ use crate::{
     support::{files, members::People, review::Text, terms},
 };
 
-/// Most lines of the actions that are repeated before a vote.
+/// Maximum number of lines of a proposal's actions to show before a vote.
 const MAX_LINES: usize = 60;
 
-/// The terms of a proposed contract, as sentences.
+/// A proposed contract's terms, formatted as readable text.
 pub(crate) struct WrittenTerms {
     pub(crate) contract: String,
-    /// The contract that ends with its acceptance.
+    /// The contract that the proposed contract replaces, and which ends when the proposal is accepted.
     pub(crate) replaces: Option<String>,
     pub(crate) text: String,
 }
 
-/// Writes the terms of all proposed contracts in words.
+/// Formats the terms of every contract that `actions` propose.
 pub(crate) async fn all_terms_in_words(
     actions: &[Action],
     session: &Session,
@@ -40,13 +40,15 @@ pub(crate) async fn all_terms_in_words(
     Ok(all)
 }
 
-/// Returns the id and the terms of a proposed contract; `None` for another action, and without terms.
+/// Returns the ID and terms of the contract that an action proposes. Returns `None` for other actions and for contracts
+/// without terms.
 pub(super) fn proposed_terms(action: &Action) -> Option<(&str, &Value)> {
     let contract = Text::of(action)?;
     Some((contract.id, contract.terms?))
 }
 
-/// Writes the terms of a proposed contract in words. `renewed` says which of its budgets go on.
+/// Formats a proposed contract's terms. `renewed` describes which budgets carry over from the contract that it
+/// replaces.
 fn terms_in_words(action: &Action, renewed: &[Phrase], people: &People) -> Option<WrittenTerms> {
     let (contract, terms) = proposed_terms(action)?;
     let mut table = Table::pairs();
@@ -66,7 +68,8 @@ fn terms_in_words(action: &Action, renewed: &[Phrase], people: &People) -> Optio
     })
 }
 
-/// Returns the proposal of a contract without the terms, which [`all_terms_in_words`] has, and without the fields of its draft.
+/// Strips the terms and draft metadata from a `set_contract` action for display. [`all_terms_in_words`] formats the
+/// terms separately.
 pub(crate) fn without_terms(action: &Action) -> Action {
     let mut action = action.clone();
     let is_contract = action.name == "set_contract";
@@ -83,7 +86,7 @@ pub(crate) fn without_terms(action: &Action) -> Action {
     action
 }
 
-/// Formats all actions. A new constitution is shown as its difference from the current one.
+/// Formats all actions. A new constitution is shown as a diff against the current constitution.
 pub(crate) async fn describe_actions(actions: &[Action], session: &Session) -> Result<String> {
     let replaces = actions.iter().any(|action| constitution_in(action).is_some());
     let present = if replaces {
@@ -97,7 +100,7 @@ pub(crate) async fn describe_actions(actions: &[Action], session: &Session) -> R
         .collect())
 }
 
-/// The first lines of a text, and the command that shows the rest.
+/// Truncates `text` to `MAX_LINES` lines, and appends the command that shows the rest.
 pub(super) fn beginning(text: &str, command: &str) -> String {
     let more = text.lines().count().saturating_sub(MAX_LINES);
     if more == 0 {

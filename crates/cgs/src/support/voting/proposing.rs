@@ -9,18 +9,18 @@ use crate::{
     support::{members::People, personal_data::Publishing, review::Text},
 };
 
-/// The state of a proposal after a request, and the members whose votes are missing.
+/// A proposal's state after a request, and the members that have yet to vote.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) proposal: Proposal,
     pub(crate) waiting_for: Vec<String>,
-    /// Whether it could not be applied, or the caller's ballot failed.
+    /// Whether the proposal could not be applied, or the caller's ballot failed.
     has_failed: bool,
-    /// Whether the caller made the proposal.
+    /// Whether the caller created the proposal.
     is_mine: bool,
-    /// Whether the caller's vote is missing.
+    /// Whether the caller has yet to vote.
     awaits_me: bool,
-    /// The removals that all others have decided with it.
+    /// Descriptions of the pending member removals that all other members have voted for in this proposal.
     removals: Vec<String>,
 }
 
@@ -32,14 +32,15 @@ pub(crate) struct Proposing {
     vote: bool,
 }
 
-/// Proposes one action to the service of the profile, and prints the outcome.
+/// Proposes a single action to the profile's service, and prints the outcome.
 pub(crate) async fn propose_action(context: &Context, action: Action, proposing: Proposing) -> Result {
     context
         .online(async |session| propose(session, context, &[action], proposing).await)
         .await
 }
 
-/// Makes a proposal, votes for it if `proposing` says so, and prints the outcome. Personal data is signed as digests.
+/// Creates a proposal, votes for it if `proposing` requests that, and prints the outcome. Personal data is replaced by
+/// digests before signing.
 pub(crate) async fn propose(session: &Session, context: &Context, actions: &[Action], proposing: Proposing) -> Result {
     check_before_proposing(actions, session, context).await?;
     warn_of_conflicts(actions, session, context).await?;
@@ -48,7 +49,7 @@ pub(crate) async fn propose(session: &Session, context: &Context, actions: &[Act
     finish(made, private.actions(), proposing, session, context).await
 }
 
-/// Refuses actions with an error, and otherwise prints their warnings and notes.
+/// Checks actions before they are proposed. Fails on the first error, and otherwise prints any warnings and notes.
 async fn check_before_proposing(actions: &[Action], session: &Session, context: &Context) -> Result {
     let findings = check_actions(actions, session).await?;
     if let Some(error) = findings.iter().find(|finding| finding.is_error()) {
@@ -58,14 +59,16 @@ async fn check_before_proposing(actions: &[Action], session: &Session, context: 
     Ok(())
 }
 
-/// Prints the findings for actions that were composed elsewhere: those of an open proposal, or of a file that is signed verbatim.
+/// Prints the findings for actions that this command did not compose, such as an open proposal or a file that is signed
+/// verbatim.
 pub(crate) async fn print_findings(actions: &[Action], session: &Session, context: &Context) -> Result {
     let findings = check_actions(actions, session).await?;
     findings.iter().for_each(|finding| context.note(finding));
     Ok(())
 }
 
-/// Makes one of the proposals of a plan, which has checked the actions, and returns its outcome.
+/// Submits one proposal of a plan and returns its outcome. The actions are not checked here, because the plan has
+/// already checked them.
 pub(crate) async fn make(
     session: &Session,
     context: &Context,
@@ -80,7 +83,7 @@ pub(crate) async fn make(
     proposing.vote_if_asked(session, made, private.actions()).await
 }
 
-/// Like [`propose`], with personal data in the clear if `publishing` says so.
+/// Like [`propose`], but leaves personal data in plaintext if `publishing` requests that.
 pub(crate) async fn propose_person(
     session: &Session,
     context: &Context,
@@ -109,7 +112,7 @@ async fn finish(
     recorded.map_err(|why| not_recorded(&why))
 }
 
-/// Explains that a proposal was made, though the profile could not note that.
+/// Returns the error for a proposal that was created but could not be recorded in the profile.
 pub(crate) fn not_recorded(why: &CliError) -> CliError {
     CliError::done(
         format!("the proposal was created, but could not be recorded in your profile: {why}"),
@@ -118,12 +121,12 @@ pub(crate) fn not_recorded(why: &CliError) -> CliError {
 }
 
 impl Proposing {
-    /// Whether the caller votes for its proposals.
+    /// Whether the caller asked to vote for its own proposals.
     pub(crate) fn votes(self) -> bool {
         self.vote
     }
 
-    /// Votes for a proposal that was just made, if the caller asked for it.
+    /// Votes for a newly created proposal if the caller passed `--vote`.
     pub(crate) async fn vote_if_asked(self, session: &Session, made: Proposal, actions: &[Action]) -> Result<Outcome> {
         let wanted = self.vote && made.is_open();
         let after = if wanted {
@@ -135,7 +138,7 @@ impl Proposing {
     }
 }
 
-/// Says which members all others have decided to remove by a proposal.
+/// Describes each pending member removal that all other members have voted for in `proposal`.
 pub(crate) async fn decided_removals(proposal: &str, people: &People, session: &Session) -> Result<Vec<String>> {
     let decided = session.removals().await?;
     let by_this = decided.iter().filter(|(_, removal)| removal.proposal_id == proposal);
@@ -143,7 +146,7 @@ pub(crate) async fn decided_removals(proposal: &str, people: &People, session: &
 }
 
 impl Outcome {
-    /// Looks up the members whose votes an open proposal waits for.
+    /// Builds the outcome for a proposal. If the proposal is open, looks up which members have yet to vote.
     pub(crate) async fn of(session: &Session, proposal: Proposal) -> Result<Self> {
         let actions = if proposal.is_open() {
             session.proposal_actions(&proposal.id).await?
@@ -153,7 +156,8 @@ impl Outcome {
         Self::about(&actions, None, proposal, session).await
     }
 
-    /// As [`Self::of`], for a proposal whose actions are known. `people` are the members, if they are known, too.
+    /// Like [`Self::of`], but for a proposal whose actions are already known. Pass `people` if the members have already
+    /// been fetched.
     pub(super) async fn about(
         actions: &[Action],
         people: Option<People>,
@@ -198,7 +202,7 @@ impl Outcome {
         self.check()
     }
 
-    /// Prints the outcome without a verdict. `more` are members of its JSON.
+    /// Prints the outcome without failing on a negative result. `more` holds extra fields for the JSON output.
     pub(crate) fn show(&self, more: Map<String, Value>, context: &Context) -> Result {
         let mut value = self.value();
         if let Some(members) = value.as_object_mut() {
@@ -207,7 +211,8 @@ impl Outcome {
         context.show(&value, || self.text(context))
     }
 
-    /// The exit code for scripts, after the outcome was printed.
+    /// Returns an error if the proposal or the caller's ballot failed, so that scripts get a non-zero exit code. Call
+    /// this after printing the outcome.
     pub(crate) fn check(&self) -> Result {
         if self.has_failed {
             Err(CliError::Verdict(Exit::Failed))
@@ -220,7 +225,8 @@ impl Outcome {
         json!({ "proposal": self.proposal, "waitingFor": self.waiting_for })
     }
 
-    /// The outcome as text. Follow-up commands for other members select no profile, since they use their own.
+    /// Formats the outcome as text. Commands suggested for other members omit the profile options, since those members
+    /// use their own profiles.
     pub(crate) fn text(&self, context: &Context) -> String {
         let id = &self.proposal.id;
         let mut text = format!("proposal {id} is {}", self.proposal.state);
@@ -267,7 +273,8 @@ impl Outcome {
     }
 }
 
-/// Returns why a proposal or ballot failed, without the trace of the script, which `--output json` has.
+/// Returns the reason why a proposal or ballot failed, without the script's stack trace. `--output json` includes the
+/// trace.
 pub(crate) fn reason(failure: &Value) -> String {
     failure
         .get("reason")
@@ -275,7 +282,7 @@ pub(crate) fn reason(failure: &Value) -> String {
         .map_or_else(|| failure.to_string(), client::plain_reason)
 }
 
-/// Finds an open proposal by its actions.
+/// Returns the first open proposal whose actions satisfy `is_wanted`.
 pub(crate) async fn find_open(service: &Service, is_wanted: impl Fn(&[Action]) -> bool) -> Result<Option<Proposal>> {
     for proposal in service.proposals().await?.into_iter().filter(Proposal::is_open) {
         if is_wanted(&service.proposal_actions(&proposal.id).await?) {
@@ -285,9 +292,10 @@ pub(crate) async fn find_open(service: &Service, is_wanted: impl Fn(&[Action]) -
     Ok(None)
 }
 
-// Conflicts: open proposals that set the same value. If two of them are accepted, the later one replaces the earlier one.
+// Conflicts between open proposals that set the same value. If both are accepted, the later proposal overwrites the
+// earlier one.
 
-/// Warns of open proposals that set a value which these actions set, too.
+/// Warns about open proposals that set the same value as `actions`.
 pub(crate) async fn warn_of_conflicts(actions: &[Action], session: &Session, context: &Context) -> Result {
     if !actions
         .iter()

@@ -16,7 +16,7 @@ fn invisible_characters_of_secrets_are_reported() {
             .ended_with(code);
         assert!(told.contains(says), "{told}");
     }
-    // openssl rand -base64 32 | cgs secret put trial key --base64
+    // Simulates `openssl rand -base64 32 | cgs secret put trial key --base64`, which encodes the key twice.
     fs::write(
         person.directory.join("key.txt"),
         "q83vASNFZ4mrze8BI0VniavN7wEjRWeJq83vASNFZ4k=\n",

@@ -1,23 +1,23 @@
-//! Finds the code blocks of a page, and makes a script of them.
+//! Extracts the code blocks from a page of the manual and turns them into a shell script.
 
 use std::fmt::Write as _;
 
-/// What the words after the language of a block say.
+/// The annotations that follow the language in a code block's info string.
 struct Block<'a> {
-    /// Who types it, and at which machine if it is not the desk: `ada`, `ada@node-2`.
+    /// The user who runs the block, and the machine if it is not their own workstation, such as `ada` or `ada@node-2`.
     who: &'a str,
-    /// Functions of `world.sh` that run before.
+    /// Setup functions from `world.sh` to run before the block.
     setups: Vec<&'a str>,
-    /// The exit code that the page announces.
+    /// The exit code that the page says the block ends with.
     exit: u8,
-    /// Whether its last command keeps running.
+    /// Whether the block's last command keeps running in the background.
     stays: bool,
-    /// The file that the reader writes with the content, which is no script then.
+    /// If set, the block is not a script but content that the reader saves to this file.
     file: Option<&'a str>,
 }
 
 impl<'a> Block<'a> {
-    /// Returns `None` for blocks that nobody types.
+    /// Parses a code block's info string. Returns `None` for blocks that are not meant to be run.
     fn of(info: &'a str) -> Option<Self> {
         let mut words = info.split_whitespace();
         let language = words.next()?;
@@ -45,7 +45,7 @@ impl<'a> Block<'a> {
         Some(block)
     }
 
-    /// Adds the lines of the shell that type this block.
+    /// Appends the shell code that runs this block to `script`.
     fn write(&self, place: &str, text: &str, script: &mut String) {
         let Self { who, exit, .. } = self;
         let mut line = |words: std::fmt::Arguments<'_>| writeln!(script, "{words}").unwrap();
@@ -60,13 +60,13 @@ impl<'a> Block<'a> {
                 "(\n{text}) > \"$world/stays-$((++started))\" 2>&1 &\nstays {place}"
             )),
             None if *exit == 0 => line(format_args!("{text}")),
-            // The shell ignores `set -e` where a result is tested.
+            // Use a subshell, because the shell ignores `set -e` in a command whose status is tested.
             None => line(format_args!("set +e\n(\nset -e\n{text})\nended $? {exit}\nset -e")),
         }
     }
 }
 
-/// Returns a script that types all blocks of a page, for the functions of `world.sh`.
+/// Returns a script that runs all of a page's code blocks, using the functions from `world.sh`.
 pub(super) fn script(page: &str, text: &str) -> String {
     let mut script = String::new();
     let mut prose = String::new();

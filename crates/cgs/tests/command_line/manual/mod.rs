@@ -1,7 +1,8 @@
-//! Types the code blocks of the manual, as the people do for whom its pages are written.
+//! Runs the manual's code blocks as its readers would.
 //!
-//! Each page has a network of its own, in which the addresses of the guides belong to this machine, and each person a home. The
-//! words after the language of a block say who types it, and what happens before (docs/internals/testing.md).
+//! Each page runs in its own network namespace, in which the guides' addresses belong to this machine, and each user
+//! has a separate home directory. The annotations after a block's language specify who runs it and what setup comes
+//! first (see `docs/internals/testing.md`).
 
 #![allow(
     clippy::unwrap_used,
@@ -19,7 +20,7 @@ use std::{
 
 use crate::support::{CGS, write_keys};
 
-/// Root of namespaces in which all processes end with the first one.
+/// `unshare` options that run as root in new namespaces, where all processes are killed when the first process exits.
 const UNSHARE: [&str; 7] = [
     "--user",
     "--map-root-user",
@@ -29,12 +30,13 @@ const UNSHARE: [&str; 7] = [
     "--kill-child",
     "--mount-proc",
 ];
-/// Seconds for a page, on a busy machine.
+/// Time limit for one page in seconds, allowing for a busy machine.
 const LIMIT: &str = "180";
-/// Members of services that exist before a page begins.
+/// Members of the services that are set up before a page starts.
 const MEMBERS: [&str; 4] = ["ada", "birch", "cedar", "helio"];
-/// Typed by `tests/cluster/guide.py`, which has a machine for each node, and by `tests/packages/test_guide.py`. The commands about
-/// tables and questions are in `tests/packages/answers.sh`, beside a clean room that answers.
+/// Pages that are tested elsewhere: by `tests/cluster/guide.py`, which has a machine for each node, and by
+/// `tests/packages/test_guide.py`. The commands for tables and questions are in `tests/packages/answers.sh`, which runs
+/// a query engine.
 const ELSEWHERE: [&str; 6] = [
     "docs/tutorials/first-workload.md",
     "docs/tutorials/private-query.md",
@@ -44,7 +46,7 @@ const ELSEWHERE: [&str; 6] = [
     "docs/members/tables.md",
 ];
 
-/// Makes a test of each page, and the list of all.
+/// Defines a test for each page, and the `PAGES` list of all of them.
 macro_rules! pages {
     ($($name:ident: $file:literal),+ $(,)?) => {
         const PAGES: &[&str] = &[$($file),+];
@@ -83,7 +85,7 @@ pages! {
     users: "docs/members/users.md",
 }
 
-/// The folder of the project.
+/// Returns the repository's root directory.
 fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../..")
@@ -91,7 +93,7 @@ fn project() -> PathBuf {
         .unwrap()
 }
 
-/// Runs a script in namespaces of its own, and returns whether it succeeded.
+/// Runs a script in new namespaces, and returns whether it succeeded.
 fn run(script: &str, directory: &Path, said: &File) -> bool {
     let mut command = Command::new("unshare");
     command
@@ -114,7 +116,7 @@ fn run(script: &str, directory: &Path, said: &File) -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
-/// Types a page. Panics with everything that was said if a block ends with an exit code that the page does not announce.
+/// Runs a page's code blocks. Panics with the full output if a block exits with a code that the page does not state.
 fn type_page(page: &str) {
     let scratch = tempfile::tempdir().unwrap();
     let log = scratch.path().join("said");

@@ -1,4 +1,4 @@
-//! A minimal clean room: genuine evidence, and the key that it binds.
+//! A minimal clean room client that presents recorded genuine evidence and holds the key bound to it.
 
 use std::path::PathBuf;
 
@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 
 use super::Node;
 
-/// The host data of the evidence: the SHA-256 of its container policy.
+/// The recorded evidence's host data, which is the SHA-256 hash of its container policy.
 pub const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 
-/// A file of the genuine evidence.
+/// Returns the path of a file in the recorded attestation test data.
 pub fn genuine(name: &str) -> String {
     let data = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/data/attestation");
     data.join(name).canonicalize().unwrap().display().to_string()
@@ -57,7 +57,7 @@ impl CleanRoom {
         self.runtime.block_on(send).unwrap()
     }
 
-    /// Requests the consent to the execution of a contract.
+    /// Returns whether the parties currently consent to executing `contract`.
     pub fn may_run(&self, contract: &str) -> bool {
         let path = format!("/app/contracts/{contract}/runtimeoptions/execution/status");
         self.send("POST", &path, json!({}))
@@ -66,7 +66,7 @@ impl CleanRoom {
             == "enabled"
     }
 
-    /// Requests an encrypted value; returns the status.
+    /// Requests a key release at `path`, and returns the HTTP status.
     pub fn ask(&self, path: &str) -> u16 {
         self.send("POST", path, json!({})).status
     }

@@ -1,4 +1,4 @@
-//! Runs the binary as a person would, and nodes for it.
+//! Test support for running the `cgs` binary as a user would, and for starting nodes.
 
 #![allow(
     dead_code,
@@ -34,7 +34,7 @@ use tempfile::TempDir;
 pub const CGS: &str = env!("CARGO_BIN_EXE_cgs");
 const START_WITHIN: Duration = Duration::from_secs(20);
 
-/// The result of a command.
+/// The exit code and captured output of a finished command.
 #[derive(Debug)]
 pub struct Finished {
     pub code: i32,
@@ -52,14 +52,14 @@ impl Finished {
         }
     }
 
-    /// The output, after checking the exit code.
+    /// Asserts the exit code, and returns standard output followed by standard error.
     #[track_caller]
     pub fn ended_with(self, code: i32) -> String {
         assert_eq!(self.code, code, "{self:#?}");
         format!("{}{}", self.out, self.err)
     }
 
-    /// The output as JSON, after checking the exit code.
+    /// Asserts the exit code, and parses standard output as JSON.
     #[track_caller]
     pub fn json(self, code: i32) -> Value {
         assert_eq!(self.code, code, "{self:#?}");
@@ -67,10 +67,10 @@ impl Finished {
     }
 }
 
-/// A person with a configuration directory of their own, who works in `directory`.
+/// A test user who runs commands in `directory` and has a separate configuration directory.
 pub struct Person {
     pub directory: PathBuf,
-    /// Where the profiles are stored.
+    /// The directory that holds this user's profiles.
     pub profiles: PathBuf,
     configuration: PathBuf,
 }
@@ -95,7 +95,7 @@ impl Person {
         command
     }
 
-    /// Has a command use the profiles of this person by default.
+    /// Sets `command`'s environment so that it uses this user's profiles by default.
     pub fn set_environment(&self, command: &mut Command) {
         command
             .env_remove("CGS_PROFILE")
@@ -103,7 +103,7 @@ impl Person {
             .env("XDG_CONFIG_HOME", &self.configuration);
     }
 
-    /// Runs a command line in a shell, as after copying it from an output.
+    /// Runs a command line in a shell, as if the user had pasted it from a command's output.
     pub fn paste(&self, line: &str) -> Finished {
         let path = format!(
             "{}:{}",
@@ -124,28 +124,29 @@ impl Person {
         Finished::of(&mut self.command(arguments))
     }
 
-    /// Runs the command with the blank-separated arguments of a line.
+    /// Runs `cgs` with the whitespace-separated arguments in `line`.
     pub fn say(&self, line: &str) -> Finished {
         self.cgs(&line.split_whitespace().collect::<Vec<_>>())
     }
 
-    /// Writes a file with a JSON document.
+    /// Writes `value` as JSON to a file in the user's working directory.
     pub fn write(&self, name: &str, value: &Value) {
         fs::write(self.directory.join(name), value.to_string()).unwrap();
     }
 
-    /// Runs a command and returns its JSON output.
+    /// Runs `cgs` with `--output json`, asserts that it succeeds and returns the parsed output.
     #[track_caller]
     pub fn ask(&self, line: &str) -> Value {
         self.say(&format!("{line} --output json")).json(0)
     }
 
-    /// Stores and selects a profile of a member, for a service that is not there. `cgs login` stores none.
+    /// Saves and selects a member profile for a service that is not running. `cgs login` refuses to save such a
+    /// profile.
     pub fn store_profile(&self, name: &str, url: &str, member: &str) {
         let file = |kind: &str| self.directory.join(format!("{member}_{kind}.pem"));
         let profile = client::Profile {
             url: format!("https://{url}"),
-            // The certificate does not matter for a service that does not respond.
+            // Any certificate will do, because the service never responds.
             service_certificate: fs::read_to_string(file("cert")).unwrap(),
             member_certificate_file: Some(file("cert")),
             member_key_file: Some(file("privk")),
@@ -157,14 +158,15 @@ impl Person {
             .unwrap();
     }
 
-    /// Runs a command that proposes, with a vote, which is sufficient for a single member.
+    /// Runs a proposing command with `--vote` and asserts that the proposal is accepted. This works only if the user's
+    /// vote alone is enough.
     #[track_caller]
     pub fn decide(&self, line: &str) {
         let decided = self.ask(&format!("{line} --vote"));
         assert_eq!(decided["proposal"]["proposalState"], "Accepted", "{line}: {decided:#}");
     }
 
-    /// Proposes a contract, which this person and another one accept.
+    /// Proposes a contract, and has this user and `other` review and accept it.
     #[track_caller]
     pub fn decide_with(&self, other: &Self, contract: &str) {
         for person in [self, other] {
@@ -174,14 +176,14 @@ impl Person {
         other.say(&format!("contract vote {contract} --accept")).ended_with(0);
     }
 
-    /// Adds an active member.
+    /// Adds and activates a new member, and returns its test user.
     pub fn with_member(&self, name: &str) -> Self {
         write_keys(name, &self.directory);
         self.decide(&format!("member add {name} --cert {name}_cert.pem"));
         self.welcome(name)
     }
 
-    /// Has a member who was added log in and activate itself.
+    /// Invites, logs in and activates a member that has already been added.
     pub fn welcome(&self, name: &str) -> Self {
         self.say(&format!("member invite {name} --file {name}.json"))
             .ended_with(0);
@@ -194,7 +196,7 @@ impl Person {
         member
     }
 
-    /// Does something with the service of a profile in this process, which takes a third of the time of a command.
+    /// Runs `work` against a profile's service in-process, which takes a third of the time of running a command.
     fn online<T>(&self, profile: &str, work: impl AsyncFnOnce(&Service) -> client::Result<T>) -> T {
         let profiles = client::Profiles::in_directory(self.profiles.clone());
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -210,13 +212,13 @@ impl Person {
     }
 }
 
-/// As `cgs member activate`, without an assessment.
+/// Activates a member like `cgs member activate`, but without assessing the service.
 async fn acknowledge(service: &Service) -> client::Result<()> {
     let digest = service.update_state_digest().await?;
     service.acknowledge(&digest).await
 }
 
-/// As `cgs service open`.
+/// Opens the service, like `cgs service open`.
 async fn open(service: &Service) -> client::Result<()> {
     let identity = json!({ "next_service_identity": service.service_info().await?.certificate });
     let opening = Action::new("transition_service_to_open", identity);
@@ -229,7 +231,7 @@ pub fn free_port() -> u16 {
     ports::reserve_port().unwrap()
 }
 
-/// A node in its own directory below a scratch directory. Killed when dropped.
+/// A node with its own subdirectory in a scratch directory. The process is killed on drop.
 pub struct Node {
     pub directory: PathBuf,
     pub url: String,
@@ -237,7 +239,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Writes the configuration of a service whose founding member is `member0`, with its keys in the same directory.
+    /// Writes the configuration for a new service, along with the keys of its founding member, `member0`.
     pub fn prepare(scratch: &Path) -> Self {
         let port = free_port();
         let directory = scratch.join("node");
@@ -254,7 +256,7 @@ impl Node {
         }
     }
 
-    /// Starts a node that asks to join the service of `first`, and does not wait for it.
+    /// Starts a node that asks to join `first`'s service, without waiting for it to be admitted.
     pub fn join(scratch: &Path, name: &str, first: &Self) -> Self {
         let port = free_port();
         let directory = scratch.join(name);
@@ -272,12 +274,12 @@ impl Node {
         node
     }
 
-    /// Starts the node, and does not wait for it.
+    /// Starts the node without waiting for it to be ready.
     pub fn spawn(&mut self) {
         self.spawn_from(Path::new(CGS));
     }
 
-    /// Starts the node from this copy of the program, and does not wait for it. Returns its process ID.
+    /// Starts the node from the executable `program` without waiting for it to be ready, and returns its process ID.
     pub fn spawn_from(&mut self, program: &Path) -> u32 {
         let log = fs::OpenOptions::new()
             .create(true)
@@ -300,7 +302,7 @@ impl Node {
         self.wait_until_open();
     }
 
-    /// Waits until the node serves an open service.
+    /// Waits until the node responds and reports that the service is opening or open.
     pub fn wait_until_open(&mut self) {
         let started = Instant::now();
         while std::net::TcpStream::connect(self.url.trim_start_matches("https://")).is_err() || !self.answers() {
@@ -314,7 +316,8 @@ impl Node {
         }
     }
 
-    /// Asks with curl: it takes a tenth of the processor time of `cgs`, which the node needs to start.
+    /// Returns whether the node reports an opening or open service. Uses curl, which needs a tenth of the CPU time of
+    /// `cgs` and so competes less with the starting node.
     fn answers(&self) -> bool {
         if !self.directory.join("service_cert.pem").exists() {
             return false;
@@ -325,11 +328,11 @@ impl Node {
             .args(["--silent", "--insecure", "--max-time", "20", &network])
             .output()
             .unwrap();
-        // It is opening or open.
+        // This prefix matches both `Opening` and `Open`.
         String::from_utf8_lossy(&answer.stdout).contains(r#""service_status":"Open"#)
     }
 
-    /// Waits until the node has ended by itself, and returns its exit code.
+    /// Waits for the node to exit on its own, and returns its exit code.
     pub fn exit_code(&mut self) -> Option<i32> {
         let started = Instant::now();
         while started.elapsed() < START_WITHIN {
@@ -341,7 +344,7 @@ impl Node {
         panic!("the node still runs\n{}", self.log());
     }
 
-    /// SIGKILL.
+    /// Kills the node with SIGKILL and waits for it to exit.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().unwrap();
@@ -372,7 +375,8 @@ impl Drop for Node {
 /// The name, content and permissions of a file.
 type KeyFile = (OsString, Vec<u8>, Permissions);
 
-/// Writes the files of `cgs member keygen NAME`. A name has the same keys in all tests, since they take time to generate.
+/// Writes the files that `cgs member keygen NAME` produces. Keys are cached by name and shared between tests, because
+/// they are slow to generate.
 pub fn write_keys(name: &str, directory: &Path) {
     static KEYS: Mutex<BTreeMap<String, Vec<KeyFile>>> = Mutex::new(BTreeMap::new());
     let mut keys = KEYS.lock().unwrap();
@@ -401,12 +405,12 @@ fn generate_keys(name: &str) -> Vec<KeyFile> {
     files.map(|entry| read(entry.unwrap().path())).collect()
 }
 
-/// A fresh node with its founder, logged in as `me`, active, and the service open.
+/// Starts a new, open service. Its founder is an active member, logged in with the profile `me`.
 pub fn open_service() -> (TempDir, Node, Person) {
     open_service_with(|_| {})
 }
 
-/// As [`open_service`], with a changed `node.json`.
+/// Like [`open_service`], but applies `change` to `node.json` first.
 pub fn open_service_with(change: impl FnOnce(&mut Value)) -> (TempDir, Node, Person) {
     let scratch = tempfile::tempdir().unwrap();
     let mut node = Node::prepare(scratch.path());
@@ -424,7 +428,7 @@ pub fn open_service_with(change: impl FnOnce(&mut Value)) -> (TempDir, Node, Per
     (scratch, node, person)
 }
 
-/// The login line of the founder.
+/// Returns the `cgs` arguments that log in as the founder with the given profile name.
 pub fn login(profile: &str, node: &Node) -> String {
     format!(
         "login {profile} --url {} --service-cert node/service_cert.pem --member-cert node/member0_cert.pem \
@@ -447,7 +451,8 @@ pub fn copy(from: &Path, to: &Path) {
     fs::set_permissions(to, fs::metadata(from).unwrap().permissions()).unwrap();
 }
 
-/// Uses any free port for metrics: the port after the free one may belong to another test.
+/// Binds the admin (metrics) interface to any free port. The default, one above the node's port, may belong to another
+/// test.
 fn any_admin_port(file: &Path) {
     let mut configuration: serde_json::Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
     configuration["admin"]["bind_address"] = "127.0.0.1:0".into();

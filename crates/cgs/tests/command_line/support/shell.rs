@@ -1,4 +1,4 @@
-//! Runs scripts of the documentation in a shell.
+//! Runs shell scripts from the documentation.
 
 use std::{
     fs::{self, File},
@@ -10,15 +10,16 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-/// Long enough for a busy machine. Without it, waiting for a node that did not start would never end.
+/// Time limit for a script, long enough for a busy machine. Without a limit, a script waiting for a node that failed to
+/// start would hang.
 const LIMIT: Duration = Duration::from_secs(180);
 
-/// A shell with everything that it started. All of it ends when this is dropped.
+/// A shell process whose whole process group is killed on drop.
 struct Shell(Child);
 
 impl Drop for Shell {
     fn drop(&mut self) {
-        // No process of the group may survive.
+        // Kill the whole group, so that nothing the script started survives.
         stop_process_group(&mut self.0, Signal::KILL);
     }
 }
@@ -63,7 +64,7 @@ impl Shell {
     }
 }
 
-/// The folder of the project.
+/// Returns the repository's root directory.
 pub fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../..")
@@ -71,8 +72,8 @@ pub fn project() -> PathBuf {
         .unwrap()
 }
 
-/// Runs a script in bash, with `cgs` in the search path and a home of its own, and returns its output. Panics with the
-/// output if it fails.
+/// Runs a bash script with `cgs` on the `PATH` and a separate home directory, and returns its output. Panics with the
+/// output if the script fails.
 pub fn run(script: &str, directory: &Path, home: &Path) -> String {
     let log = home.join("said");
     let said = File::create(&log).unwrap();

@@ -1,4 +1,4 @@
-//! Texts that are read again.
+//! Tests that an exported `consortium.yaml` can be read back unchanged.
 
 use client::Member;
 use workflows::consortium::Plan;
@@ -26,7 +26,7 @@ fn contract(data: Value, terms: &Value, policy: Value) -> PresentContract {
     }
 }
 
-/// A service whose members have agreed on everything that a text can say.
+/// Returns a service state that uses every feature of `consortium.yaml`.
 fn present() -> Present {
     let mut present = Present::default();
     present.members = (0..NAMES.len())

@@ -1,17 +1,17 @@
-//! Writes YAML in which every scalar is a text, for people who go on editing it.
+//! Writes human-editable YAML in which every scalar is a string.
 
 use std::{borrow::Cow, fmt::Write as _};
 
 use serde_json::Value;
 
-/// Texts that YAML 1.1 or 1.2 takes for something else.
+/// Words that YAML 1.1 or 1.2 parses as something other than a string.
 const RESERVED: [&str; 12] = [
     "y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf", "infinity",
 ];
-/// Longest text without quotation marks.
+/// Maximum length of an unquoted scalar, in bytes.
 const MAX_PLAIN_BYTES: usize = 120;
 
-/// Writes a mapping of texts, lists of texts, and further mappings.
+/// Serialises a mapping whose values are strings, lists of strings or nested mappings.
 pub(super) fn write(document: &Value) -> String {
     let mut out = String::new();
     write_members(&mut out, document, 0);
@@ -46,8 +46,8 @@ fn text(value: &Value) -> Cow<'_, str> {
     }
 }
 
-/// Returns a text as it is if all readers take it for that text, also within a list. Others get the quotation marks and escapes of
-/// JSON, which are valid YAML.
+/// Leaves a string unquoted if every YAML parser reads it back unchanged, even inside a list. Other strings get
+/// JSON-style quotes and escapes, which are valid YAML.
 fn scalar(text: &str) -> Cow<'_, str> {
     let is_safe = |c: char| c.is_ascii_alphanumeric() || " ._/@+-".contains(c);
     let body = text.replacen("://", "/", 1);
@@ -65,7 +65,7 @@ fn scalar(text: &str) -> Cow<'_, str> {
             '"' | '\\' => quoted.extend(['\\', c]),
             '\n' => quoted.push_str("\\n"),
             '\t' => quoted.push_str("\\t"),
-            // Escaped are all characters that do not show, among them those that YAML forbids.
+            // Escape all non-printable characters, which include those that YAML forbids.
             c if c != '\'' && !c.escape_debug().eq([c]) => {
                 let _ = write!(quoted, "\\U{:08x}", u32::from(c));
             }

@@ -1,4 +1,5 @@
-//! The entries of a text as the options of commands: the definitions of the command line check names and values here, too.
+//! Parses `consortium.yaml` entries as command-line options, so that the CLI definitions also validate their keys and
+//! values.
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -14,19 +15,20 @@ use crate::{
     support::{files::kind_of, members::People},
 };
 
-/// Names of values, by which options say what they take.
+/// Value names that mark an option as taking a file or a member.
 const FILE: &str = "FILE";
 const MEMBER: &str = "MEMBER";
 
-/// Where the values of an entry point to.
+/// The folder and members that an entry's values can refer to.
 pub(super) struct Surroundings<'a> {
-    /// `None` where no entry names a file.
+    /// The folder that file names are relative to, or `None` if entries may not refer to files.
     pub(super) folder: Option<&'a Folder>,
     pub(super) people: &'a People,
 }
 
 impl Surroundings<'_> {
-    /// Reads an entry, whose keys are the long options of `T`. Files that it names are below the folder, and members exist.
+    /// Parses an entry whose keys are the long options of `T`. Referenced files must be inside the folder, and
+    /// referenced members must exist.
     pub(super) fn read<T: Args>(&self, entry: &Value) -> Result<T> {
         let command = T::augment_args(Command::new("entry"))
             .no_binary_name(true)
@@ -44,13 +46,13 @@ impl Surroundings<'_> {
             .map_err(|why| argument!("{}", explain(&why)))
     }
 
-    /// Returns the path of a file that an entry names.
+    /// Resolves the path of a file that an entry refers to.
     pub(super) fn file(&self, name: &str) -> Result<PathBuf> {
         let folder = self.folder.ok_or_else(|| argument!("a file is not allowed here"))?;
         folder.file(name)
     }
 
-    /// Adds an option with its values to the words of a command line.
+    /// Appends an option and its values to the command line being built.
     fn add(&self, key: &str, value: &Value, option: &Arg, words: &mut Vec<OsString>) -> Result {
         let values = match value {
             Value::Array(values) if matches!(option.get_action(), ArgAction::Append) => values.as_slice(),
@@ -82,7 +84,8 @@ impl Surroundings<'_> {
     }
 }
 
-/// Returns the members of a mapping. An empty one is a text without characters.
+/// Returns the key-value pairs of a YAML mapping. An empty mapping is parsed as an empty string, so that is accepted
+/// too.
 pub(super) fn members(value: &Value) -> Result<Vec<(&str, &Value)>> {
     match value {
         Value::Object(members) => Ok(members.iter().map(|(name, value)| (name.as_str(), value)).collect()),
@@ -94,14 +97,14 @@ pub(super) fn members(value: &Value) -> Result<Vec<(&str, &Value)>> {
     }
 }
 
-/// The error about a key that does not exist.
+/// Builds the error for an unknown key, listing the valid keys.
 pub(super) fn unknown<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> CliError {
     let known: Vec<&str> = known.collect();
     let question = question(key, known.iter().copied());
     argument!("unknown key {key:?}. Valid keys are {}{question}", known.join(", "))
 }
 
-/// Says what an error about a command line means for the keys of an entry.
+/// Rephrases a command-line parsing error in terms of the entry's keys.
 fn explain(error: &clap::Error) -> String {
     let keys = |kind: ContextKind| match error.get(kind) {
         Some(ContextValue::String(option)) => vec![key_of(option)],
@@ -131,7 +134,7 @@ fn explain(error: &clap::Error) -> String {
     }
 }
 
-/// Returns the key in the notation of an option, `--until <DATE>`.
+/// Extracts the key from an option's usage notation, such as `until` from `--until <DATE>`.
 fn key_of(option: &str) -> &str {
     let option = option.strip_prefix("--").unwrap_or(option);
     option.split([' ', '=']).next().unwrap_or(option)

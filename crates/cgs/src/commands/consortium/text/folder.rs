@@ -1,4 +1,5 @@
-//! The folder of a text, with the files that it names. A repository is read by many and kept for long, so none may have a private key.
+//! The directory of `consortium.yaml` and the files that it refers to. None of them may contain a private key, because
+//! repositories are widely read and long-lived.
 
 use std::{
     cell::Cell,
@@ -13,17 +14,17 @@ use crate::{
     support::files,
 };
 
-/// Largest size of all files together, in bytes.
+/// Maximum total size of all referenced files, in bytes.
 const MAX_BYTES: u64 = 64 << 20;
 
-/// The folder of a text.
+/// The directory that contains `consortium.yaml`.
 #[derive(Debug)]
 pub(super) struct Folder {
-    /// As the caller has typed it.
+    /// The path as the user typed it.
     shown: PathBuf,
-    /// Without links.
+    /// The canonical path, with symlinks resolved.
     real: PathBuf,
-    /// Bytes that further files may have.
+    /// Remaining size allowance for further files, in bytes.
     left: Cell<u64>,
 }
 
@@ -36,7 +37,8 @@ impl Folder {
         })
     }
 
-    /// Returns the path of a file that the text names, and that may stand in a repository.
+    /// Resolves a file that `consortium.yaml` refers to, checking that it is inside the directory and safe to store in
+    /// a repository.
     pub(super) fn file(&self, name: &str) -> Result<PathBuf> {
         let is_below = Path::new(name)
             .components()

@@ -1,4 +1,4 @@
-//! The status of the nodes while none of them is a primary with a majority.
+//! Reports the nodes' status when no primary has a quorum.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,29 +11,29 @@ use tokio::{task::JoinSet, time::timeout};
 use super::{MIN_SILENCE, addresses};
 use crate::{error::Result, output::short};
 
-/// How long a node may take to answer.
+/// Maximum time to wait for a node's response.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A group of nodes that cannot decide anything.
+/// The state of a cluster that cannot commit transactions.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Outage {
-    /// Nodes that answer: the isolated primary, or this client.
+    /// Nodes that respond, either to the isolated primary or to this client.
     pub(super) answering: BTreeSet<String>,
-    /// Time since a majority has answered the primary, if that one is left.
+    /// Time since the primary last had responses from a majority, if an isolated primary remains.
     since: Option<Duration>,
-    /// Address of a node that has a primary, unlike the one that was asked.
+    /// Address of another node that can reach a primary, when the queried node cannot.
     others_at: Option<String>,
 }
 
 impl Outage {
-    /// Returns the outage, if there is one.
+    /// Detects an outage, or returns `None` if the cluster has a working primary.
     pub(super) async fn find(service: &Service, nodes: &[NodeRecord], group: &Consensus) -> Result<Option<Self>> {
         match group.has_quorum {
             Some(true) => Ok(None),
             Some(false) => Ok(Some(Self::of_isolated_primary(nodes, group))),
-            // The only node has nobody to answer it.
+            // A single-node cluster reports no quorum status, because there are no other nodes to respond.
             None if group.is_from_primary() => Ok(None),
-            // This client has reached no primary. The nodes may have one.
+            // This client has not reached a primary, but the nodes may still have one.
             None => {
                 let reaches_primary = timeout(TIMEOUT, service.reaches_primary());
                 let (reaches_primary, answering) = tokio::join!(reaches_primary, answering(service, nodes));
@@ -53,7 +53,7 @@ impl Outage {
         }
     }
 
-    /// Describes a group without a primary, of which these nodes answer.
+    /// Creates an outage with no primary, in which only `nodes` respond.
     pub(super) fn of_answering(nodes: impl IntoIterator<Item = String>) -> Self {
         Self {
             answering: nodes.into_iter().collect(),
@@ -71,7 +71,7 @@ impl Outage {
             .filter_map(|node| Some((node.id.clone(), silence(&node.id)?)))
             .collect();
         let mut silences: Vec<_> = voters(nodes, group).map(|node| known.get(&node.id).copied()).collect();
-        // The majority was complete for as long as its last member answered.
+        // The quorum was lost when the last node needed for a majority stopped responding.
         silences.sort_by_key(|silence| silence.unwrap_or(u64::MAX));
         let since = silences
             .get(silences.len() / 2)
@@ -90,7 +90,7 @@ impl Outage {
         }
     }
 
-    /// Says what is known, and what to do.
+    /// Describes the outage and what the operator should do.
     pub(super) fn text(&self, nodes: &[NodeRecord], group: &Consensus) -> String {
         if let Some(address) = &self.others_at {
             return format!(
@@ -142,21 +142,21 @@ impl Outage {
     }
 }
 
-/// Returns the nodes that vote. The primary is one of them.
+/// Returns the voting nodes, including the primary.
 fn voters<'a>(nodes: &'a [NodeRecord], group: &'a Consensus) -> impl Iterator<Item = &'a NodeRecord> {
     nodes
         .iter()
         .filter(|node| matches!(group.role(&node.id), Some(NodeRole::Primary | NodeRole::Backup)))
 }
 
-/// A trusted node that answers this client.
+/// A trusted node that responds to this client.
 struct Answering {
     id: String,
     address: String,
     has_primary: bool,
 }
 
-/// Returns the trusted nodes that answer this client.
+/// Probes each trusted node and returns those that respond to this client.
 async fn answering(service: &Service, nodes: &[NodeRecord]) -> Result<Vec<Answering>> {
     let mut asked = JoinSet::new();
     for node in nodes.iter().filter(|node| node.status == "Trusted") {

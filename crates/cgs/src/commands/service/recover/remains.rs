@@ -1,4 +1,4 @@
-//! Facts about a service that the files of its ledger tell.
+//! Reads the last known state of a service from its ledger files.
 
 use std::path::Path;
 
@@ -22,24 +22,24 @@ use crate::{
     output::{Line, Table, counted, date, one_line, short},
 };
 
-/// The service at the end of a ledger, as far as it is signed.
+/// A service's state as of the last signed transaction in its ledger.
 pub(in crate::commands::service) struct Remains {
     pub(in crate::commands::service) service: Certificate,
     /// The last signed transaction.
     pub(in crate::commands::service) last: TxId,
     report: Report,
-    /// The time of the last signature, by the clock of the node.
+    /// Time of the last signature in Unix seconds, according to the node's clock.
     pub(in crate::commands::service) signed_at: Option<i64>,
     /// The public tables after the last signed transaction.
     pub(in crate::commands::service) state: State,
-    /// Names of the active members, and whether they have a recovery share.
+    /// The name and recovery role of each active member.
     members: Vec<(String, RecoveryRole)>,
     pub(in crate::commands::service) threshold: u64,
 }
 
 impl Remains {
-    /// Verifies a ledger, and reads the members at its end. A stopped node has more in the log of its state directory.
-    /// `expected` is the certificate of its service, and the file with it.
+    /// Verifies a ledger and reads the service's final state from it. `log` is a stopped node's Raft log, which may
+    /// contain further transactions. `expected` is the expected service certificate and the file that it came from.
     pub(in crate::commands::service) fn read(
         directory: &Path,
         snapshots: &Path,
@@ -125,13 +125,13 @@ impl Remains {
         })
     }
 
-    /// Returns the number of transactions in the ledger after the last signed one.
+    /// Returns the number of transactions that follow the last signed transaction.
     fn unsigned(&self) -> u64 {
         let last = self.report.last.map_or(0, |last| last.seqno);
         last.saturating_sub(self.last.seqno)
     }
 
-    /// Adds rows to a table.
+    /// Adds rows that summarise the recoverable state to `table`.
     pub(in crate::commands::service) fn describe(&self, table: &mut Table) {
         let names = |names: Vec<&str>| one_line(&names.join(", ")).into_owned();
         let status = self.report.services.last().map_or("", |seen| &seen.status);
@@ -164,13 +164,13 @@ impl Remains {
     }
 }
 
-/// Hours and minutes, UTC.
+/// Formats a Unix time as `HH:MM UTC`.
 fn time_of_day(time: i64) -> String {
     let minutes = time.rem_euclid(86_400) / 60;
     format!("{:02}:{:02} UTC", minutes / 60, minutes % 60)
 }
 
-/// Adds the time of the last signature.
+/// Returns `state` together with the time of its last signature.
 fn with_time(state: State) -> Result<(State, Option<i64>), LedgerError> {
     let signature = state.get(tables::COSE_SIGNATURES, &UNIT_KEY);
     let signature = signature.map(|signature| cose_bytes(&signature.value)).transpose()?;
@@ -179,7 +179,7 @@ fn with_time(state: State) -> Result<(State, Option<i64>), LedgerError> {
     Ok((state, time))
 }
 
-/// Returns the public tables after a transaction, and the time of its signature.
+/// Replays the ledger up to `last`, and returns the public tables and the time of the last signature.
 fn last_state(directory: &Path, last: TxId) -> Result<(State, Option<i64>), LedgerError> {
     let mut state = State::default();
     let mut signed_at = None;
