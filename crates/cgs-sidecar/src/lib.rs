@@ -29,12 +29,13 @@ use tokio::{
 
 use settings::HandedPin;
 
-/// Port of `cgs sidecar`.
+/// Default port of `cgs sidecar`.
 pub const PORT: u16 = 8300;
 
-/// Time limit for the last pin, since the service may have become silent. Longer than its nodes may lag.
+/// Time limit for pinning the final receipt at shutdown, in case the service is unresponsive. This is longer than the
+/// service's nodes are allowed to lag.
 const PIN_TIMEOUT: Duration = Duration::from_secs(4);
-/// Time limit for printing the pin.
+/// Time limit for printing the pinned receipt.
 const PRINT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serve secrets, tokens, certificates and audit events to a clean room's workloads
@@ -100,7 +101,8 @@ pub async fn run(args: &SidecarArgs, output: Printer) -> Result {
     }
     logging::start_for_server(output.is_json())?;
     let settings = &args.settings;
-    // Agents and forwarders of a clean room are beside it, where no proxy reaches them.
+    // Bypass any proxy for local addresses, because a proxy cannot reach the agents and forwarders that run next to the
+    // sidecar.
     net::proxy::direct_on_this_machine();
     let room = CleanRoom::new(settings.link()?, settings.credentials()?);
     let room = settings
@@ -115,7 +117,7 @@ pub async fn run(args: &SidecarArgs, output: Printer) -> Result {
     }
     let mut files = args.token_files.of(&room)?;
     let port = Port::reserve(SocketAddr::new(args.address, args.port))?;
-    // An open port signals readiness.
+    // Start listening only when ready, because the open port is the readiness signal.
     let ready = async {
         room.until_answering().await;
         if let Some(contract) = settings.contract() {
@@ -134,7 +136,8 @@ pub async fn run(args: &SidecarArgs, output: Printer) -> Result {
     leave(&room, output).await
 }
 
-/// Returns an error if the service has no policy for the contract: usually the name is misspelt.
+/// Returns an error if the service has no attestation policy for the contract, which usually means that the contract ID
+/// is misspelt.
 async fn require_policy(contract: &str, room: &CleanRoom) -> Result {
     if room.has_policy().await {
         return Ok(());
@@ -147,11 +150,11 @@ async fn require_policy(contract: &str, room: &CleanRoom) -> Result {
     ))
 }
 
-/// Serves until a signal arrives, and then until all responses are sent or a second signal arrives.
+/// Serves requests until a signal arrives, then drains in-flight responses unless a second signal arrives.
 async fn serve(listener: TcpListener, room: &CleanRoom, files: Vec<TokenFile>, places: Vec<DataPlace>) -> Result {
     let (stopping, stops) = oneshot::channel();
     let stop = async {
-        // Without signal handlers the process can only be killed, which is safe.
+        // If the signal handlers cannot be installed, the process can only be killed, which is safe.
         let _ = stop_requested().await;
         let _ = stopping.send(());
     };
@@ -173,7 +176,7 @@ struct Port {
     address: SocketAddr,
 }
 
-/// Most connections in the accept queue.
+/// Maximum number of connections in the accept queue.
 const BACKLOG: u32 = 1024;
 
 impl Port {
@@ -183,7 +186,8 @@ impl Port {
         } else {
             TcpSocket::new_v6()
         }?;
-        // As for every listener: closed connections of an earlier process do not block the port.
+        // Set `SO_REUSEADDR`, as listeners normally do, so that a previous process's closed connections do not block
+        // the port.
         socket.set_reuseaddr(true)?;
         socket.bind(address).map_err(|why| cannot_listen(address, &why))?;
         Ok(Self { socket, address })
@@ -209,7 +213,8 @@ fn cannot_listen(address: SocketAddr, why: &std::io::Error) -> CommandError {
     ))
 }
 
-/// Prints the pin. If the service does not respond in time, prints the pin of the last check.
+/// Prints the pinned receipt at shutdown. If the service does not respond in time, prints the receipt from the last
+/// check.
 async fn leave(room: &CleanRoom, output: Printer) -> Result {
     let silent = || {
         let why = format!("the latest transactions could not be pinned within {PIN_TIMEOUT:?}");
@@ -241,10 +246,10 @@ async fn leave(room: &CleanRoom, output: Printer) -> Result {
     failure.map_or(Ok(()), Err)
 }
 
-/// Prints a value, unless nobody reads standard output: that must not keep the process from ending.
+/// Prints a value, giving up after a timeout so that a blocked standard output cannot prevent the process from exiting.
 async fn print(output: Printer, value: Value) -> Result {
     let (done, printed) = oneshot::channel();
-    // No task of the runtime, since its end would wait for this.
+    // Use a plain thread rather than a runtime task, because runtime shutdown would wait for the task.
     thread::Builder::new()
         .name("output".into())
         .spawn(move || done.send(output.row(value)))?;

@@ -1,4 +1,4 @@
-//! Sources of evidence and tokens on the machine of a clean room.
+//! Evidence sources and token files on the machine that runs a clean room.
 
 mod token_files;
 
@@ -12,19 +12,20 @@ use sidecar::{Credentials, Result};
 
 pub(crate) use token_files::{TokenFiles, write_first_tokens};
 
-/// Device of SEV-SNP guests without a paravisor.
+/// The device that SEV-SNP guests without a paravisor have.
 const GUEST: &str = "/dev/sev-guest";
 
-/// Time limit for each request for certificates.
+/// Time limit for each request to an endorsement certificate server.
 const CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Retries for a server that another one can stand in for.
+/// Number of retries for a certificate server that has a fallback.
 const CERTIFICATES_RETRIES: u32 = 1;
 
-/// Retries for the last server: about two and a half minutes if it limits its clients, as AMD's service does.
+/// Number of retries for the last certificate server. This takes about two and a half minutes if the server rate-limits
+/// clients, as AMD's does.
 const LAST_CERTIFICATES_RETRIES: u32 = 6;
 
-/// Path of Azure's service for the certificates of a machine, which is part of its address in pods.
+/// URL path of THIM, Azure's service for a machine's certificates. The endpoint given to pods includes this path.
 const THIM_PATH: &str = "/metadata/THIM/amd/certification";
 
 /// Sources of this machine's attestation evidence.
@@ -61,8 +62,8 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// Selects the source: in a container the agent beside it; in a virtual machine the kernel, or else the agent for the virtual
-    /// TPM, or that of a Kata guest.
+    /// Selects the evidence source. A confidential container uses the SKR agent that runs next to it. A virtual machine
+    /// uses the kernel if possible, then the vTPM agent, then the Kata guest agent.
     pub(super) fn credentials(&self) -> Result<Credentials> {
         let agent = |port: u16| format!("http://localhost:{port}");
         if self.uvm_security_context_dir.is_some() {
@@ -83,7 +84,7 @@ impl Machine {
         Credentials::fresh(Certified::new(agents, certificates))
     }
 
-    /// Returns the source of certificates for processors.
+    /// Returns the source of the CPU's endorsement certificates. `usual` lists the default server types.
     fn certificates(&self, usual: &[&str]) -> Result<Certificates> {
         Ok(Certificates::new(
             self.certificates_dir.clone(),
@@ -92,8 +93,8 @@ impl Machine {
         )?)
     }
 
-    /// Returns the configured servers, or those of the `usual` types. A pod that is told the address of THIM asks that first: it
-    /// has the certificates of this machine, and limits nobody.
+    /// Returns the configured certificate servers or, by default, servers of the `usual` types. A pod that was given a
+    /// THIM endpoint tries THIM first, because THIM has this machine's certificates and no rate limit.
     fn servers(&self, usual: &[&str]) -> Vec<Server> {
         let thim = self.thim();
         let mut servers = self.endorsements_server.clone();
@@ -122,10 +123,10 @@ impl Machine {
             .collect()
     }
 
-    /// Returns Azure's service THIM at the address that this container was told.
+    /// Returns Azure's THIM service at the endpoint given to this container, if there is one.
     fn thim(&self) -> Option<Online> {
         let address = self.thim_endpoint.as_deref()?;
-        // Outside of confidential pods nothing replaces the placeholder.
+        // Outside confidential pods, the endpoint is an unreplaced `===` placeholder.
         if address.starts_with("===") {
             return None;
         }

@@ -79,15 +79,15 @@ pub(super) struct Settings {
     machine: Machine,
 }
 
-/// A pin as a clean room prints it for the next one.
+/// The pinned receipt and related state that a sidecar prints on exit, for the next clean room to load.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct HandedPin {
     #[serde(flatten)]
     pub(super) pin: Pin,
-    /// The members of the service, by whom the next clean room recognises it after a recovery.
+    /// The service's members, which the next clean room uses to recognise the service after a recovery.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) witnesses: Option<SignedWitnesses>,
-    /// Addresses of the nodes, since those that the settings name may have been replaced.
+    /// The nodes' current addresses, since the nodes in the sidecar's settings may have been replaced.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) addresses: Vec<String>,
 }
@@ -112,7 +112,8 @@ struct DiscoverySettings {
     discovery_skip_digests: bool,
 }
 
-/// Ignores an empty environment variable: container templates set unused variables to nothing.
+/// Treats an argument's environment variable as unset if it is empty, because container templates set unused variables
+/// to the empty string.
 pub(super) fn unless_empty(argument: Arg) -> Arg {
     let value = argument.get_env().and_then(std::env::var_os);
     if value.is_some_and(|value| value.is_empty()) {
@@ -123,7 +124,7 @@ pub(super) fn unless_empty(argument: Arg) -> Arg {
 }
 
 impl Settings {
-    /// Connects to the service without sending anything.
+    /// Builds the link to the service. No request is sent yet.
     pub(super) fn link(&self) -> Result<Link> {
         let [url, others @ ..] = self.endpoint.as_slice() else {
             return Err(missing("the service URL", "--endpoint (ccrgovEndpoint)"));
@@ -147,8 +148,10 @@ impl Settings {
         })
     }
 
-    /// The path of the contract; `None` if each request names its contract. That is a way to start ccr-governance, whose
-    /// settings are environment variables. On a command line without a contract, it was forgotten.
+    /// Returns the contract's API path prefix, or `None` if each request specifies its own contract.
+    ///
+    /// ccr-governance, which is configured through environment variables, can be started without a contract. On a
+    /// command line, a missing contract is treated as a mistake.
     pub(super) fn prefix(&self) -> Result<Option<String>> {
         if let Some(id) = &self.contract {
             return Ok(Some(format!("app/contracts/{id}")));
@@ -163,7 +166,7 @@ impl Settings {
         }
     }
 
-    /// The contract that was named with `--contract`.
+    /// Returns the contract ID given with `--contract`, if any.
     pub(super) fn contract(&self) -> Option<&str> {
         self.contract.as_deref()
     }
@@ -207,7 +210,7 @@ impl Settings {
         }
     }
 
-    /// The attestation policy for nodes, if any.
+    /// Returns the attestation policy that the service's nodes must meet, if one is configured.
     fn nodes(&self) -> Option<NodePolicy> {
         NodePolicy::promised(self.expect_measurement.as_deref(), self.expect_host_data.as_deref())
     }
@@ -266,7 +269,7 @@ impl DiscoverySettings {
             ));
         }
         let digests = match (&self.discovery_constitution_digest, &self.discovery_app_digest) {
-            // Templates set both to placeholders in this case.
+            // Templates set both digests to placeholders when digest checks are skipped.
             _ if self.discovery_skip_digests => None,
             (Some(constitution), Some(application)) => Some(Digests {
                 constitution: constitution.clone(),
@@ -292,7 +295,8 @@ fn missing(setting: &str, how: &str) -> CommandError {
     argument!("{setting} must be set. Use {how}")
 }
 
-/// Parses a certificate: PEM in base64 as for ccr-governance, with or without line breaks, or plain PEM.
+/// Parses a certificate from base64-encoded PEM (as ccr-governance takes it, with or without line breaks) or from plain
+/// PEM.
 fn certificate(text: &str) -> Result<Certificate> {
     let malformed = |why: String| usage!("serviceCert is not a base64-encoded PEM certificate: {why}");
     let keys = KeyFile::read(Path::new("serviceCert"), text.as_bytes(), &|| {

@@ -5,7 +5,8 @@ use std::{path::PathBuf, time::Duration};
 use cli_support::{error::CommandError, files::is_in_memory};
 use sidecar::{CleanRoom, TokenFile, TokenRequest};
 
-/// Time limit for the first token of a file, until which the port stays closed. A service may have no token key yet.
+/// Time limit for fetching a token file's first token, during which the sidecar's port stays closed. The service may
+/// not have a token signing key yet.
 const FIRST_TOKEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Options for files with ID tokens.
@@ -36,10 +37,10 @@ pub(crate) struct TokenFiles {
     token_lifetime: Option<u64>,
 }
 
-/// Writes the first tokens before the clean room reports readiness.
+/// Writes each file's first token before the clean room reports that it is ready.
 pub(crate) async fn write_first_tokens(files: &mut [TokenFile], room: &CleanRoom) {
     for file in files {
-        // A failed request is repeated later.
+        // Ignore failures, because the request is retried later.
         let _ = tokio::time::timeout(FIRST_TOKEN_TIMEOUT, file.refresh(room)).await;
     }
 }
@@ -51,7 +52,7 @@ fn file(text: &str) -> std::result::Result<(PathBuf, String), String> {
     }
 }
 
-/// Finds the number of a group in /etc/group.
+/// Parses a numeric group ID, or looks up a group name in `/etc/group`.
 fn group(text: &str) -> std::result::Result<u32, String> {
     if let Ok(number) = text.parse() {
         return Ok(number);
@@ -66,7 +67,7 @@ fn group(text: &str) -> std::result::Result<u32, String> {
 }
 
 impl TokenFiles {
-    /// Prepares the files without writing a token.
+    /// Prepares the token files without writing any tokens yet.
     pub(crate) fn of(&self, room: &CleanRoom) -> std::result::Result<Vec<TokenFile>, CommandError> {
         let one = |(path, audience): &(PathBuf, String)| {
             let usual = room.token_for(audience)?;
