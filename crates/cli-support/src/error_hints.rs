@@ -1,8 +1,8 @@
-//! The next step after an error of the client, by its kind and the error code of the service.
+//! Suggests the next step after a client error, based on the error's kind and the service's error code.
 
 use client::{ClientError, RefusalCause};
 
-/// Returns the end of an error's text, for [`client::advise_with`].
+/// Returns the advice to append to an error's message. Registered with [`client::advise_with`].
 pub fn after(error: &ClientError) -> Option<String> {
     let step = match error {
         ClientError::ServiceChanged { .. } => ", then pass it to `cgs login`.",
@@ -28,7 +28,7 @@ pub fn after(error: &ClientError) -> Option<String> {
     Some(step.to_owned())
 }
 
-/// Returns the next step after a refusal with an error code, where its message does not name one.
+/// Returns advice for a service error code whose message does not already suggest a next step.
 fn after_code(code: &str) -> &'static str {
     match code {
         "ServiceResuming" => "Run `cgs status` to see which members still need to confirm.",
@@ -56,7 +56,7 @@ fn after_code(code: &str) -> &'static str {
     }
 }
 
-/// Returns the next step after a refusal whose cause its code leaves open.
+/// Returns advice for a refusal whose error code alone does not identify the cause.
 fn after_cause(cause: RefusalCause) -> &'static str {
     match cause {
         RefusalCause::NobodyReviews => "To propose a reviewer, run `cgs contract extend` with --first-reviewer.",

@@ -9,15 +9,15 @@ use crate::{
     usage,
 };
 
-/// Largest input file in bytes: the service accepts request bodies of 1 MB.
+/// Maximum size of an input file, in bytes. The service accepts request bodies of up to 1 MB.
 const MAX: u64 = 1 << 20;
 
-/// Reads a text file in any usual encoding, or standard input for `-`.
+/// Reads a text file in any common encoding, or standard input if `path` is `-`.
 pub fn text(path: &Path) -> Result<String> {
     open(path, |file| strict_input::text::read(file, MAX)).map_err(CommandError::file(path))
 }
 
-/// Reads the bytes of a file, or of standard input for `-`.
+/// Reads the bytes of a file, or of standard input if `path` is `-`.
 pub fn bytes(path: &Path) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
     open(path, |file| file.take(MAX + 1).read_to_end(&mut bytes)).map_err(CommandError::file(path))?;
@@ -27,7 +27,7 @@ pub fn bytes(path: &Path) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The name of an input file for error messages.
+/// Returns the name of an input file for use in error messages.
 pub fn input_name(path: &Path) -> String {
     if path == Path::new("-") {
         "standard input".to_owned()
@@ -36,7 +36,7 @@ pub fn input_name(path: &Path) -> String {
     }
 }
 
-/// Whether a file system is in memory: tmpfs or ramfs, by their numbers in statfs(2).
+/// Whether `directory` is on tmpfs or ramfs, identified by their magic numbers in statfs(2).
 pub fn is_in_memory(directory: &Path) -> bool {
     statfs(directory).is_ok_and(|found| matches!(found.f_type, 0x0102_1994 | 0x8584_58f6))
 }

@@ -6,7 +6,8 @@ use crypto::{Certificate, KeyFile, KeyFileError, Zeroizing};
 
 use crate::{error::Result, files, usage};
 
-/// Extracts an item from a file. `expected` names the expected content. Also returns whether the file has a private key.
+/// Parses a key file and extracts an item with `take`. `expected` describes the item in error messages. Also returns
+/// whether the file contains a private key.
 pub fn take<T>(
     file: &Path,
     expected: &str,
@@ -18,7 +19,7 @@ pub fn take<T>(
     taken.map_err(|why| usage!("{} is not {expected}: {why}", file.display()))
 }
 
-/// Reads the certificate of a service: the first one in a file.
+/// Reads a service certificate, which is the first certificate in the file.
 pub fn of_service(file: &Path) -> Result<Certificate> {
     let first = |keys: &KeyFile| {
         keys.certificates()

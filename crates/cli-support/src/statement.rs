@@ -4,7 +4,8 @@ use std::path::Path;
 
 use crate::{error::Result, files, usage};
 
-/// Reads a signed statement. Other tools sign as well, in a form that no transparency ledger of this kind takes.
+/// Reads a signed statement in COSE format. Rejects JSON, which other signing tools produce but this kind of
+/// transparency ledger does not accept.
 pub fn read(file: &Path) -> Result<Vec<u8>> {
     let statement = files::bytes(file)?;
     if statement.trim_ascii_start().starts_with(b"{") {
