@@ -1,4 +1,4 @@
-//! Endpoints under `/app`: contracts, documents, policies, secrets and the records of clean rooms.
+//! Client methods for the `/app` endpoints: contracts, documents, policies, secrets and clean room records.
 
 mod approvers;
 mod budgets;
@@ -58,8 +58,7 @@ struct NamedItem {
     id: String,
 }
 
-/// Checks that the response describes the requested item. A caller would otherwise take the data of another item for
-/// it.
+/// Checks that the response describes the requested item, so that the caller cannot mistake another item's data for it.
 fn check_id(id: &str, answer: Value) -> Result<Value> {
     match answer.get("id").and_then(Value::as_str) {
         Some(found) if found == id => Ok(answer),
@@ -71,28 +70,30 @@ fn check_id(id: &str, answer: Value) -> Result<Value> {
 }
 
 impl Service {
-    /// Requests something with GET. `what` names it in errors.
+    /// Sends a GET request and parses the JSON response. `what` describes the response in error messages.
     async fn fetch<T: DeserializeOwned>(&self, path: &str, what: &'static str) -> Result<T> {
         self.connection().get(path).await?.json(what)
     }
 
-    /// Requests something that the service returns to POST, which changes nothing here. `what` names it in errors.
+    /// Sends a POST request to a read-only endpoint and parses the JSON response. `what` describes the response in
+    /// error messages.
     async fn read<T: DeserializeOwned>(&self, path: &str, what: &'static str) -> Result<T> {
         self.connection().post_idempotent(path, Body::Empty).await?.json(what)
     }
 
-    /// Returns the name, version and build of the application (`GET /app/version`).
+    /// Returns the application's name, version and build (`GET /app/version`).
     ///
     /// # Errors
-    /// See [`ClientError`]; this holds for every method.
+    /// See [`ClientError`] for the errors that any request can return.
     pub async fn application(&self) -> Result<AppVersion> {
         self.fetch("/app/version", "/app/version").await
     }
 
-    /// Returns the sorted ids of the contracts in `state`; with `None`, of the drafts and accepted contracts.
+    /// Returns the sorted IDs of the contracts in `state`, or of all drafts and accepted contracts if `state` is
+    /// `None`.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn contracts(&self, state: Option<ContractState>) -> Result<Vec<String>> {
         let query = state.map(|state| format!("?state={state}")).unwrap_or_default();
         let answer = self.connection().get(&format!("/app/contracts{query}")).await?;
@@ -105,54 +106,56 @@ impl Service {
     /// Returns a contract in its current state.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn contract(&self, id: &str) -> Result<Contract> {
         self.contract_json(id)
             .await
             .and_then(|value| serde_json::from_value(value).map_err(|why| ClientError::malformed("the contract", why)))
     }
 
-    /// Returns a contract as the JSON document of the service. A proposal of the contract has to contain this
-    /// document.
+    /// Returns a contract as the service's raw JSON. A proposal to accept the contract must contain this JSON.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn contract_json(&self, id: &str) -> Result<Value> {
         check_id(id, self.read(&path::contract(id)?, "the contract").await?)
     }
 
-    /// Writes a draft and returns its new version. `version` is the version to replace; `None` creates the draft.
+    /// Writes a contract draft and returns its new version. `version` is the version to replace, or `None` to create
+    /// the draft.
     ///
     /// # Errors
-    /// As [`Self::application`]: 409 if the draft exists already, 412 if it has another version.
+    /// 409 if the draft already exists, 412 if it is at a different version, and the common request errors (see
+    /// [`Self::application`]).
     pub async fn put_contract(&self, id: &str, data: &Value, version: Option<&str>) -> Result<TxId> {
         let mut draft = Map::from_iter([("data".to_owned(), data.clone())]);
         draft.extend(version.map(|version| ("version".to_owned(), version.into())));
         self.put_draft(&path::contract(id)?, draft).await
     }
 
-    /// Returns the accepted deployment specification of a contract.
+    /// Returns a contract's accepted deployment specification.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn deployment_spec(&self, contract: &str) -> Result<Deployment> {
         let path = path::contract(contract)? + "/deploymentspec";
         self.read(&path, "the deployment spec").await
     }
 
-    /// Returns the accepted deployment information of a contract.
+    /// Returns a contract's accepted deployment information.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn deployment_info(&self, contract: &str) -> Result<Deployment> {
         let path = path::contract(contract)? + "/deploymentinfo";
         self.read(&path, "the deployment info").await
     }
 
-    /// Returns the states that a proposal has had, oldest first.
+    /// Returns a proposal's state history, oldest first.
     ///
     /// # Errors
-    /// As [`Self::application`]; [`ClientError::NotYet`] while the service rebuilds its index.
+    /// [`ClientError::NotYet`] while the service rebuilds its index, and the common request errors (see
+    /// [`Self::application`]).
     pub async fn proposal_history(&self, id: &str) -> Result<Vec<HistoricalState>> {
         let path = format!("/app/proposals/{}/historical", path::segment("proposal", id)?);
         Pages::new(self, path, "the proposal history").all().await

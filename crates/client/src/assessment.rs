@@ -1,5 +1,5 @@
-//! Assessment of a service before a member acknowledges its state (D32, D42): the members, the constitution, the
-//! attested software, and the powers of each single party.
+//! Assesses a service before a member acknowledges its state (D32, D42). The assessment covers the members, the
+//! constitution, the attested software, and what each party can do unilaterally.
 
 mod expiry;
 mod finding;
@@ -24,50 +24,50 @@ use crate::{Invitation, Member, NodePolicy, NodeState, Quote, Result, Service, S
 /// Expected properties of the service.
 #[derive(Debug, Clone, Copy)]
 pub struct Expectations<'a> {
-    /// Constitution that ships with this client.
+    /// The constitution bundled with this client.
     pub constitution: &'a str,
-    /// Invitation of the member.
+    /// The member's invitation, if it has one.
     pub invitation: Option<&'a Invitation>,
-    /// SHA-256 of the only accepted executable, hex.
+    /// Hex-encoded SHA-256 hash of the only executable to accept.
     pub build: Option<&'a str>,
 }
 
-/// Result of an assessment.
+/// The overall outcome of an assessment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// All findings are as expected, and the attestation evidence has the expected values. These prove the software unless
-    /// [`Assessment::has_bare_measurement`] is true.
+    /// All findings match the expectations, and the attestation evidence contains the expected values. This proves
+    /// which software is running, unless [`Assessment::has_bare_measurement`] is true.
     Verified,
-    /// No finding contradicts the expectations, but no evidence proves the software.
+    /// No finding contradicts the expectations, but there is no evidence of which software is running.
     NotVerifiable,
     /// At least one finding contradicts the expectations.
     NotAsExpected,
 }
 
-/// Findings about a service.
+/// The findings from assessing a service.
 #[derive(Debug)]
 pub struct Assessment {
-    /// The assessed state, for [`Service::activate`].
+    /// The assessed state, to pass to [`Service::activate`].
     pub judged: Judged,
-    /// Text of the constitution.
+    /// Source code of the service's constitution.
     pub constitution: String,
-    /// Members.
+    /// The service's members.
     pub members: Vec<Member>,
-    /// Findings, the most important first.
+    /// The findings, most severe first.
     pub findings: Vec<Finding>,
-    /// Powers of each single party.
+    /// The actions that each party can take unilaterally.
     pub powers: Vec<Power>,
 }
 
 impl Assessment {
-    /// Returns whether the evidence rests on a launch measurement alone, which covers cgs only if it was computed from an image that
-    /// contains cgs.
+    /// Returns whether the evidence relies solely on a launch measurement. Such a measurement covers cgs only if it was
+    /// computed from an image that contains cgs.
     #[must_use]
     pub fn has_bare_measurement(&self) -> bool {
         self.findings.iter().any(|finding| finding.what == LAUNCH_MEASUREMENT)
     }
 
-    /// Returns the result.
+    /// Returns the overall outcome, which is determined by the most severe finding.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         let worst = self.findings.iter().map(|finding| finding.level).max();
@@ -79,27 +79,28 @@ impl Assessment {
     }
 }
 
-/// Responses of the service that an assessment is based on.
+/// The service responses on which an assessment is based.
 pub(crate) struct Facts {
     pub(crate) info: ServiceInfo,
     pub(crate) node: NodeState,
     pub(crate) quote: Quote,
-    /// Accepted join policy; `None` on the platform `virtual`.
+    /// The join policy that the members accepted. `None` on the `virtual` platform.
     pub(crate) voted_policy: Option<NodePolicy>,
-    /// Program of the members that admits nodes by signed statements about their software.
+    /// The members' join program, which admits nodes based on signed statements about their software.
     pub(crate) join_program: Option<String>,
-    /// Certificate of the TLS connection.
+    /// The certificate that the node presented in the TLS handshake.
     pub(crate) tls: Option<Certificate>,
 }
 
 impl Service {
-    /// Acknowledges the state of the service unless it differs from the assessed one (D42).
+    /// Acknowledges the service state, provided that it still matches the assessed state (D42).
     ///
-    /// The service first computes the digest, then the state is read again. That state is at or after the digest, so
-    /// if it equals the assessed one, no decision was made before the digest either.
+    /// The service computes the state digest first, and only then is the state read again. The state that is read is
+    /// therefore at least as recent as the digest. If it equals the assessed state, no decision was made between the
+    /// assessment and the digest either.
     ///
     /// # Errors
-    /// Errors of the requests. The inner error lists the differences.
+    /// The outer error reports a failed request. The inner error lists the differences from the assessed state.
     pub async fn activate(&self, judged: &Judged) -> Result<Result<String, Vec<String>>> {
         let digest = self.update_state_digest().await?;
         let constitution = self.constitution().await?;
@@ -132,10 +133,10 @@ async fn facts(service: &Service) -> Result<Facts> {
     })
 }
 
-/// Reads the state of a service and compares it with the expectations.
+/// Reads a service's state and compares it with the expectations.
 ///
 /// # Errors
-/// Errors of the requests. An unexpected response is a finding, not an error.
+/// Fails if a request fails. An unexpected response is reported as a finding, not an error.
 pub async fn assess(service: &Service, expectations: Expectations<'_>) -> Result<Assessment> {
     let mut assessment = assess_state(service, expectations).await?;
     assessment.findings.extend(trusted_verifiers(service).await?);
@@ -145,10 +146,10 @@ pub async fn assess(service: &Service, expectations: Expectations<'_>) -> Result
     Ok(assessment)
 }
 
-/// As [`assess`], without the [`trusted_verifiers`], which take a request for each contract.
+/// Like [`assess`], but skips [`trusted_verifiers`], which needs one request per contract.
 ///
 /// # Errors
-/// As [`assess`].
+/// See [`assess`].
 pub async fn assess_state(service: &Service, expectations: Expectations<'_>) -> Result<Assessment> {
     let facts = facts(service).await?;
     let constitution = service.constitution().await?;

@@ -1,4 +1,4 @@
-//! Copies of a ledger, fetched and verified while the service runs.
+//! Ledger backups, downloaded and verified while the service is running.
 //!
 //! ```no_run
 //! # async fn example(service: &client::Service) -> Result<(), client::backup::BackupError> {
@@ -9,17 +9,17 @@
 //! # }
 //! ```
 //!
-//! | In the directory | |
+//! | Path | Contents |
 //! |---|---|
-//! | `ledger/` | verified chunks, and the first transactions of the one that the node is writing |
-//! | `snapshots/` | verified snapshots |
-//! | `incoming/` | files that are not complete or not verified yet |
-//! | `manifest.json` | size and digest of each verified file |
-//! | `backup.lock` | marks the directory, and is locked while a process uses it |
+//! | `ledger/` | Verified chunks, and the committed prefix of the chunk that the node is still writing |
+//! | `snapshots/` | Verified snapshots |
+//! | `incoming/` | Files that are incomplete or not yet verified |
+//! | `manifest.json` | The size and digest of each verified file |
+//! | `backup.lock` | Marks the directory as a backup, and is locked while a process uses it |
 //!
-//! A file is verified before it gets its name, and no later answer of the service replaces it. A service can be
-//! recovered from the directory, and auditors can read it. Each run compares the files with the manifest, and fetches again
-//! what was lost or damaged.
+//! A file is moved to its final name only after verification, and no later response from the service can replace it.
+//! The directory can be used for disaster recovery and read by auditors. Each run checks the files against the manifest
+//! and downloads any lost or damaged files again.
 
 mod directory;
 mod error;
@@ -40,34 +40,34 @@ use directory::{Directory, blocking};
 pub use error::BackupError;
 use manifest::{Manifest, Reading};
 
-/// Attempts at finding a file that the node renames at the same moment.
+/// Maximum number of attempts to fetch a file that the node is concurrently renaming.
 const MAX_ATTEMPTS: usize = 5;
 const PREFIX_SUFFIX: &str = ".committed_prefix";
 
-/// A copy of a ledger.
+/// A verified local copy of a service's ledger.
 #[derive(Debug)]
 pub struct Backup {
     directory: Arc<Directory>,
     manifest: Manifest,
-    /// Files that are not as they were verified.
+    /// Files that have changed or disappeared since they were verified.
     damaged: Vec<Damage>,
-    /// The state after the verified complete chunks.
+    /// Verification state after the last verified complete chunk.
     complete: Continuation,
-    /// The next chunk after these, if it is missing or damaged.
+    /// The chunk that follows the verified complete chunks, if it is missing or damaged.
     broken: Option<Damage>,
     /// The last verified transaction.
     last: Option<TxId>,
-    /// The last transaction that the copy has had, even if its file is damaged.
+    /// The latest transaction that the backup has ever contained, even if its file is now damaged.
     known: Option<TxId>,
 }
 
-/// A file of the copy that was lost or damaged.
+/// A backup file that was lost or damaged.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Damage {
-    /// The file.
+    /// Name of the affected file.
     pub file: String,
-    /// The fault.
+    /// Description of the damage.
     pub fault: String,
 }
 
@@ -75,11 +75,11 @@ pub struct Damage {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Progress {
-    /// The file.
+    /// Name of the file being downloaded.
     pub file: String,
-    /// Bytes that have arrived, including those of earlier attempts.
+    /// Bytes received so far, including those from previous attempts.
     pub done: u64,
-    /// Its size.
+    /// Total file size, in bytes.
     pub total: u64,
 }
 
@@ -87,32 +87,32 @@ pub struct Progress {
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Update {
-    /// The new files.
+    /// Names of the files added to the backup.
     pub files: Vec<String>,
-    /// Their size.
+    /// Total size of the added files, in bytes.
     pub bytes: u64,
-    /// The last transaction of the copy.
+    /// ID of the last verified transaction in the backup.
     pub verified: Option<String>,
-    /// Files of the copy that were lost or damaged, and have been fetched again.
+    /// Lost or damaged backup files that were downloaded again.
     pub restored: Vec<Damage>,
-    /// Whether the primary confirms the node that was asked. Otherwise the service may have later transactions.
+    /// Whether the primary confirmed that the queried node is up to date. If not, the service may have newer
+    /// transactions.
     pub is_confirmed: bool,
 }
 
-/// The file with the next transactions.
+/// The ledger file that contains the next transactions to back up.
 enum Next {
-    /// A complete chunk.
     Complete(ChunkName),
-    /// The committed transactions of the chunk that is being written: the first and the last one.
+    /// The committed prefix of the chunk that is still being written, given by its first and last sequence numbers.
     Open(u64, u64),
 }
 
 impl Backup {
-    /// Opens a copy, or begins one in a new or empty directory. Compares all files with the manifest, and verifies the chunks
-    /// after the last snapshot again; all chunks, if there is no manifest.
+    /// Opens an existing backup, or starts one in a new or empty directory. Checks all files against the manifest and
+    /// re-verifies the chunks after the last snapshot, or all chunks if there is no manifest.
     ///
     /// # Errors
-    /// The directory has other files, is in use, or cannot be read.
+    /// Fails if the directory contains unrelated files, is in use or cannot be read.
     pub async fn open(directory: &Path) -> Result<Self, BackupError> {
         let path = directory.to_owned();
         blocking(move || {
@@ -147,17 +147,18 @@ impl Backup {
         .await
     }
 
-    /// Returns the last transaction of the copy; `None` if there is none yet.
+    /// Returns the last transaction in the backup, or `None` if the backup is empty.
     #[must_use]
     pub fn last(&self) -> Option<TxId> {
         self.last.max(self.known)
     }
 
-    /// Replaces files that were lost or damaged, and fetches what the service has beyond this copy, from the node with the
-    /// newest state. An interrupted download is resumed by the next call.
+    /// Replaces lost or damaged files and downloads new transactions from the most up-to-date node. An interrupted
+    /// download resumes on the next call.
     ///
     /// # Errors
-    /// The service does not continue the copy, which then stays as it is; or a request fails.
+    /// Fails if a request fails, or if the service's ledger does not extend the backup. In the latter case, the backup
+    /// is left unchanged.
     pub async fn update(
         &mut self,
         service: &Service,
@@ -176,7 +177,7 @@ impl Backup {
         Ok(update)
     }
 
-    /// Checks that the service still has the last transaction of this copy.
+    /// Checks that the service's ledger still contains the backup's last transaction.
     async fn check_service(&self, service: &Service) -> Result<(), BackupError> {
         let Some(last) = self.last() else { return Ok(()) };
         service.connection().expect(last);
@@ -195,7 +196,7 @@ impl Backup {
     ) -> Result<(), BackupError> {
         self.restore(connection, update, progress).await?;
         while let Some(file) = self.differing_chunk(connection).await? {
-            // Only a copy that is whole says something about the node.
+            // A mismatch implicates the node only if the backup itself is intact.
             if self.is_whole().await? {
                 return Err(BackupError::Changed { file });
             }
@@ -205,7 +206,7 @@ impl Backup {
         self.update_snapshot(connection, update, progress).await
     }
 
-    /// Returns the last complete chunk if the node has another one of this name, or none.
+    /// Returns the name of the backup's last complete chunk if the node's copy of that chunk differs or is missing.
     async fn differing_chunk(&self, connection: &Connection) -> Result<Option<String>, BackupError> {
         let Some(name) = self.directory.chunks()?.last().copied() else {
             return Ok(None);
@@ -220,7 +221,7 @@ impl Backup {
         Ok(differs.then(|| name.to_string()))
     }
 
-    /// Writes the manifest, with the new files if the copy is whole.
+    /// Writes the manifest. New files are added to it only if the backup is intact.
     async fn record(&mut self) -> Result<(), BackupError> {
         let directory = self.directory.clone();
         let mut manifest = self.manifest.clone();
@@ -243,7 +244,7 @@ impl Backup {
         update: &mut Update,
         progress: &mut (dyn FnMut(Progress) + Send),
     ) -> Result<(), BackupError> {
-        // The chunks of earlier service identities are covered by the first signature of the current one.
+        // Chunks signed by previous service identities are authenticated by the current identity's first signature.
         let mut ahead = self.complete.clone();
         let mut waiting = Vec::new();
         let mut attempts = 0;
@@ -259,7 +260,7 @@ impl Backup {
                 Next::Open(start, _) => self.fetch_open(connection, &file, start, &ahead, progress).await,
             };
             let (verified, name, bytes) = match step {
-                // The node has completed the chunk meanwhile.
+                // The node completed and renamed the chunk in the meantime.
                 Err(BackupError::Client(ClientError::Refused { status: 404, .. })) if attempts < MAX_ATTEMPTS => {
                     attempts += 1;
                     continue;
@@ -307,14 +308,14 @@ impl Backup {
             let fetched = fetch::fetch(connection, &path, &self.directory.incoming(&file), &file, progress).await?;
             match self.directory.verify_incoming(&file, name, before).await {
                 Ok(verified) => return Ok((verified, name, fetched.length)),
-                // The part from an earlier attempt may be damaged.
+                // The partial download from a previous attempt may be corrupt.
                 Err(_) if fetched.is_resumed => self.directory.discard(&file)?,
                 Err(why) => return Err(self.directory.refuse(&file, why)),
             }
         }
     }
 
-    /// Returns whether the copy has the committed transactions of the chunk that is being written.
+    /// Returns whether the backup already has the committed prefix of the chunk that the node is still writing.
     async fn has_open(&self, connection: &Connection, file: &str, start: u64, last: u64) -> Result<bool, BackupError> {
         if self.last.map(|known| known.seqno) != Some(last) {
             return Ok(false);
@@ -327,7 +328,7 @@ impl Backup {
         }
     }
 
-    /// Fetches and verifies the committed transactions of the chunk that is being written.
+    /// Downloads and verifies the committed prefix of the chunk that the node is still writing.
     async fn fetch_open(
         &self,
         connection: &Connection,
@@ -383,7 +384,7 @@ impl Backup {
 }
 
 impl Backup {
-    /// Returns the services that may have signed a snapshot.
+    /// Returns the certificates of the service identities that may have signed a snapshot.
     fn services(&self, connection: &Connection, name: SnapshotName) -> Result<Vec<Certificate>, BackupError> {
         let report = self.complete.report().map_err(BackupError::damaged(name))?;
         let earlier = report.services.into_iter().map(|seen| seen.certificate);
@@ -391,7 +392,7 @@ impl Backup {
     }
 }
 
-/// Returns the directory with the ledger of a copy, or `directory` itself if it is none.
+/// Returns the ledger subdirectory if `directory` is a backup, or `directory` itself otherwise.
 #[must_use]
 pub fn ledger_in(directory: &Path) -> PathBuf {
     if directory.join(directory::LOCK).is_file() {
@@ -401,7 +402,8 @@ pub fn ledger_in(directory: &Path) -> PathBuf {
     }
 }
 
-/// Checks that a file has the next transaction of the copy as its first one.
+/// Parses a chunk's file name and checks that the chunk starts at `next`, the sequence number that the backup needs
+/// next.
 fn next_file(file: &str, next: u64) -> Result<Next, BackupError> {
     let name: Option<ChunkName> = file.strip_suffix(PREFIX_SUFFIX).unwrap_or(file).parse().ok();
     match name.filter(|name| !name.recovery && !name.ignored && name.end.is_some()) {

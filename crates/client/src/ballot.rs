@@ -2,20 +2,20 @@
 
 use ledger::ballots;
 
-/// Ballot of a member. `Accept` and `Reject` have the same text as those of CCF's tools, so each side recognizes the
-/// ballots of the other.
+/// A member's ballot. `Accept` and `Reject` use the same scripts as CCF's tools, so that cgs and those tools recognise
+/// each other's ballots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ballot {
-    /// Accept.
+    /// A vote in favour.
     Accept,
-    /// Reject.
+    /// A vote against.
     Reject,
     /// A script that exports `vote(proposal, proposerId)`.
     Script(String),
 }
 
 impl Ballot {
-    /// Returns the script that the service runs.
+    /// Returns the ballot script that the service evaluates.
     #[must_use]
     pub fn script(&self) -> &str {
         match self {
@@ -25,12 +25,12 @@ impl Ballot {
         }
     }
 
-    /// Returns whether a script is that of this ballot, with any white space between the words.
+    /// Returns whether `text` is this ballot's script, ignoring differences in whitespace.
     pub(crate) fn is_script(&self, text: &str) -> bool {
         self.script().split_whitespace().eq(text.split_whitespace())
     }
 
-    /// Returns the ballot with this script text.
+    /// Creates a ballot from a script, recognising the standard accept and reject scripts.
     #[must_use]
     pub fn from_script(text: String) -> Self {
         [Self::Accept, Self::Reject]

@@ -1,63 +1,63 @@
-//! Last changes of records: when, in which transaction, and by whom.
+//! Metadata about the most recent change to each record: its time, transaction and author.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{ClientError, Pages, Result, Service, application::path};
 
-/// Last change of a record.
+/// The most recent change to a record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Change {
-    /// Id of the record.
+    /// ID of the changed record.
     pub id: String,
-    /// The transaction, for which a receipt exists.
+    /// ID of the transaction that made the change, which can be used to fetch a receipt.
     pub transaction_id: String,
-    /// Time of the transaction in seconds since 1970, by the clock of the node; `None` if it is unknown.
+    /// Unix time of the transaction in seconds, according to the node's clock. `None` if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<i64>,
-    /// Id of the member or user who sent the request; `None` if the ledger does not name one.
+    /// ID of the member or user that sent the request, or `None` if the ledger does not record a sender.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
 }
 
-/// Records with a known last change.
+/// The kinds of record for which the service tracks the most recent change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ChangeKind {
-    /// Drafts of contracts, by contract.
+    /// Contract drafts, by contract ID.
     Contracts,
-    /// Accepted contracts, by contract: their acceptance.
+    /// The acceptance of each contract, by contract ID.
     AcceptedContracts,
-    /// Proposals: their creation.
+    /// The creation of each proposal.
     Proposals,
-    /// Proposals: their last ballot, decision or withdrawal.
+    /// The latest vote on, decision on or withdrawal of each proposal.
     Decisions,
     /// Drafts of member documents.
     Documents,
-    /// Accepted member documents: their acceptance.
+    /// The acceptance of each member document.
     AcceptedDocuments,
     /// Drafts of user documents.
     UserDocuments,
-    /// Accepted user documents: their acceptance.
+    /// The acceptance of each user document.
     AcceptedUserDocuments,
-    /// Members: their admission, activation, or a change of their data.
+    /// Each member's admission, activation or latest data change.
     Members,
-    /// Users with a certificate.
+    /// Users that authenticate with a certificate.
     Users,
-    /// Users who authenticate with tokens.
+    /// Users that authenticate with tokens.
     Identities,
-    /// Invitations of users.
+    /// User invitations.
     Invitations,
-    /// Clean room policies, by contract.
+    /// Attestation policies, by contract ID.
     Policies,
-    /// Consent to the execution of contracts, by contract.
+    /// Consent to execute a contract, by contract ID.
     Consent,
-    /// Last releases to clean rooms, by contract.
+    /// The latest key release to a clean room, by contract ID.
     Releases,
-    /// Secrets of this contract.
+    /// The secrets of the contract with the given ID.
     Secrets(String),
-    /// Results of the clean rooms of this contract.
+    /// The clean room results of the contract with the given ID.
     Results(String),
 }
 
@@ -94,13 +94,14 @@ impl ChangeKind {
 }
 
 impl Service {
-    /// Returns the last changes of all records of a kind, newest first (`GET /app/changes`).
+    /// Returns the most recent change to every record of a kind, newest first (`GET /app/changes`).
     ///
-    /// Times are those of the nodes' clocks, which their host controls; the order is that of the ledger. A service of an
-    /// earlier version knows no changes, and one that is still rebuilding its index has changes without time and author.
+    /// The order comes from the ledger, but the times come from the nodes' clocks, which their hosts control. Older
+    /// services report no changes. A service that is still rebuilding its index reports changes without a time or
+    /// author.
     ///
     /// # Errors
-    /// As [`Self::application`], and [`ClientError::Name`] for an invalid contract id.
+    /// See [`Self::application`]. Returns [`ClientError::Name`] if the contract ID is invalid.
     pub async fn changes(&self, kind: ChangeKind) -> Result<Vec<Change>> {
         match self.pages_of_changes(&kind)?.all().await {
             Err(ClientError::Refused { status: 404, .. }) => Ok(Vec::new()),
@@ -108,10 +109,11 @@ impl Service {
         }
     }
 
-    /// Returns the newest of the [changes](Self::changes) of a kind without requesting the others; `None` if there is none.
+    /// Returns the newest [change](Self::changes) of a kind without fetching the full list, or `None` if there are no
+    /// changes.
     ///
     /// # Errors
-    /// As [`Self::changes`].
+    /// See [`Self::changes`].
     pub async fn last_change(&self, kind: ChangeKind) -> Result<Option<Change>> {
         let mut pages = self.pages_of_changes(&kind)?;
         loop {
@@ -124,7 +126,7 @@ impl Service {
         }
     }
 
-    /// Returns the newest changes of a kind: one page, up to a thousand.
+    /// Returns the first page of changes of a kind, which holds the newest changes, up to a thousand.
     pub(crate) async fn newest_changes(&self, kind: &ChangeKind) -> Result<Vec<Change>> {
         match self.pages_of_changes(kind)?.next().await {
             Ok(page) => Ok(page.unwrap_or_default()),

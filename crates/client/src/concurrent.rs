@@ -1,17 +1,17 @@
-//! Requests that are sent together.
+//! Utilities for running requests concurrently.
 
 use std::{future::poll_fn, pin::Pin, task::Poll};
 
-/// Most requests that are sent at the same time.
+/// Maximum number of requests in flight at once.
 const MAX_CONCURRENT: usize = 8;
 
-/// A future and its result.
+/// A future and, once it has completed, its output.
 struct Job<F: Future> {
     future: Pin<Box<F>>,
     output: Option<F::Output>,
 }
 
-/// Runs futures, a few at a time, and returns their results in the same order.
+/// Runs futures in concurrent batches of limited size and returns their outputs in the original order.
 pub(crate) async fn join_all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     let mut futures = futures.into_iter();
     let mut done = Vec::new();
@@ -43,7 +43,8 @@ pub(crate) async fn join_all<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     }
 }
 
-/// Runs futures together. Returns the first value, or all errors in the order of the futures.
+/// Runs futures concurrently. Returns the first successful value or, if all of them fail, the errors in the original
+/// order.
 pub(crate) async fn first_success<T, E>(futures: Vec<impl Future<Output = Result<T, E>>>) -> Result<T, Vec<E>> {
     let mut jobs: Vec<_> = futures
         .into_iter()

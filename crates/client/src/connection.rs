@@ -27,12 +27,12 @@ use crate::{
 pub(crate) use failover::{Lag, MAX_LAG};
 use nodes::{Learned, Published};
 
-/// Most addresses of a service.
+/// Maximum number of node URLs for one service.
 pub(crate) const MAX_ADDRESSES: usize = 16;
-/// Timeout of event streams, which have no end of their own.
+/// Timeout for event streams, which would otherwise never end.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(86_400);
 
-/// A response body without an end.
+/// A response body that is read incrementally and may never end.
 #[derive(Debug)]
 pub(crate) struct ResponseStream {
     response: Response,
@@ -40,7 +40,7 @@ pub(crate) struct ResponseStream {
 }
 
 impl ResponseStream {
-    /// Returns the next chunk; `None` after the service has closed the stream.
+    /// Returns the next chunk, or `None` once the service has closed the stream.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>> {
         self.response
             .chunk()
@@ -49,43 +49,44 @@ impl ResponseStream {
     }
 }
 
-/// Connections to the nodes of one service, authenticated with a member key, with a user token, or not at all.
+/// A connection to the nodes of one service. Requests are authenticated with a member key or a user token, or are
+/// anonymous.
 ///
-/// Requests go to one node. If it does not answer, the next address is used: for every request that was not sent, and
-/// for those that can be repeated without another effect. [`Service::addresses`](crate::Service::addresses) adds those of new
-/// nodes.
+/// Requests go to one node at a time. If that node does not respond, the connection fails over to the next URL,
+/// provided that the request was never sent or is idempotent. [`Service::addresses`](crate::Service::addresses) adds
+/// the URLs of new nodes.
 #[derive(Debug)]
 pub struct Connection {
     first: Arc<Endpoint>,
     others: Vec<Arc<Endpoint>>,
     learned: Learned,
     published: Arc<Published>,
-    /// Index of the node that is asked: 0 for `first`, then those of `others` and of `learned`.
+    /// Index of the node that receives requests. 0 is `first`, followed by the entries in `others` and `learned`.
     current: AtomicUsize,
-    /// Index of the node that has answered last.
+    /// Index of the node that responded most recently.
     answered: AtomicUsize,
-    /// The last target of a redirect that is none of these addresses.
+    /// The most recent redirect target that is not among the known node URLs.
     redirected: Mutex<Option<Arc<Endpoint>>>,
     service: Certificate,
     identity: Option<Identity>,
     policy: Option<NodePolicy>,
     token: Option<Token>,
     rollback_detector: Arc<RollbackDetector>,
-    /// A transaction that the caller knows from an earlier connection.
+    /// A transaction that the caller saw on a previous connection.
     known: Mutex<Option<TxId>>,
     peer: Mutex<Option<Vec<u8>>>,
     has_written: AtomicBool,
 }
 
-/// Whether a request may be sent to another node if the first one has not answered.
+/// Determines whether a request can be retried on another node if the first node does not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Repeat {
-    /// Always. Without an answer, nothing has to be known of its effect.
+    /// Always retry. If no response arrives, the caller does not need to know whether the request took effect.
     Always,
-    /// Always, since a change has no further effect if the service receives it again. Without an answer, the error tells whether a
-    /// node may have received it.
+    /// Always retry, because the request is an idempotent write. If no response arrives, the error indicates whether a
+    /// node may have received the request.
     Change,
-    /// Only if no node can have received it.
+    /// Retry only if no node can have received the request.
     IfNotSent,
 }
 
@@ -121,10 +122,11 @@ impl Connection {
         self
     }
 
-    /// Requires attestation: a node must present evidence that meets `policy` before any request is sent to it.
+    /// Requires remote attestation. Each node must present evidence that satisfies `policy` before any request is sent
+    /// to it.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// See [`Self::new`].
     pub fn requiring(mut self, policy: NodePolicy) -> Result<Self> {
         self.policy = Some(policy);
         self.redirected = Mutex::default();
@@ -147,10 +149,10 @@ impl Connection {
         Ok(self)
     }
 
-    /// As [`Self::requiring`], if there is a policy.
+    /// Calls [`Self::requiring`] if `policy` is `Some`.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// See [`Self::new`].
     pub fn requiring_if_given(self, policy: Option<&NodePolicy>) -> Result<Self> {
         match policy {
             Some(policy) => self.requiring(policy.clone()),
@@ -158,11 +160,11 @@ impl Connection {
         }
     }
 
-    /// Adds addresses of other nodes of the service, which are used if a node does not answer or lags. At most 16
-    /// addresses are used; duplicates are ignored.
+    /// Adds the URLs of other nodes to fail over to when a node is unresponsive or lagging. At most 16 URLs are used,
+    /// and duplicates are ignored.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// See [`Self::new`].
     pub fn also_at<T: AsRef<str>>(mut self, urls: impl IntoIterator<Item = T>) -> Result<Self> {
         for url in urls {
             let url = endpoint::base_url(url.as_ref())?;
@@ -180,8 +182,9 @@ impl Connection {
         Endpoint::among_others(url, &self.service, self.identity.as_ref(), self.policy.as_ref()).map(Arc::new)
     }
 
-    /// Takes over the transactions that an earlier connection has seen, so that
-    /// [`Service::check_seen`](crate::Service::check_seen) covers them, and the addresses that either one learns.
+    /// Inherits the transactions seen by a previous connection, so that
+    /// [`Service::check_seen`](crate::Service::check_seen) covers them. The two connections also share any node URLs
+    /// that either of them discovers.
     #[must_use]
     pub fn continuing(self, earlier: &Self) -> Self {
         Self {
@@ -191,24 +194,24 @@ impl Connection {
         }
     }
 
-    /// Creates a connection to the same nodes for somebody without the key and the token of this one. It continues the history
-    /// that this one has seen.
+    /// Creates an anonymous connection to the same nodes, without this connection's member key or token. The new
+    /// connection inherits the transactions seen so far.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// See [`Self::new`].
     pub fn without_identity(&self) -> Result<Self> {
         let anonymous = Self::new(self.url(), self.service.clone(), None)?;
         let anonymous = anonymous.requiring_if_given(self.required())?;
         Ok(anonymous.also_at(self.urls())?.continuing(self))
     }
 
-    /// Returns the policy for the attestation evidence of the nodes.
+    /// Returns the attestation policy that the nodes must satisfy, if any.
     #[must_use]
     pub fn required(&self) -> Option<&NodePolicy> {
         self.policy.as_ref()
     }
 
-    /// Records the certificate of the node that has answered.
+    /// Records the TLS certificate of the node that sent `response`.
     fn note_peer(&self, response: &Response) {
         *self.peer.lock().unwrap_or_else(PoisonError::into_inner) = endpoint::peer(response);
     }
@@ -219,12 +222,13 @@ impl Connection {
         &self.service
     }
 
-    /// Returns whether the key of the caller is in a token or vault, so that a new connection may need a person.
+    /// Returns whether the caller's key is in a hardware token or vault, so that a new connection may require user
+    /// interaction.
     pub(crate) fn may_need_person(&self) -> bool {
         self.first.is_slow()
     }
 
-    /// Returns the identity of the caller.
+    /// Returns the caller's member identity.
     ///
     /// # Errors
     /// [`ClientError::NoIdentity`] if the connection has no member key.
@@ -232,27 +236,27 @@ impl Connection {
         self.identity.as_ref().ok_or(ClientError::NoIdentity)
     }
 
-    /// Returns the highest transaction id in any response so far.
+    /// Returns the highest transaction ID seen in any response so far.
     #[must_use]
     pub fn highest_seen(&self) -> Option<TxId> {
         self.rollback_detector.highest()
     }
 
-    /// Returns whether the service may have lost transactions: it was restarted, or a response was older than an
-    /// earlier one. [`Service::check_seen`](crate::Service::check_seen) checks this.
+    /// Returns whether the service may have lost transactions, because it restarted or a response was older than a
+    /// previous response. Use [`Service::check_seen`](crate::Service::check_seen) to find out.
     #[must_use]
     pub fn is_doubtful(&self) -> bool {
         self.rollback_detector.is_doubtful()
     }
 
-    /// Asks nodes for responses that are not older than a transaction. A node that lacks it answers later, or leaves the
-    /// request to another node.
+    /// Requires subsequent responses to be at least as recent as `tx_id`. A node that lacks the transaction delays its
+    /// response or defers to another node.
     pub(crate) fn expect(&self, tx_id: TxId) {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         *known = (*known).max(Some(tx_id));
     }
 
-    /// Returns the transaction that responses should include.
+    /// Returns the latest transaction known to the client. Responses must be at least this recent.
     fn seen(&self) -> Option<TxId> {
         self.highest_seen()
             .max(*self.known.lock().unwrap_or_else(PoisonError::into_inner))
@@ -268,25 +272,27 @@ impl Connection {
         self.token.is_some()
     }
 
-    /// Returns whether the service has accepted a request that can change something, such as a signed one.
+    /// Returns whether the service has accepted a request on this connection that can modify state, such as a signed
+    /// request.
     #[must_use]
     pub fn has_written(&self) -> bool {
         self.has_written.load(Relaxed)
     }
 
-    /// Returns the TLS certificate of the node that answered last.
+    /// Returns the TLS certificate of the node that responded most recently.
     #[must_use]
     pub fn peer(&self) -> Option<Certificate> {
         let peer = self.peer.lock().unwrap_or_else(PoisonError::into_inner);
         Certificate::from_der(peer.as_deref()?).ok()
     }
 
-    /// Sends a request and returns the response with any status. `path` starts with `/`. GET requests and signed ones,
-    /// which the service executes once only, are repeated at another node if the first one does not answer.
+    /// Sends a request and returns the response, whatever its status. `path` must start with `/`. If a node does not
+    /// respond, GET requests and signed requests (which the service executes at most once) are retried on another node.
     ///
     /// # Errors
-    /// [`ClientError::Unreachable`] if no node has received it, [`ClientError::OutcomeUnknown`] if one may have;
-    /// [`ClientError::ServiceChanged`], [`ClientError::TlsCertificate`], [`ClientError::NotProven`] or [`ClientError::TooLong`].
+    /// [`ClientError::Unreachable`] if no node received the request, or [`ClientError::OutcomeUnknown`] if a node may
+    /// have received it. Can also return [`ClientError::ServiceChanged`], [`ClientError::TlsCertificate`],
+    /// [`ClientError::NotProven`] or [`ClientError::TooLong`].
     pub async fn send(&self, method: Method, path: &str, body: Body) -> Result<Answer> {
         let repeat = match (&method, &body) {
             (&Method::GET, _) => Repeat::Always,
@@ -296,27 +302,26 @@ impl Connection {
         self.exchange(self.request(method, path, body), repeat).await
     }
 
-    /// As [`Self::send`], for a change that has no further effect if the service receives it twice, so that it is repeated at another
-    /// node too.
+    /// Like [`Self::send`], but for an idempotent write, which is also retried on another node.
     ///
     /// # Errors
-    /// As [`Self::send`].
+    /// See [`Self::send`].
     pub async fn send_repeatable(&self, method: Method, path: &str, body: Body) -> Result<Answer> {
         self.exchange(self.request(method, path, body), Repeat::Change).await
     }
 
-    /// As [`Self::send`], for a request that has no further effect if the service receives it twice.
+    /// Like [`Self::send`], but for an idempotent request whose outcome does not matter if the response is lost.
     ///
     /// # Errors
-    /// As [`Self::send`], without [`ClientError::OutcomeUnknown`].
+    /// See [`Self::send`]. Never returns [`ClientError::OutcomeUnknown`].
     pub async fn send_idempotent(&self, method: Method, path: &str, body: Body) -> Result<Answer> {
         self.exchange(self.request(method, path, body), Repeat::Always).await
     }
 
-    /// As [`Self::send`], authenticated with a bearer token (RFC 6750).
+    /// Like [`Self::send`], but authenticates with a bearer token (RFC 6750).
     ///
     /// # Errors
-    /// As [`Self::send`].
+    /// See [`Self::send`].
     pub async fn send_as(&self, token: &str, method: Method, path: &str, body: Body) -> Result<Answer> {
         let repeat = if method == Method::GET {
             Repeat::Always
@@ -326,10 +331,10 @@ impl Connection {
         self.exchange_as(token, self.request(method, path, body), repeat).await
     }
 
-    /// As [`Self::send_repeatable`], authenticated with a bearer token.
+    /// Like [`Self::send_repeatable`], but authenticates with a bearer token.
     ///
     /// # Errors
-    /// As [`Self::send`].
+    /// See [`Self::send`].
     pub async fn send_repeatable_as(&self, token: &str, method: Method, path: &str, body: Body) -> Result<Answer> {
         self.exchange_as(token, self.request(method, path, body), Repeat::Change)
             .await
@@ -343,7 +348,7 @@ impl Connection {
         self.exchange(request, repeat).await
     }
 
-    /// Opens an event stream.
+    /// Opens a server-sent event stream.
     pub(crate) async fn open_stream(&self, path: &str) -> Result<ResponseStream> {
         let mut request = self.request(Method::GET, path, Body::Empty);
         request.timeout = Some(STREAM_TIMEOUT);
@@ -377,14 +382,14 @@ impl Connection {
         }
     }
 
-    /// Sends a request to a node that has the transactions in earlier responses, and returns its response.
+    /// Sends a request to a node that has all the transactions seen in previous responses, and returns the response.
     async fn exchange(&self, mut request: NodeRequest<'_>, repeat: Repeat) -> Result<Answer> {
         request_filter::check(&request.method, request.path)?;
         if repeat == Repeat::IfNotSent {
             self.leave_silent_node().await;
         }
         let outcome = self.exchange_with_current_node(&mut request, repeat).await;
-        // A node that refuses to do anything now tells nothing of what another one has done.
+        // A 503 from one node says nothing about whether another node already executed the request.
         let says_nothing = outcome.as_ref().map_or(true, |answer| answer.status == 503);
         match request.lost.filter(|_| says_nothing && repeat != Repeat::Always) {
             Some(lost) => Err(error::unknown_outcome(lost, &request.method, request.path)),
@@ -402,7 +407,7 @@ impl Connection {
         }
     }
 
-    /// Sends a request, reads the response, and records its transaction id.
+    /// Sends a request, reads the response and records its transaction ID.
     async fn exchange_once(&self, request: &mut NodeRequest<'_>, repeat: Repeat) -> Result<Answer> {
         let before = self.rollback_detector.highest();
         let is_write = request.is_write || repeat != Repeat::Always;
@@ -419,7 +424,8 @@ impl Connection {
         Ok(answer)
     }
 
-    /// Sends a request and reads the whole response. If a node is lost in the middle of it, the next one is asked.
+    /// Sends a request and reads the entire response. Fails over to the next node if the connection is lost part way
+    /// through.
     async fn read_answer(&self, request: &mut NodeRequest<'_>, repeat: Repeat) -> Result<Answer> {
         let mut nodes = self.urls().count();
         loop {
@@ -441,15 +447,15 @@ impl Connection {
     /// Sends a GET request.
     ///
     /// # Errors
-    /// As [`Self::send`], and [`ClientError::Refused`] for a status of 400 or more.
+    /// See [`Self::send`]. Returns [`ClientError::Refused`] if the status is 400 or higher.
     pub async fn get(&self, path: &str) -> Result<Answer> {
         self.send(Method::GET, path, Body::Empty).await?.success()
     }
 
-    /// Sends a GET request, and gives each node only a short time for its answer.
+    /// Sends a GET request, allowing each node at most `limit` to respond.
     ///
     /// # Errors
-    /// As [`Self::get`].
+    /// See [`Self::get`].
     pub(crate) async fn get_within(&self, path: &str, limit: Duration) -> Result<Answer> {
         let request = NodeRequest {
             timeout: Some(limit),
@@ -461,32 +467,33 @@ impl Connection {
     /// Sends a POST request.
     ///
     /// # Errors
-    /// As [`Self::get`].
+    /// See [`Self::get`].
     pub async fn post(&self, path: &str, body: Body) -> Result<Answer> {
         self.send(Method::POST, path, body).await?.success()
     }
 
-    /// Sends a POST request once, so that a refusal is never that of its own repetition, and tells that nothing was done.
+    /// Sends a POST request at most once. An error response therefore cannot be caused by a retry, and always means
+    /// that the request had no effect.
     ///
     /// # Errors
-    /// As [`Self::get`], and [`ClientError::OutcomeUnknown`].
+    /// See [`Self::get`]. Can also return [`ClientError::OutcomeUnknown`].
     pub(crate) async fn post_once(&self, path: &str, body: Body) -> Result<Answer> {
         let request = self.request(Method::POST, path, body);
         self.exchange(request, Repeat::IfNotSent).await?.success()
     }
 
-    /// Sends a POST request that changes nothing, or that can be repeated without another effect.
+    /// Sends a POST request that is read-only or idempotent.
     ///
     /// # Errors
-    /// As [`Self::get`].
+    /// See [`Self::get`].
     pub(crate) async fn post_idempotent(&self, path: &str, body: Body) -> Result<Answer> {
         self.send_idempotent(Method::POST, path, body).await?.success()
     }
 
-    /// Sends a POST request that changes something, and can be repeated without another effect.
+    /// Sends a POST request that modifies state and is safe to retry.
     ///
     /// # Errors
-    /// As [`Self::get`].
+    /// See [`Self::get`].
     pub(crate) async fn post_change(&self, path: &str, body: Body) -> Result<Answer> {
         self.send_repeatable(Method::POST, path, body).await?.success()
     }

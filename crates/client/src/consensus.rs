@@ -1,4 +1,4 @@
-//! The group of nodes that run a service: their roles, how far they follow the primary, and the state of one node.
+//! Cluster status (node roles and replication lag) and the state of an individual node.
 
 use std::{
     collections::BTreeMap,
@@ -12,39 +12,40 @@ use serde_json::Value;
 
 use crate::{Body, ClientError, Network, NodeState, Quote, Result, Service};
 
-/// Time for which the nodes may elect a primary.
+/// Time allowed for the nodes to elect a primary.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Answered by the primary only.
+/// An endpoint that only the primary serves.
 const ON_PRIMARY: &str = "/app/nonce";
 
-/// Role of a node.
+/// A node's role in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum NodeRole {
-    /// Orders all writes.
+    /// The node that orders all writes.
     Primary,
-    /// Confirms writes, and can become the primary.
+    /// A voter that acknowledges writes and can become the primary.
     Backup,
-    /// Has a copy of the ledger, but no vote.
+    /// A node that replicates the ledger but does not vote.
     Learner,
 }
 
-/// State of the group of nodes, as one of them sees it (`GET /node/consensus`).
+/// The cluster state as seen by one node (`GET /node/consensus`).
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[non_exhaustive]
 pub struct Consensus {
-    /// The primary; `None` while there is none, or the node does not know it.
+    /// ID of the primary, or `None` if there is no primary or the node does not know it.
     pub primary_id: Option<String>,
-    /// Whether a majority answers the primary. Only a primary with other nodes says so.
+    /// Whether a majority of the nodes are responding to the primary. Reported only by the primary of a multi-node
+    /// cluster.
     pub has_quorum: Option<bool>,
-    /// The last answers of the other nodes to the primary, by node id. Only the primary knows them.
+    /// Each other node's latest acknowledgement to the primary, by node ID. Reported only by the primary.
     #[serde(default)]
     pub acks: BTreeMap<String, Acknowledgement>,
-    /// Reasons for which the group is not changed yet, although the members trust other nodes.
+    /// Reasons why the cluster configuration has not yet been changed to match the nodes that the members trust.
     #[serde(default)]
     pub waiting: Vec<String>,
     #[serde(default)]
@@ -55,13 +56,13 @@ pub struct Consensus {
     learners: BTreeMap<String, Value>,
 }
 
-/// The last answer of a node to the primary.
+/// A node's latest acknowledgement to the primary.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Acknowledgement {
-    /// Number of log entries that the node lacks.
+    /// Number of log entries by which the node is behind.
     pub lag: Option<u64>,
-    /// Milliseconds since the node has answered; `None` if it never has.
+    /// Milliseconds since the node last responded, or `None` if it never has.
     pub last_received_ms: Option<u64>,
 }
 
@@ -72,13 +73,13 @@ struct Configuration {
 }
 
 impl Consensus {
-    /// Returns whether the primary itself has said this.
+    /// Returns whether this state was reported by the primary itself.
     #[must_use]
     pub fn is_from_primary(&self) -> bool {
         self.leadership_state == "Leader"
     }
 
-    /// Returns the address at which the other nodes reach a member of the group.
+    /// Returns the address at which the other nodes reach the given cluster node.
     #[must_use]
     pub fn address(&self, node_id: &str) -> Option<&str> {
         let voters = self
@@ -88,7 +89,7 @@ impl Consensus {
         voters.or_else(|| self.learners.get(node_id))?.get("address")?.as_str()
     }
 
-    /// Returns the role of a node; `None` for one outside the group.
+    /// Returns a node's role, or `None` if the node is not in the cluster.
     #[must_use]
     pub fn role(&self, node_id: &str) -> Option<NodeRole> {
         let votes = || {
@@ -122,20 +123,19 @@ struct NodeName {
 }
 
 impl Service {
-    /// Returns the state of the group of nodes as the primary sees it. If this client reaches no primary within three
-    /// seconds, returns how another node sees it.
+    /// Returns the cluster state as seen by the primary. If no primary can be reached within three seconds, returns
+    /// another node's view instead.
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub async fn consensus(&self) -> Result<Consensus> {
         self.consensus_within(ELECTION_TIMEOUT).await
     }
 
-    /// As [`Self::consensus`], with another time for which a primary is looked for. All known addresses are asked at least
-    /// once.
+    /// Like [`Self::consensus`], but looks for a primary for up to `limit`. Every known node is tried at least once.
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub async fn consensus_within(&self, limit: Duration) -> Result<Consensus> {
         let path = "/node/consensus";
         let started = Instant::now();
@@ -156,29 +156,29 @@ impl Service {
         }
     }
 
-    /// Returns whether a primary with a majority answers the node that this client asks. Other nodes have to forward a request
-    /// to it, which it accepts from trusted nodes only.
+    /// Returns whether the current node is in contact with a primary that has a quorum. A backup proves this by
+    /// forwarding a request, which the primary accepts only from trusted nodes.
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub async fn reaches_primary(&self) -> Result<bool> {
         let consensus = self.consensus_within(Duration::ZERO).await?;
         if consensus.is_from_primary() {
-            // A node without others does not say whether it has a majority.
+            // A single-node cluster does not report `has_quorum`.
             return Ok(consensus.has_quorum != Some(false));
         }
         match self.connection().get(ON_PRIMARY).await {
             Err(ClientError::Refused { status: 503, .. }) => Ok(false),
-            // The application may not be open.
+            // Any other error response still counts, because the application may not be open yet.
             Ok(_) | Err(ClientError::Refused { .. }) => Ok(true),
             Err(error) => Err(error),
         }
     }
 
-    /// Returns the ids of retired nodes that have left the group, so that their records can be removed.
+    /// Returns the IDs of retired nodes that have left the cluster, and whose records can therefore be removed.
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub async fn removable_nodes(&self) -> Result<Vec<String>> {
         let path = "/node/network/removable_nodes";
         let nodes: NodeList = self.connection().get(path).await?.json(path)?;
@@ -188,7 +188,7 @@ impl Service {
     /// Removes the record of a [removable](Self::removable_nodes) node.
     ///
     /// # Errors
-    /// [`crate::ClientError::Refused`] for any other node.
+    /// [`crate::ClientError::Refused`] if the node is not removable.
     pub async fn remove_node_record(&self, node_id: &str) -> Result<()> {
         let path = format!("/node/network/nodes/{node_id}");
         self.connection()
@@ -199,7 +199,7 @@ impl Service {
     }
 }
 
-// State, evidence and transactions of one node.
+// State, attestation evidence and transactions of an individual node.
 
 #[derive(serde::Deserialize)]
 struct TransactionId {
@@ -212,26 +212,26 @@ struct Status {
 }
 
 impl Service {
-    /// Returns the status of the service (`GET /node/network`).
+    /// Returns the service status (`GET /node/network`).
     ///
     /// # Errors
-    /// See [`crate::ClientError`]; this holds for every method.
+    /// See [`crate::ClientError`], which applies to every method.
     pub async fn network(&self) -> Result<Network> {
         self.connection().get("/node/network").await?.json("/node/network")
     }
 
-    /// Returns the state of the node and its restart mode (`GET /node/state`).
+    /// Returns the node's state and resume mode (`GET /node/state`).
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub async fn node_state(&self) -> Result<NodeState> {
         self.connection().get("/node/state").await?.json("/node/state")
     }
 
-    /// Returns the attestation evidence of the node (`GET /node/quotes/self`).
+    /// Returns the node's attestation evidence (`GET /node/quotes/self`).
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub async fn quote(&self) -> Result<Quote> {
         self.connection()
             .get("/node/quotes/self")
@@ -239,10 +239,10 @@ impl Service {
             .json("/node/quotes/self")
     }
 
-    /// Returns the id of the last committed transaction (`GET /node/commit`).
+    /// Returns the ID of the last committed transaction (`GET /node/commit`).
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub async fn commit(&self) -> Result<TxId> {
         let answer: TransactionId = self.connection().get("/node/commit").await?.json("/node/commit")?;
         answer
@@ -251,20 +251,20 @@ impl Service {
             .map_err(|why| crate::ClientError::malformed("/node/commit", why))
     }
 
-    /// Returns `Committed`, `Invalid`, `Pending` or `Unknown` (`GET /node/tx`).
+    /// Returns a transaction's status: `Committed`, `Invalid`, `Pending` or `Unknown` (`GET /node/tx`).
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub async fn transaction_status(&self, tx_id: TxId) -> Result<String> {
         let path = format!("/node/tx?transaction_id={tx_id}");
         let answer: Status = self.connection().get(&path).await?.json("/node/tx")?;
         Ok(answer.status)
     }
 
-    /// Returns whether the service is open for users (`GET /node/ready/app`).
+    /// Returns whether the service is open to users (`GET /node/ready/app`).
     ///
     /// # Errors
-    /// Connection errors.
+    /// Fails on connection errors.
     pub async fn is_open(&self) -> Result<bool> {
         let answer = self
             .connection()

@@ -1,4 +1,4 @@
-//! One address of a service: its HTTP client, and the attestation of the node that answers there.
+//! The HTTP client for a single service URL, including attestation of the node behind that URL.
 
 mod gate;
 
@@ -27,57 +27,58 @@ use crate::{
 
 pub(crate) use gate::Gate;
 
-/// Longest response body, in bytes.
+/// Maximum size of a response body, in bytes.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Time limit for a connection while other nodes can be asked.
+/// Connect timeout used when there are other nodes to fail over to.
 const QUICK_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time limit for a connection that a key in a token or vault authenticates. Nodes wait for ten seconds.
+/// Connect timeout used when the client key is in a hardware token or vault. Nodes wait ten seconds for the handshake.
 const SLOW_CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Longest time for which sent bytes may be unacknowledged. The operating system of a node acknowledges them, however busy the node
-/// is, so after this time the machine or the path to it is gone.
+/// Maximum time that sent TCP data can remain unacknowledged. A node's kernel acknowledges data however busy the node
+/// is, so exceeding this limit means that the machine or the network path is down.
 const SILENCE_LIMIT: Duration = Duration::from_secs(5);
 
-/// Pause after which the machine of a node is asked whether the connection still exists, and the interval of this question.
+/// Idle time before the first TCP keep-alive probe, and the interval between probes.
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 const TRANSACTION_ID: &str = "x-ms-ccf-transaction-id";
 
-/// How long an address is asked after all others once a connection to it has failed.
+/// How long an endpoint stays last in the failover order after a connection to it fails.
 const FAILURE_MEMORY: Duration = Duration::from_secs(10);
 
-/// Time after an answer for which a node is expected to answer the next request too.
+/// How long after a response a node is assumed to still be alive.
 const ANSWER_MEMORY: Duration = Duration::from_secs(2);
 
-/// A question that every node answers at once, however busy the service is.
+/// Path used for liveness probes. Every node responds to it immediately, however busy the service is.
 const SIGN_OF_LIFE: &str = "/node/commit";
 
-/// Header with the highest transaction that the client has seen: a response must not be older.
+/// Request header carrying the highest transaction ID that the client has seen. The response must not reflect an older
+/// state.
 const SEEN: &str = "x-cgs-seen";
 
 /// A request that can be sent to any node of the service.
 #[derive(Debug)]
 pub(crate) struct NodeRequest<'a> {
-    /// Whether the service changes something if it accepts the request.
+    /// Whether the request modifies the service state if it is accepted.
     pub(crate) is_write: bool,
     pub(crate) method: Method,
-    /// Path and query; starts with `/`.
+    /// Path and query string, starting with `/`.
     pub(crate) path: &'a str,
     pub(crate) body: Body,
     pub(crate) token: Option<&'a str>,
-    /// Time limit instead of the default.
+    /// Overrides the default request timeout.
     pub(crate) timeout: Option<Duration>,
     /// The highest transaction that the client has seen.
     pub(crate) seen: Option<TxId>,
-    /// Further headers.
+    /// Additional request headers.
     pub(crate) headers: &'a [(&'static str, String)],
-    /// The error of the first node that may have received the request, and has not answered it.
+    /// The error from the first node that may have received the request but did not respond.
     pub(crate) lost: Option<ClientError>,
 }
 
@@ -97,7 +98,7 @@ impl<'a> NodeRequest<'a> {
         }
     }
 
-    /// Remembers that a node may have received the request although its answer was lost.
+    /// Records that a node may have received the request although no response arrived.
     pub(crate) fn note_lost(&mut self, error: &ClientError) {
         if let (None, ClientError::Unreachable { url, why }) = (&self.lost, error) {
             let url = url.clone();
@@ -107,7 +108,7 @@ impl<'a> NodeRequest<'a> {
     }
 }
 
-/// A request without a response.
+/// The error for a request that got no response.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) error: ClientError,
@@ -121,21 +122,21 @@ impl Failure {
     }
 }
 
-/// An address of a service.
+/// A client for one of the service's URLs.
 #[derive(Debug)]
 pub(crate) struct Endpoint {
     url: String,
     http: reqwest::Client,
     route: Route,
     gate: Option<Gate>,
-    /// Whether the key of the caller is in a token or vault, so that a handshake may block.
+    /// Whether the caller's key is in a hardware token or vault, in which case a TLS handshake may block.
     blocks: bool,
     contact: Contact,
-    /// When and how the last request ended.
+    /// The time and outcome of the most recent request.
     last: Mutex<Option<LastRequest>>,
 }
 
-/// Whether a node has answered, and when.
+/// The time of the most recent request to a node, and whether the node responded.
 #[derive(Debug, Clone, Copy)]
 struct LastRequest {
     has_answered: bool,
@@ -143,8 +144,8 @@ struct LastRequest {
 }
 
 impl Endpoint {
-    /// Creates the endpoint without sending anything. `service` is the only trust anchor. With a policy, a node must
-    /// present evidence that meets it before any request is sent.
+    /// Creates the endpoint without sending anything. `service` is the only trust anchor. If `policy` is set, the node
+    /// must present evidence that satisfies it before any request is sent.
     ///
     /// # Errors
     /// [`ClientError::Url`], or [`ClientError::Crypto`] for a certificate or key that TLS does not support.
@@ -157,10 +158,10 @@ impl Endpoint {
         Self::with_limit(url, service, identity, policy, CONNECT_TIMEOUT)
     }
 
-    /// As [`Self::new`], for one of several nodes: a connection that is not made soon is left to another node.
+    /// Like [`Self::new`], but with a short connect timeout, for use when there are other nodes to fail over to.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// See [`Self::new`].
     pub(crate) fn among_others(
         url: &str,
         service: &Certificate,
@@ -202,20 +203,21 @@ impl Endpoint {
         })
     }
 
-    /// Creates an endpoint of an unknown service: any certificate is accepted, with `proven` only one of an attested
-    /// key. Its responses prove nothing, and no secret or identity must be sent to it.
+    /// Creates an endpoint for a service whose certificate is not known yet. Any TLS certificate is accepted or, if
+    /// `proven` is set, any certificate for an attested key. Responses must not be trusted, and secrets and credentials
+    /// must never be sent to this endpoint.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// See [`Self::new`].
     pub(crate) fn of_unknown_service(url: &str, proven: Option<Arc<AttestedKeys>>) -> Result<Self> {
         Self::without_identity(url, tls::unknown_service(proven)?, CONNECT_TIMEOUT)
     }
 
-    /// Creates an endpoint of any node of `service`, also of one whose certificate has expired or is for other names. No secret
-    /// or identity must be sent to it.
+    /// Creates an endpoint that accepts any node of `service`, even if the node's certificate has expired or is for
+    /// other host names. Secrets and credentials must never be sent to this endpoint.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// See [`Self::new`].
     pub(crate) fn of_any_node(url: &str, service: &Certificate) -> Result<Self> {
         Self::without_identity(url, tls::any_node(service)?, QUICK_CONNECT_TIMEOUT)
     }
@@ -236,27 +238,28 @@ impl Endpoint {
         })
     }
 
-    /// Returns the address, without a trailing slash.
+    /// Returns the URL, without a trailing slash.
     pub(crate) fn url(&self) -> &str {
         &self.url
     }
 
-    /// Returns whether the key of the caller is in a token or vault, so that a connection may take as long as a person needs.
+    /// Returns whether the caller's key is in a hardware token or vault, so that connecting may wait for user
+    /// interaction.
     pub(crate) fn is_slow(&self) -> bool {
         self.blocks
     }
 
-    /// Returns the record of connections to this address.
+    /// Returns the flag that records whether this endpoint has ever connected.
     pub(crate) fn contact(&self) -> &Contact {
         &self.contact
     }
 
-    /// Waits until the address accepts a TCP connection, or refuses it.
+    /// Attempts a TCP connection and returns whether it was accepted.
     pub(crate) async fn knock(&self) -> bool {
         self.route.accepts_connections().await
     }
 
-    /// Records whether the node has answered in time.
+    /// Records whether the node responded in time.
     pub(crate) fn note(&self, has_answered: bool) {
         let at = Instant::now();
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastRequest { has_answered, at });
@@ -266,19 +269,19 @@ impl Endpoint {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns whether the last request failed a short time ago.
+    /// Returns whether the last request failed within `FAILURE_MEMORY`.
     pub(crate) fn has_just_failed(&self) -> bool {
         self.last()
             .is_some_and(|last| !last.has_answered && last.at.elapsed() < FAILURE_MEMORY)
     }
 
-    /// Returns whether the last request was answered a short time ago.
+    /// Returns whether the last request got a response within `ANSWER_MEMORY`.
     pub(crate) fn has_just_answered(&self) -> bool {
         self.last()
             .is_some_and(|last| last.has_answered && last.at.elapsed() < ANSWER_MEMORY)
     }
 
-    /// Returns whether the node answers a small question within a time limit.
+    /// Returns whether the node responds to a liveness probe within `limit`.
     pub(crate) async fn shows_life(&self, limit: Duration) -> bool {
         let question = NodeRequest {
             timeout: Some(limit),
@@ -287,7 +290,7 @@ impl Endpoint {
         self.send(&question).await.is_ok()
     }
 
-    /// Returns an error about the evidence of the node.
+    /// Builds the error for a failed attestation of this node.
     pub(crate) fn not_proven(&self, why: impl ToString) -> ClientError {
         ClientError::NotProven {
             url: self.url.clone(),
@@ -295,14 +298,14 @@ impl Endpoint {
         }
     }
 
-    /// Sends a request after the node is attested, and returns the response with any status.
+    /// Attests the node if required, then sends a request and returns the response, whatever its status.
     pub(crate) async fn send(&self, request: &NodeRequest<'_>) -> Result<Response, Failure> {
         let Some(gate) = &self.gate else {
             return self.transmit(request).await;
         };
         gate.open().await.map_err(Failure::before_sending)?;
         match self.transmit(request).await {
-            // No request was sent. Another node may have taken over this address, so attest that one.
+            // The request was not sent. A different node may now be serving this URL, so repeat the attestation.
             Err(Failure {
                 error: ClientError::NotProven { .. },
                 ..
@@ -314,8 +317,8 @@ impl Endpoint {
         }
     }
 
-    /// Sends an unauthenticated GET request, also to a node that is not attested. Returns the response and the TLS
-    /// certificate of the node.
+    /// Sends an unauthenticated GET request without requiring attestation. Returns the response and the node's TLS
+    /// certificate.
     pub(crate) async fn get_unattested(&self, path: &str) -> Result<(Answer, Option<Certificate>)> {
         let response = self
             .transmit(&NodeRequest::get(path))
@@ -377,7 +380,7 @@ impl Endpoint {
         }
     }
 
-    /// Reads the whole response.
+    /// Reads the entire response body, along with the status and relevant headers.
     pub(crate) async fn answer(&self, response: Response, path: &str) -> Result<Answer> {
         let status = response.status().as_u16();
         let tx_id = header(response.headers(), TRANSACTION_ID).and_then(|text| text.parse().ok());
@@ -410,14 +413,14 @@ impl Endpoint {
     }
 }
 
-/// Returns the TLS certificate of the node that sent the response, DER.
+/// Returns the DER-encoded TLS certificate of the node that sent the response.
 pub(crate) fn peer(response: &Response) -> Option<Vec<u8>> {
     let info = response.extensions().get::<reqwest::tls::TlsInfo>()?;
     info.peer_certificate().map(<[u8]>::to_vec)
 }
 
-/// Returns the address to which a node redirects a request that only the primary answers: the target has the same path.
-/// Redirects to files have another one.
+/// Returns the primary's base URL if the response is a redirect to the primary. Such a redirect keeps the request path,
+/// whereas a redirect to a file changes it.
 pub(crate) fn redirected_to(response: &Response) -> Option<String> {
     let asked = response.url();
     let query = asked.query().map(|query| format!("?{query}")).unwrap_or_default();
@@ -426,7 +429,7 @@ pub(crate) fn redirected_to(response: &Response) -> Option<String> {
     base_url(url).ok().filter(|_| url.starts_with("https://"))
 }
 
-/// Returns the way to an address, through the proxy that the environment names for it.
+/// Returns the network route to a URL, using the proxy configured in the environment, if any.
 fn route(url: &str) -> Result<Route> {
     Route::to(url).map_err(|why| ClientError::Unreachable {
         url: url.to_owned(),
@@ -463,7 +466,7 @@ pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
     headers.get(name)?.to_str().ok()
 }
 
-/// Returns host and port of an address.
+/// Returns a URL's host and port.
 pub(crate) fn authority(url: &str) -> String {
     let authority = url.strip_prefix("https://").unwrap_or(url);
     let has_port = authority
@@ -476,7 +479,7 @@ pub(crate) fn authority(url: &str) -> String {
     }
 }
 
-/// Normalizes an address to `https://HOST:PORT`. The scheme and a trailing slash are optional.
+/// Normalises a URL to `https://HOST:PORT`. The scheme and a trailing slash are optional in the input.
 pub(crate) fn base_url(text: &str) -> Result<String> {
     let refuse = |why: &str| ClientError::Url {
         url: text.chars().take(200).collect(),
@@ -497,14 +500,14 @@ pub(crate) fn base_url(text: &str) -> Result<String> {
     Ok(format!("https://{authority}"))
 }
 
-// A record of whether a connection to an address was ever made.
+// Tracking whether an endpoint has ever connected.
 
-/// A record of the first complete connection, TLS included. Before it, no request can have been sent.
+/// A flag that is set once an endpoint completes its first connection, including the TLS handshake. Until then, no
+/// request can have been sent.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Contact(Arc<AtomicBool>);
 
 impl Contact {
-    /// Returns whether a connection was made.
     pub(crate) fn is_made(&self) -> bool {
         self.0.load(SeqCst)
     }
@@ -521,7 +524,7 @@ impl<S> Layer<S> for Contact {
     }
 }
 
-/// A connector that records its first connection before the HTTP client gets it.
+/// A connector that sets the endpoint's connected flag before handing a connection to the HTTP client.
 #[derive(Debug, Clone)]
 pub(crate) struct Recording<S> {
     connector: S,

@@ -1,4 +1,4 @@
-//! Errors of the client, whose texts name the value at fault and the next step.
+//! Client errors. Each message states the offending value and what to do next.
 
 mod reference;
 
@@ -15,57 +15,57 @@ use signer::SignerError;
 
 pub use reference::{RefusalCause, plain_reason, script_trace};
 
-/// Error code of a write whose outcome the service does not know.
+/// Error code that the service returns when it does not know whether a write was committed.
 const UNCERTAIN_CODE: &str = "TransactionReplicationFailed";
 
-/// The result of every call.
+/// The result type for all client calls.
 pub type Result<T, E = ClientError> = std::result::Result<T, E>;
 
-/// Why a call failed. The texts name the value at fault and the next step; none contains key material.
+/// An error from a client call. Messages state the offending value and what to do next, and never contain key material.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
-    /// The address of the service is malformed.
+    /// The service URL is malformed.
     #[error("invalid service URL {url:?}: {why}. Use the form https://HOST:PORT.")]
     Url {
-        /// The given address.
+        /// The URL as it was supplied.
         url: String,
-        /// The part that is wrong.
+        /// Why the URL is invalid.
         why: String,
     },
-    /// No node has received the request, or a request that only reads was not answered. It can be repeated.
+    /// No node received the request, or a read-only request got no response. The request is safe to retry.
     #[error("{url} is unreachable: {why}. Check that the node is running and that the address is correct.")]
     Unreachable {
-        /// The service.
+        /// The service URL.
         url: String,
-        /// The error of the network or of TLS.
+        /// The underlying network or TLS error.
         why: String,
     },
-    /// A change was sent and not answered, so the service may have executed it.
+    /// A write was sent but no response arrived, so the service may have executed it.
     #[error(
         "{url} did not respond to {request}: {why}. The outcome is unknown, so the request may have taken effect. {}",
         how_to_look(*look)
     )]
     OutcomeUnknown {
-        /// The service.
+        /// The service URL.
         url: String,
-        /// Method and path of the request.
+        /// The request's method and path.
         request: String,
-        /// The error of the network or of TLS.
+        /// The underlying network or TLS error.
         why: String,
-        /// The command that shows the current state, if there is one.
+        /// A command that shows whether the write took effect, if there is one.
         look: Option<&'static str>,
     },
-    /// The service has a new identity and is not open yet: its members are recovering it.
+    /// The members are recovering the service, which has a new identity and is not open yet.
     #[error(
         "{url} reports that the service is being recovered ({status}). The service cannot handle this request until \
          it reopens. Members can run `cgs member recover` to see who still needs to act, and to submit their \
          recovery share if they have not yet done so."
     )]
     Recovering {
-        /// The service.
+        /// The service URL.
         url: String,
-        /// `Recovering` or `WaitingForRecoveryShares`.
+        /// The service status: `Recovering` or `WaitingForRecoveryShares`.
         status: String,
     },
     /// The TLS certificate was not issued by the pinned service.
@@ -76,12 +76,12 @@ pub enum ClientError {
         next_step(self, ".")
     )]
     ServiceChanged {
-        /// The service.
+        /// The service URL.
         url: String,
-        /// The difference.
+        /// How the presented certificate differs from what was expected.
         why: String,
     },
-    /// The earlier service is not lost, so its recovered copy is a second one.
+    /// The original service is still running, so recovering a copy would create a second service.
     #[error(
         "the original service is still running at {url} with a majority of its nodes. Recovering a copy would create \
          a second service, so nothing was signed and no recovery share was submitted. Your profile is unchanged.{} \
@@ -89,61 +89,62 @@ pub enum ClientError {
         next_step(self, "")
     )]
     ServiceLives {
-        /// The address of the earlier service.
+        /// URL of the original service.
         url: String,
     },
     /// The TLS certificate was issued by the pinned service but is not valid for this connection.
     #[error("invalid TLS certificate for {url}: {why}")]
     TlsCertificate {
-        /// The service.
+        /// The service URL.
         url: String,
-        /// The dates or names that do not match, and the remedy.
+        /// The validity dates or host names that do not match, and how to fix the problem.
         why: String,
     },
-    /// The attestation evidence of the node does not meet the [`NodePolicy`](crate::NodePolicy) of the connection.
+    /// The node's attestation evidence does not satisfy the connection's [`NodePolicy`](crate::NodePolicy).
     #[error(
         "the node at {url} failed attestation: {why}. Nothing was sent to the node.{}",
         next_step(self, "")
     )]
     NotProven {
-        /// The service.
+        /// The node's URL.
         url: String,
-        /// The check that failed.
+        /// The attestation check that failed.
         why: String,
     },
-    /// The service answered with an error status.
+    /// The service responded with an error status.
     #[error("{status} {code}: {}", advised(self, message))]
     Refused {
         /// The HTTP status.
         status: u16,
         /// The OData error code.
         code: String,
-        /// The error message of the service. Of a refusal by the constitution, it has the trace of the script.
+        /// The service's error message. If the constitution rejected the request, the message includes the script's
+        /// stack trace.
         message: String,
     },
-    /// The response does not have the documented form.
+    /// The response is not in the documented format.
     #[error("could not read {what}: {why}. Check that the client and the service run the same cgs version.")]
     Malformed {
-        /// The part of the response.
+        /// The part of the response that could not be parsed.
         what: &'static str,
-        /// The difference from the documented form.
+        /// How the response deviates from the documented format.
         why: String,
     },
-    /// The response is longer than the client accepts.
+    /// The response exceeds the client's size limit.
     #[error("the response to {path} is larger than {limit} bytes")]
     TooLong {
         /// The requested path.
         path: String,
-        /// The limit, in bytes.
+        /// The size limit, in bytes.
         limit: usize,
     },
-    /// The service answers 202: its index is being rebuilt, or a transaction is not committed yet.
+    /// The service responded with 202, because it is rebuilding its index or a transaction is not committed yet.
     #[error("{what} is not available yet (HTTP 202). This does not indicate a rollback. Try again in a few seconds.")]
     NotYet {
-        /// The requested item.
+        /// A description of the requested item.
         what: String,
     },
-    /// The service does not continue the history that the [pin](crate::pin) proves.
+    /// The service's ledger does not extend the history proven by the [pinned receipt](crate::pin).
     #[error(
         "the service was rolled back or forked: {fork}. Its history no longer matches what you saw before, so you \
          cannot rely on its responses, and votes may be undone. Tell the other members. If the service was \
@@ -152,10 +153,10 @@ pub enum ClientError {
          until you review and confirm your consents."
     )]
     Forked {
-        /// The difference.
+        /// How the ledger diverges from the pinned history.
         fork: Fork,
     },
-    /// The profile cannot tell whether a restarted service has everything, since it saw nothing before the restart.
+    /// The profile has no record of the service from before a restart, so it cannot check for missing transactions.
     #[error(
         "nothing was signed, because this profile has no record of the service before the restart (transaction \
          {transaction}) and cannot check for missing transactions. Use the profile that you had before the restart. \
@@ -163,26 +164,26 @@ pub enum ClientError {
          member confirm-restart --accept-rollback` to sign without the check."
     )]
     NothingSeen {
-        /// Transaction that recorded the restart.
+        /// ID of the transaction that recorded the restart.
         transaction: String,
     },
-    /// The receipt does not verify against the certificate of the service.
+    /// A receipt failed verification against the service certificate.
     #[error("failed to verify the receipt for {tx_id}: {source}")]
     Receipt {
-        /// The transaction.
+        /// The transaction that the receipt is for.
         tx_id: TxId,
-        /// The step that fails.
+        /// The verification step that failed.
         source: ReceiptError,
     },
-    /// The service returned the receipt of another transaction.
+    /// The service returned a receipt for a different transaction than the one requested.
     #[error("expected a receipt for transaction {tx_id}, but received one for {got}")]
     OtherReceipt {
         /// The requested transaction.
         tx_id: TxId,
-        /// The transaction that the receipt names.
+        /// The transaction that the returned receipt is for.
         got: TxId,
     },
-    /// The call needs a member key, and the connection has none.
+    /// The call requires a member key, but the connection has none.
     #[error(
         "this operation requires a member key, but the profile does not have one{}",
         next_step(self, "")
@@ -191,95 +192,95 @@ pub enum ClientError {
     /// The profile does not exist.
     #[error("profile {name:?} was not found in {}{}", directory.display(), next_step(self, ""))]
     NoProfile {
-        /// The name of the profile.
+        /// The requested profile name.
         name: String,
-        /// The directory of the profiles.
+        /// The directory in which profiles are stored.
         directory: PathBuf,
     },
-    /// The request contains a private key, which would be published in the ledger. It was not sent.
+    /// The request was not sent, because it contains a private key that would be published in the ledger.
     #[error(
         "nothing was sent, because the request contains {key}, which others could read in the ledger. Remove the \
          key{}",
         if_example(key)
     )]
     PrivateKey {
-        /// The place and form of the key.
+        /// The location and format of the private key.
         key: ExposedKey,
     },
-    /// A secret for clean rooms is the private key of a member. It was not sent.
+    /// A secret was not sent, because it is a member's private key.
     #[error(
         "nothing was sent, because the secret is the private key of member {owner}. Clean rooms must never receive a \
          member's key. Use a data key created by `cgs data keygen` instead"
     )]
     MemberKey {
-        /// Name of the member.
+        /// Name of the member that owns the key.
         owner: String,
     },
-    /// The reason for a ballot cannot be signed.
+    /// The reason given with a vote is invalid.
     #[error("invalid vote reason: {why}. Use a single line of 1 to 1000 characters. The reason is public.")]
     VoteReason {
-        /// The part that is wrong.
+        /// Why the reason is invalid.
         why: String,
     },
-    /// The service is of a version that would publish personal data in the ledger. It has stored nothing.
+    /// The service runs an older version that would publish personal data in the ledger. Nothing was stored.
     #[error(
         "nothing was proposed, because the service runs an older cgs version that cannot keep names and addresses \
          out of the ledger. Ask the operator to upgrade the service, or pass --public to include the names and \
          addresses in plaintext, which leaves them permanently readable in the ledger"
     )]
     PersonalDataNotSupported,
-    /// The name is malformed.
+    /// A name, such as a contract or profile name, is malformed.
     #[error("invalid {what} name {name:?}: use 1 to 128 characters from A-Z a-z 0-9 . _ - and do not start with a dot")]
     Name {
-        /// The kind of the named item.
+        /// The kind of item that the name is for.
         what: &'static str,
-        /// The given name.
+        /// The name as it was supplied.
         name: String,
     },
-    /// The id contains characters that cannot be sent in a path or query.
+    /// An ID contains characters that cannot be sent in a URL path or query string.
     #[error("invalid {what} {id:?}: use up to 256 characters from A-Z a-z 0-9 . _ - ~ : @ + ,")]
     Id {
-        /// The kind of the id.
+        /// The kind of item that the ID is for.
         what: &'static str,
-        /// The given id.
+        /// The ID as it was supplied.
         id: String,
     },
     /// A file could not be read or written.
     #[error("{}: {source}", path.display())]
     File {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// The error of the file system.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// A file does not have the expected content.
     #[error("{} is not {what}: {why}", path.display())]
     Content {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// The expected content.
+        /// A description of the expected content.
         what: &'static str,
-        /// The part that is wrong.
+        /// Why the content is invalid.
         why: String,
     },
-    /// The passphrase of a key file is wrong.
+    /// The passphrase for a key file is wrong.
     #[error("{}: wrong passphrase for this {part}", path.display())]
     Passphrase {
-        /// The file.
+        /// Path of the key file.
         path: PathBuf,
-        /// The encrypted part: `key` or `file`.
+        /// Which part is encrypted: `key` or `file`.
         part: &'static str,
     },
     /// A key or certificate is invalid.
     #[error(transparent)]
     Crypto(#[from] CryptoError),
-    /// A key in a token or vault cannot be used.
+    /// A key in a hardware token or vault cannot be used.
     #[error(transparent)]
     Signer(#[from] SignerError),
 }
 
 impl ClientError {
-    /// Checks that a payload for the public ledger contains no private key.
+    /// Checks that a payload destined for the public ledger contains no private key.
     ///
     /// # Errors
     /// [`Self::PrivateKey`]
@@ -287,7 +288,7 @@ impl ClientError {
         ExposedKey::find(payload).map_or(Ok(()), |key| Err(Self::PrivateKey { key }))
     }
 
-    /// Creates the error of a file that has no usable key or certificate.
+    /// Creates the error for a file that contains no usable key or certificate.
     pub(crate) fn key_file(path: &Path, what: &'static str, why: KeyFileError) -> Self {
         let path = path.to_path_buf();
         match why {
@@ -303,14 +304,14 @@ impl ClientError {
         }
     }
 
-    /// Returns whether the service may have carried out the request although this is an error. The service can say so itself: it has
-    /// lost its primary, for example, before the request was committed.
+    /// Returns whether the service may have executed the request despite this error. The service itself can report an
+    /// unknown outcome, for example if it lost its primary before the request was committed.
     #[must_use]
     pub fn is_outcome_unknown(&self) -> bool {
         matches!(self, Self::OutcomeUnknown { .. }) || self.code() == Some(UNCERTAIN_CODE)
     }
 
-    /// Returns the OData error code of [`Self::Refused`].
+    /// Returns the OData error code if the error is [`Self::Refused`].
     #[must_use]
     pub fn code(&self) -> Option<&str> {
         match self {
@@ -320,11 +321,11 @@ impl ClientError {
     }
 }
 
-/// How a service fails to continue the pinned history.
+/// The way in which a service's ledger diverges from the pinned history.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fork {
-    /// The service no longer has the transaction.
+    /// The service no longer has the pinned transaction.
     #[error("the service no longer has a receipt for transaction {tx_id} ({code})")]
     Missing {
         /// The pinned transaction.
@@ -332,35 +333,35 @@ pub enum Fork {
         /// The OData error code that was returned instead of the receipt.
         code: String,
     },
-    /// The service has another transaction or another history under the same transaction id.
+    /// The service has a different transaction, or a different preceding history, under the pinned transaction ID.
     #[error("{field} in the receipt for transaction {tx_id} changed from {pinned} to {got}")]
     Differs {
         /// The pinned transaction.
         tx_id: TxId,
-        /// The first field of the receipt that differs.
+        /// The first receipt field that differs.
         field: &'static str,
-        /// Value in the pinned receipt.
+        /// The field's value in the pinned receipt.
         pinned: String,
-        /// Value in the current receipt.
+        /// The field's value in the current receipt.
         got: String,
     },
-    /// A recovered service does not prove that its ledger contains the transaction.
+    /// A recovered service failed to prove that its ledger contains the pinned transaction.
     #[error("the recovered ledger does not contain transaction {tx_id} in its original form: {why}")]
     NotContinued {
         /// The pinned transaction.
         tx_id: TxId,
-        /// The step of the proof that fails.
+        /// The proof step that failed.
         why: String,
     },
-    /// The service no longer has an entry that a [`Follow`](crate::Follow) has received.
+    /// The service no longer has an entry that a [`Follow`](crate::Follow) stream already received.
     #[error("the service no longer has the entry with sequence number {seqno} (its latest transaction is {committed})")]
     Lost {
-        /// Seqno of the entry.
+        /// Sequence number of the missing entry.
         seqno: u64,
-        /// The last committed transaction.
+        /// The service's last committed transaction.
         committed: TxId,
     },
-    /// The service says that its ledger ended before the transaction when it was restarted.
+    /// The service reports that it restarted from a ledger that ended before the pinned transaction.
     #[error(
         "transaction {tx_id} was missing from the ledger when the service restarted: {last} is directly followed by \
          {first}"
@@ -373,7 +374,8 @@ pub enum Fork {
         /// The transaction that recorded the restart.
         first: TxId,
     },
-    /// The service names another restart as its last one at every other request.
+    /// Successive responses disagree about the service's latest restart, which indicates that two copies of the service
+    /// are responding.
     #[error("responses are alternating between two copies of the service")]
     Alternates,
 }
@@ -385,7 +387,7 @@ fn how_to_look(command: Option<&str>) -> String {
     }
 }
 
-/// Returns advice for texts that quote a PEM key as an example.
+/// Returns extra advice for a PEM key, which may be quoted only as an example.
 fn if_example(key: &ExposedKey) -> &'static str {
     if key.form == "PEM" {
         ". If it is only an example, omit the lines between BEGIN and END"
@@ -394,26 +396,28 @@ fn if_example(key: &ExposedKey) -> &'static str {
     }
 }
 
-// Next steps after an error, in the words of the program that shows it.
+// Application-specific advice that is appended to error messages.
 
-/// Returns the end of an error's text: the next step in a program, such as a command. `None` if there is none.
+/// A callback that returns advice to append to an error message, such as a command to run, or `None` if it has no
+/// advice.
 pub type Advise = fn(&ClientError) -> Option<String>;
 
 static ADVISE: OnceLock<Advise> = OnceLock::new();
 
-/// Has the texts of errors end with next steps from now on. For programs that have commands for them; the first call counts.
+/// Installs a process-wide callback that appends advice to error messages. Intended for programs that can suggest their
+/// own commands. Only the first call has an effect.
 pub fn advise_with(advise: Advise) {
-    // A later call changes nothing.
+    // Only the first callback is kept.
     let _ = ADVISE.set(advise);
 }
 
-/// Returns the next step after an error, or the end that its text has without one.
+/// Returns the installed callback's advice for an error, or `otherwise` if there is none.
 fn next_step(error: &ClientError, otherwise: &str) -> String {
     let step = ADVISE.get().and_then(|advise| advise(error));
     step.unwrap_or_else(|| otherwise.to_owned())
 }
 
-/// Returns a message of the service with the next step, as a new sentence.
+/// Returns the service's error message, followed by any advice as a separate sentence.
 fn advised(error: &ClientError, message: &str) -> String {
     let message = plain_reason(message);
     let step = next_step(error, "");
@@ -425,9 +429,9 @@ fn advised(error: &ClientError, message: &str) -> String {
     format!("{message}{stop} {step}")
 }
 
-// Errors of requests that no node has answered.
+// Errors for requests that got no response from any node.
 
-/// Parts of paths of writes, and the command that shows whether such a write took effect. The first match counts.
+/// Maps path fragments of write requests to the command that shows whether the write took effect. The first match wins.
 const LOOK: [(&str, &str); 9] = [
     ("/secrets/", "cgs secret list"),
     ("/events", "cgs event list"),
@@ -440,7 +444,7 @@ const LOOK: [(&str, &str); 9] = [
     ("/gov/", "cgs proposal list"),
 ];
 
-/// Returns the error of a write that a node may have executed without an answer.
+/// Converts an `Unreachable` error into `OutcomeUnknown`, for a write that a node may have executed without responding.
 pub(crate) fn unknown_outcome(error: ClientError, method: &Method, path: &str) -> ClientError {
     let ClientError::Unreachable { url, why } = error else {
         return error;
@@ -458,7 +462,7 @@ pub(crate) fn unknown_outcome(error: ClientError, method: &Method, path: &str) -
     }
 }
 
-/// The errors of a request at several addresses.
+/// Accumulates the errors from trying one request on several nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Failures(Option<ClientError>);
 
@@ -470,7 +474,7 @@ impl Failures {
         });
     }
 
-    /// Returns the most telling error.
+    /// Returns the most informative error.
     pub(crate) fn into_error(self) -> ClientError {
         let nowhere = || ClientError::Url {
             url: String::new(),
@@ -480,7 +484,7 @@ impl Failures {
     }
 }
 
-/// Combines the errors of two nodes: the one that says more about the service, or both if no node was reached.
+/// Combines the errors from two nodes. Keeps the more informative error, or merges both if neither node was reachable.
 fn combine(first: ClientError, second: ClientError) -> ClientError {
     match (first, second) {
         (ClientError::Unreachable { url, why }, ClientError::Unreachable { url: other, why: also }) => {

@@ -1,4 +1,4 @@
-//! Files of a user: read with their name in each error, and replaced atomically.
+//! File helpers that include the path in every error and replace files atomically.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -11,10 +11,10 @@ use strict_input::text::Access;
 
 use crate::{ClientError, Result};
 
-/// Longest file that is read, in bytes; far above any expected file.
+/// Maximum size of a file to read, in bytes. Far larger than any expected file.
 const MAX_FILE_BYTES: u64 = 8 << 20;
 
-/// Returns the error for a file.
+/// Returns a closure that wraps an I/O error together with the file's path.
 pub(crate) fn failed(path: &Path) -> impl Fn(std::io::Error) -> ClientError {
     move |source| ClientError::File {
         path: path.to_path_buf(),
@@ -22,14 +22,14 @@ pub(crate) fn failed(path: &Path) -> impl Fn(std::io::Error) -> ClientError {
     }
 }
 
-/// Reads a text file in any encoding that [`strict_input::text`] supports.
+/// Reads a file as text, in any encoding that [`strict_input::text`] supports.
 pub(crate) fn text(path: &Path) -> Result<String> {
     File::open(path)
         .and_then(|file| strict_input::text::read(file, MAX_FILE_BYTES))
         .map_err(failed(path))
 }
 
-/// Reads a JSON file.
+/// Reads and deserialises a JSON file. `what` describes the expected content in errors.
 pub(crate) fn json<T: DeserializeOwned>(path: &Path, what: &'static str) -> Result<T> {
     let content = |why: serde_json::Error| ClientError::Content {
         path: path.to_path_buf(),
@@ -39,7 +39,7 @@ pub(crate) fn json<T: DeserializeOwned>(path: &Path, what: &'static str) -> Resu
     serde_json::from_str(&text(path)?).map_err(content)
 }
 
-/// Reads a JSON file; `None` if it does not exist.
+/// Reads a JSON file, returning `None` if it does not exist.
 pub(crate) fn optional_json<T: DeserializeOwned>(path: &Path, what: &'static str) -> Result<Option<T>> {
     match json(path, what) {
         Err(ClientError::File { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -55,7 +55,7 @@ pub(crate) fn remove(path: &Path) -> Result<()> {
     }
 }
 
-/// Creates a directory with mode 0700, and its parents.
+/// Creates a directory and any missing parents with mode 0700.
 pub(crate) fn private_directory(path: &Path) -> Result<()> {
     fs::DirBuilder::new()
         .recursive(true)
@@ -64,12 +64,14 @@ pub(crate) fn private_directory(path: &Path) -> Result<()> {
         .map_err(failed(path))
 }
 
-/// Replaces a file atomically and durably: after a power failure it has the old or the new content. Only its owner can read it.
+/// Replaces a file atomically and durably, so that it has either the old or the new content after a power failure. The
+/// file is readable only by its owner.
 pub(crate) fn replace(path: &Path, content: &[u8]) -> Result<()> {
     strict_input::text::replace(path, content, Access::Owner).map_err(failed(path))
 }
 
-/// Waits for an exclusive lock on a file, which is created if it does not exist. Dropping the value releases the lock.
+/// Blocks until it acquires an exclusive lock on a file, creating the file if necessary. Dropping the returned file
+/// releases the lock.
 pub(crate) fn lock(path: &Path) -> Result<File> {
     let file = OpenOptions::new()
         .write(true)

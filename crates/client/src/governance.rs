@@ -12,32 +12,32 @@ use crate::{
     ballot::Ballot,
 };
 
-/// Query parameter with the version of the governance API.
+/// Query parameter that selects the governance API version.
 pub const API_VERSION: &str = "api-version=2024-07-01";
 
-/// Longest reason for a ballot, in characters.
+/// Maximum length of the reason given with a vote, in characters.
 pub const MAX_REASON_CHARS: usize = 1000;
 
-/// A request that only a member can make, with its signature.
+/// A governance request that must be signed by a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemberRequest<'a> {
-    /// Submits a proposal: its JSON text, which is signed byte for byte.
+    /// Submits a proposal, given as JSON that is signed byte for byte.
     Proposal(&'a str),
     /// Votes on a proposal.
     Ballot {
-        /// Id of the proposal.
+        /// ID of the proposal to vote on.
         proposal: &'a str,
-        /// JSON text with the script: `{"ballot": "…"}`.
+        /// The ballot script wrapped in JSON: `{"ballot": "…"}`.
         ballot: &'a str,
-        /// Reason, which is signed with the ballot and public.
+        /// An optional public reason, which is signed together with the ballot.
         reason: Option<&'a str>,
     },
-    /// Withdraws a proposal of the caller, by its id.
+    /// Withdraws the caller's proposal with the given ID.
     Withdrawal(&'a str),
-    /// Asks for a new state digest.
+    /// Requests a new state digest.
     StateDigest,
-    /// Acknowledges a state digest: the JSON text `{"stateDigest": "…"}`.
+    /// Acknowledges a state digest, given as the JSON `{"stateDigest": "…"}`.
     Acknowledgement(&'a str),
 }
 
@@ -52,13 +52,16 @@ impl Service {
         self.connection().get(&format!("/gov/{path}?{API_VERSION}")).await
     }
 
-    /// Signs a request without sending it, and returns its path and body for [`Connection::post`](crate::Connection::post). The
-    /// service executes it once, however often it arrives. A rollback that the profile has accepted is
-    /// [reported](Self::report_rollback) first, since the service would take the signature for a confirmation.
+    /// Signs a request without sending it, and returns the path and body to pass to
+    /// [`Connection::post`](crate::Connection::post). The service executes the request at most once, however often it
+    /// is sent.
+    ///
+    /// If the profile has accepted a rollback, the rollback is [reported](Self::report_rollback) first. Otherwise the
+    /// service would treat the signature as a confirmation of its state.
     ///
     /// # Errors
-    /// [`ClientError::NoIdentity`], [`ClientError::PrivateKey`], and errors of the key; [`ClientError::ServiceLives`] for a proposal
-    /// or ballot, if the members are recovering a copy of a service that is not lost.
+    /// [`ClientError::NoIdentity`], [`ClientError::PrivateKey`], or an error from the signing key. For a proposal or
+    /// ballot, [`ClientError::ServiceLives`] if the members are recovering a copy of a service that is still running.
     pub async fn sign(&self, request: MemberRequest<'_>) -> Result<(String, Body)> {
         if let MemberRequest::Proposal(_) | MemberRequest::Ballot { .. } = request {
             self.check_predecessor().await?;
@@ -118,59 +121,59 @@ impl Service {
         self.connection().post(&path, body).await
     }
 
-    /// Signs a request to the governance API, and sends it. `path` begins after `/gov/`.
+    /// Signs and sends a governance API request. `path` is relative to `/gov/`.
     pub(crate) async fn sign_and_post(&self, path: &str, kind: &str, payload: &[u8]) -> Result<Answer> {
         let (path, body) = self.sign_for(path, kind, None, None, payload).await?;
         self.connection().post(&path, body).await
     }
 
-    /// Returns certificate, status and settings of the service (`GET /gov/service/info`).
+    /// Returns the service's certificate, status and settings (`GET /gov/service/info`).
     ///
     /// # Errors
-    /// See [`ClientError`]; this holds for every method.
+    /// See [`ClientError`], which applies to every method.
     pub async fn service_info(&self) -> Result<ServiceInfo> {
         self.gov("service/info").await?.json("/gov/service/info")
     }
 
-    /// Returns the text of the constitution, byte for byte (`GET /gov/service/constitution`).
+    /// Returns the constitution's source code, byte for byte (`GET /gov/service/constitution`).
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn constitution(&self) -> Result<String> {
         self.gov("service/constitution")
             .await?
             .text("/gov/service/constitution")
     }
 
-    /// Returns the members, sorted by id (`GET /gov/service/members`).
+    /// Returns the members, sorted by ID (`GET /gov/service/members`).
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn members(&self) -> Result<Vec<Member>> {
         let mut members: Vec<Member> = self.gov("service/members").await?.list("/gov/service/members")?;
         members.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(members)
     }
 
-    /// Requests a new state digest for the caller, which the service stores until it is acknowledged.
+    /// Requests a new state digest for the caller. The service stores the digest until the caller acknowledges it.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn update_state_digest(&self) -> Result<String> {
         let answer = self.submit(MemberRequest::StateDigest).await?;
         Ok(answer.json::<StateDigest>("the state digest")?.state_digest)
     }
 
-    /// Acknowledges a state digest. This activates an accepted member.
+    /// Acknowledges a state digest, which makes an Accepted member Active.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn acknowledge(&self, state_digest: &str) -> Result<()> {
         let payload = json!({ "stateDigest": state_digest }).to_string();
         self.submit(MemberRequest::Acknowledgement(&payload)).await.map(|_| ())
     }
 
-    /// Requests a state digest and signs a statement about it, without reporting a rollback first.
+    /// Requests a state digest and signs the given statement about it, without reporting a rollback first.
     pub(crate) async fn acknowledge_with(&self, statement: AckStatement) -> Result<()> {
         let digests = format!("members/state-digests/{}", self.connection().identity()?.id());
         let (update, ack) = (format!("{digests}:update"), format!("{digests}:ack"));
@@ -183,15 +186,15 @@ impl Service {
     /// Submits a proposal.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn propose(&self, actions: &[Action]) -> Result<Proposal> {
         self.propose_text(&json!({ "actions": actions }).to_string()).await
     }
 
-    /// Submits the text of a proposal, byte for byte.
+    /// Submits a proposal from raw JSON, which is signed byte for byte.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn propose_text(&self, text: &str) -> Result<Proposal> {
         self.submit(MemberRequest::Proposal(text)).await?.json("the proposal")
     }
@@ -199,15 +202,15 @@ impl Service {
     /// Returns all proposals.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn proposals(&self) -> Result<Vec<Proposal>> {
         self.gov("members/proposals").await?.list("/gov/members/proposals")
     }
 
-    /// Returns a proposal.
+    /// Returns the proposal with the given ID.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn proposal(&self, id: &str) -> Result<Proposal> {
         let proposal: Proposal = self.gov(&proposal_path(id)?).await?.json("the proposal")?;
         if proposal.id == id {
@@ -219,10 +222,10 @@ impl Service {
         ))
     }
 
-    /// Returns the actions of a proposal.
+    /// Returns a proposal's actions.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn proposal_actions(&self, id: &str) -> Result<Vec<Action>> {
         #[derive(Deserialize)]
         struct Actions {
@@ -233,10 +236,10 @@ impl Service {
         Ok(answer.json::<Actions>("the proposal's actions")?.actions)
     }
 
-    /// Returns the ballot of a member; `None` if the member has not voted.
+    /// Returns a member's ballot on a proposal, or `None` if the member has not voted.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn ballot(&self, proposal: &str, member: &str) -> Result<Option<Ballot>> {
         let path = format!("/gov/{}/ballots/{member}?{API_VERSION}", proposal_path(proposal)?);
         let answer = self.connection().send(Method::GET, &path, Body::Empty).await?;
@@ -246,20 +249,20 @@ impl Service {
         }
     }
 
-    /// Submits a ballot.
+    /// Votes on a proposal.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn vote(&self, proposal: &str, ballot: &Ballot) -> Result<Proposal> {
         self.cast(proposal, ballot, None).await
     }
 
-    /// Submits a ballot with a reason, which is signed with it and public. The text of the ballot is that of
-    /// [`Self::vote`].
+    /// Votes on a proposal and gives a public reason, which is signed together with the ballot. The ballot script is
+    /// the same as for [`Self::vote`].
     ///
     /// # Errors
-    /// As [`Self::service_info`]; [`ClientError::VoteReason`] for an empty reason, one with more than
-    /// [`MAX_REASON_CHARS`] characters, or one with control characters.
+    /// See [`Self::service_info`]. Returns [`ClientError::VoteReason`] if the reason is empty, exceeds
+    /// [`MAX_REASON_CHARS`] characters or contains control characters.
     pub async fn vote_with_reason(&self, proposal: &str, ballot: &Ballot, reason: &str) -> Result<Proposal> {
         let length = reason.chars().count();
         let why = match length {
@@ -283,82 +286,82 @@ impl Service {
         self.submit(request).await?.json("the proposal")
     }
 
-    /// Withdraws a proposal of the caller.
+    /// Withdraws one of the caller's proposals.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn withdraw(&self, proposal: &str) -> Result<Proposal> {
         let answer = self.submit(MemberRequest::Withdrawal(proposal)).await?;
         answer.json("the proposal")
     }
 }
 
-/// Returns the path of a proposal, relative to `/gov`.
+/// Returns a proposal's path, relative to `/gov`.
 ///
 /// # Errors
-/// [`ClientError::Id`] for an id that would change the path.
+/// [`ClientError::Id`] if the ID is not a safe path segment.
 pub(crate) fn proposal_path(id: &str) -> Result<String> {
     Ok(format!("members/proposals/{}", segment("proposal", id)?))
 }
 
 // Previews of open proposals.
 
-/// Preview of an open proposal (`GET /gov/members/proposals/{proposalId}/effect`).
+/// A preview of what an open proposal would change (`GET /gov/members/proposals/{proposalId}/effect`).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Effect {
-    /// Id of the proposal, hex.
+    /// Hex-encoded proposal ID.
     pub proposal_id: String,
-    /// State of the proposal if all members that can still agree did.
+    /// The state that the proposal would reach if all remaining members voted in favour.
     pub would_be: String,
-    /// Members whose agreement is missing; `None` if the service cannot determine them.
+    /// The members whose approval is still needed, or `None` if the service cannot determine them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<Vec<String>>,
-    /// Ballots so far, by member.
+    /// The votes cast so far, by member ID.
     #[serde(default)]
     pub votes: BTreeMap<String, bool>,
-    /// Errors of ballots that cannot be evaluated, by member.
+    /// Errors from ballots that could not be evaluated, by member ID.
     #[serde(default)]
     pub vote_failures: BTreeMap<String, Value>,
-    /// Records that would change.
+    /// The records that the proposal would change.
     #[serde(default)]
     pub writes: Vec<Write>,
-    /// Other effects, for example `rekeyLedger`.
+    /// Side effects other than writes, such as `rekeyLedger`.
     #[serde(default)]
     pub effects: Vec<String>,
-    /// Error that would keep the proposal from being applied.
+    /// The error that would prevent the proposal from being applied, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<Value>,
 }
 
-/// A record before and after a proposal.
+/// A record's value before and after a proposal is applied.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Write {
-    /// Table.
+    /// Name of the key-value table that holds the record.
     pub table: String,
-    /// Key: text or `{"base64": …}`; `None` in a table with a single value.
+    /// The record's key, as a string or `{"base64": …}`. `None` for a single-value table.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Value>,
-    /// Current value; `None` if the record does not exist.
+    /// The current value, or `None` if the record does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     pub before: Option<Value>,
-    /// New value; `None` if the record would be removed.
+    /// The new value, or `None` if the record would be removed.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     pub after: Option<Value>,
-    /// Format of the values: `json`, `text` or `base64`.
+    /// Encoding of the values: `json`, `text` or `base64`.
     pub format: String,
 }
 
-/// Keeps `null` apart from a missing member.
+/// Deserialises an explicit JSON `null` as `Some`, to distinguish it from a missing field.
 fn present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<Value>, D::Error> {
     Value::deserialize(deserializer).map(Some)
 }
 
 impl Service {
-    /// Returns the preview of an open proposal. The caller must be a member.
+    /// Previews what an open proposal would change. The caller must be a member.
     ///
     /// # Errors
-    /// As [`Self::service_info`]; `ProposalNotOpen` if the proposal is closed.
+    /// See [`Self::service_info`]. Includes `ProposalNotOpen` if the proposal is closed.
     pub async fn effect(&self, proposal: &str) -> Result<Effect> {
         let path = format!("/gov/{}/effect?{API_VERSION}", proposal_path(proposal)?);
         self.connection().get(&path).await?.json("the proposal's effect")

@@ -1,4 +1,4 @@
-//! How the caller authenticates: with a certificate and its key, or with a token.
+//! Caller credentials: a certificate with its private key, or a user token.
 
 mod passphrase;
 mod token;
@@ -13,33 +13,34 @@ use crate::{ClientError, Result, files, now};
 pub use passphrase::{Prompt, ask_passphrases_with, keep_passphrase, passphrase_for};
 pub use token::Token;
 
-/// Longest file with certificates and keys, in bytes.
+/// Maximum size of a certificate or key file, in bytes.
 const MAX_KEY_FILE_BYTES: u64 = 1 << 20;
 
 const PRIVATE_KEY: &str = "a member's private key";
 
-/// Environment variable with the path of a file whose first line is the passphrase.
+/// Environment variable holding the path of a file whose first line is the key passphrase.
 pub const PASSPHRASE_FILE: &str = "CGS_PASSPHRASE_FILE";
 
-/// Environment variable with the passphrase.
+/// Environment variable holding the key passphrase.
 pub const PASSPHRASE: &str = "CGS_PASSPHRASE";
 
-/// A member's certificate and private key. The key is in memory, or in a token or vault that signs with it.
+/// A member's certificate and private key. The key is held either in memory or in a hardware token or vault, which
+/// performs the signing.
 #[derive(Debug)]
 pub struct Identity {
     certificate: Certificate,
     key: Key,
     id: Arc<str>,
-    /// Place of the key, if it was opened by a reference.
+    /// The key's location in a hardware token or vault, if the key was opened by reference.
     reference: Option<KeyReference>,
 }
 
-/// The private key of an identity.
+/// A member's private key.
 #[derive(Debug, Clone)]
 pub(crate) enum Key {
-    /// In memory.
+    /// A key held in memory.
     Local(Arc<SigningKey>),
-    /// In a token or vault.
+    /// A key held in a hardware token or vault.
     External(Arc<dyn ExternalKey>),
 }
 
@@ -51,7 +52,7 @@ impl Key {
         }
     }
 
-    /// Signs the payload of a request. Every signature of a member but those of TLS connections is made here.
+    /// Signs a request payload. All member signatures, other than those in TLS handshakes, are created here.
     fn sign(&self, header: &GovernanceHeader<'_>, payload: &[u8]) -> Result<Vec<u8>> {
         let mut failure = None;
         let signed = header.sign(self.public().curve(), payload, |data| match self {
@@ -64,7 +65,7 @@ impl Key {
         failure.map_or_else(|| Ok(signed?), |why| Err(why.into()))
     }
 
-    /// Signs a request with the current time, without blocking the async runtime.
+    /// Signs a request, timestamped with the current time, without blocking the async runtime.
     pub(crate) async fn sign_request(&self, kid: &str, kind: &'static str, payload: Vec<u8>) -> Result<Vec<u8>> {
         let key = self.clone();
         let kid = kid.to_owned();
@@ -86,7 +87,7 @@ impl Key {
 }
 
 impl Identity {
-    /// Creates an identity.
+    /// Creates an identity from a certificate and an in-memory key.
     ///
     /// # Errors
     /// [`CryptoError::Key`] if the key does not match the certificate.
@@ -94,11 +95,11 @@ impl Identity {
         Self::with_key(certificate, Key::Local(Arc::new(key)))
     }
 
-    /// Creates an identity whose key stays in a token or vault. It signs requests and authenticates TLS connections, on
-    /// threads on which it may block.
+    /// Creates an identity whose key stays in a hardware token or vault. The key signs requests and TLS handshakes on
+    /// threads that are allowed to block.
     ///
     /// # Errors
-    /// As [`Self::new`].
+    /// See [`Self::new`].
     pub fn with_external_key(certificate: Certificate, key: Arc<dyn ExternalKey>) -> Result<Self> {
         Self::with_key(certificate, Key::External(key))
     }
@@ -121,14 +122,16 @@ impl Identity {
         })
     }
 
-    /// Reads certificate and key from files in any format that [`KeyFile`] supports; both may be in one file. The
-    /// passphrase of an encrypted key comes from [`passphrase_for`].
+    /// Reads a certificate and key from files in any format that [`KeyFile`] supports. Both can be in the same file.
+    /// The passphrase for an encrypted key comes from [`passphrase_for`].
     ///
-    /// Instead of a path, each may be a [`KeyReference`] to a token or vault, which keeps the key. The PIN of a token is the
-    /// passphrase for the reference. Such a call blocks until the token or vault has answered.
+    /// Either path can instead be a [`KeyReference`] to a hardware token or vault, in which case the key stays there.
+    /// The passphrase for the reference is used as the token's PIN, and the call blocks until the token or vault
+    /// responds.
     ///
     /// # Errors
-    /// [`ClientError::File`], or [`ClientError::Content`] with the file at fault; [`ClientError::Signer`] for a reference.
+    /// [`ClientError::File`] or [`ClientError::Content`], with the path of the offending file, or
+    /// [`ClientError::Signer`] for a key reference.
     pub fn read(certificate_file: &Path, key_file: &Path) -> Result<Self> {
         if let Some(reference) = KeyReference::parse(key_file) {
             return Self::open(certificate_file, key_file, &reference?);
@@ -143,7 +146,7 @@ impl Identity {
         let certificates = read_key_file(certificate_file, "a certificate")?;
         let keys = keys()?;
         let key = keys.signing_key(&|| passphrase_for(key_file)).map_err(|why| {
-            // If the certificate is for an unsupported kind of key too, its error explains more than that of the key.
+            // If the certificate is also for an unsupported key type, its error is more helpful than the key's.
             match certificates.member_certificate() {
                 Err(why) => of_member(why),
                 Ok(_) => ClientError::key_file(key_file, PRIVATE_KEY, why),
@@ -161,7 +164,7 @@ impl Identity {
         })
     }
 
-    /// Opens a key in a token or vault.
+    /// Opens a key in a hardware token or vault.
     fn open(certificate_file: &Path, key_file: &Path, reference: &KeyReference) -> Result<Self> {
         let opened = signer::open(reference, &|| passphrase_for(key_file))?;
         if certificate_file == key_file {
@@ -180,7 +183,7 @@ impl Identity {
         if let Some(certificate) = certificates.certificate_for(opened.key.public()) {
             return Self::with_opened_key(certificate.clone(), opened);
         }
-        // The vault may have rotated the key since the certificate was made.
+        // The vault may have rotated the key since the certificate was issued.
         let versions = if reference.follows_versions() {
             signer::versions(reference)?
         } else {
@@ -209,20 +212,21 @@ impl Identity {
         })
     }
 
-    /// Returns the reference by which [`Self::read`] has found the key in a token or vault. It names the same key for ever: in a
-    /// vault, with its version.
+    /// Returns the reference through which [`Self::read`] found the key in a hardware token or vault. The reference
+    /// always identifies the same key, so for a vault it includes the key version.
     #[must_use]
     pub fn key_reference(&self) -> Option<&KeyReference> {
         self.reference.as_ref()
     }
 
-    /// Returns the member id: SHA-256 of the member's first certificate, hex. A renewed certificate names it.
+    /// Returns the member ID, which is the hex-encoded SHA-256 hash of the member's first certificate. A renewed
+    /// certificate carries the original ID.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Returns the certificate.
+    /// Returns the member's certificate.
     #[must_use]
     pub fn certificate(&self) -> &Certificate {
         &self.certificate
@@ -232,8 +236,9 @@ impl Identity {
         &self.key
     }
 
-    /// Signs a request to the governance API with the current time. `kind` is the message type (`proposal`, `ballot`,
-    /// `ack`, …). Blocks while a token or vault signs: see [`Self::sign_request`].
+    /// Signs a governance API request, timestamped with the current time. `kind` is the message type, such as
+    /// `proposal`, `ballot` or `ack`. Blocks while a hardware token or vault signs, so async code should use
+    /// [`Self::sign_request`].
     ///
     /// # Errors
     /// [`ClientError::Crypto`] or [`ClientError::Signer`] if signing fails.
@@ -248,15 +253,16 @@ impl Identity {
         self.key.sign(&header, payload)
     }
 
-    /// As [`Self::sign`], without blocking the async runtime: a key in a token or vault signs on a thread of its own.
+    /// Like [`Self::sign`], but does not block the async runtime. A key in a hardware token or vault signs on a
+    /// dedicated thread.
     ///
     /// # Errors
-    /// As [`Self::sign`].
+    /// See [`Self::sign`].
     pub async fn sign_request(&self, kind: &str, proposal_id: Option<&str>, payload: &[u8]) -> Result<Vec<u8>> {
         self.sign_with_reason(kind, proposal_id, None, payload).await
     }
 
-    /// Decrypts a message to the key of this identity ([`hpke`]).
+    /// Decrypts an [`hpke`] message that was encrypted to this identity's key.
     pub(crate) async fn decrypt(&self, info: &[u8], sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
         match &self.key {
             Key::Local(key) => Ok(hpke::open(key, info, &sealed)?),
@@ -268,7 +274,7 @@ impl Identity {
         }
     }
 
-    /// As [`Self::sign_request`], with the reason for a ballot in the protected header `cgs.reason`.
+    /// Like [`Self::sign_request`], but also puts a vote's reason in the `cgs.reason` protected header.
     pub(crate) async fn sign_with_reason(
         &self,
         kind: &str,
@@ -311,7 +317,7 @@ impl Identity {
     }
 }
 
-/// Reads a file with certificates or keys.
+/// Reads a file that contains certificates or keys.
 pub(crate) fn read_key_file(path: &Path, what: &'static str) -> Result<KeyFile> {
     let mut bytes = Zeroizing::new(Vec::new());
     let file = File::open(path).map_err(files::failed(path))?;
@@ -328,13 +334,13 @@ pub(crate) fn read_key_file(path: &Path, what: &'static str) -> Result<KeyFile> 
     KeyFile::read(path, &bytes, &|| passphrase_for(path)).map_err(|why| ClientError::key_file(path, what, why))
 }
 
-// Work that may block for seconds, such as a token that waits for a touch.
+// Operations that can block for seconds, such as waiting for the user to touch a hardware token.
 
-/// Runs `work` on a thread of its own. If the caller stops waiting, or the process ends, nothing waits for the thread.
+/// Runs `work` on a detached thread, so that neither a cancelled caller nor process exit has to wait for it.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     let (sender, receiver) = oneshot::channel();
     let thread = thread::Builder::new().name("cgs-key".into()).spawn(move || {
-        // The caller may have stopped waiting.
+        // Sending fails if the caller has stopped waiting, which is harmless.
         let _ = sender.send(work());
     });
     let failed = |why: String| SignerError::Unreachable {

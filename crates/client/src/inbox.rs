@@ -1,4 +1,4 @@
-//! The caller's inbox: what awaits its decision.
+//! The caller's inbox, which lists the items that need its attention.
 
 mod items;
 
@@ -7,120 +7,132 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Action, Member, Names, Proposal, Result, Service, concurrent::join_all, profile::short};
 
-/// Summary of [`InboxKind::Membership`].
+/// Summary line for an [`InboxKind::Membership`] item.
 const MEMBERSHIP: &str = "membership in the consortium";
 
-/// Summary of [`InboxKind::Resume`].
+/// Summary line for an [`InboxKind::Resume`] item.
 const RESUME: &str = "service restart";
 
-/// Characters of an abbreviated proposal id in a command.
+/// Length of an abbreviated proposal ID in a suggested command.
 const SHORT_ID_CHARS: usize = 12;
 
-/// Most actions that are named in a summary.
+/// Maximum number of actions listed in a proposal summary.
 const MAX_NAMED: usize = 3;
 
-/// Longest subject of an action, in characters.
+/// Maximum length of an action's subject in a summary, in characters.
 const MAX_SUBJECT_CHARS: usize = 40;
 
-/// Arguments that name the subject of an action.
+/// The action arguments that identify what an action applies to.
 const SUBJECTS: [&str; 4] = ["contractId", "documentId", "member_id", "option"];
 
-/// Everything that awaits a decision of the caller, newest first.
+/// Everything that awaits the caller's decision, newest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Inbox {
-    /// The items.
+    /// The pending items.
     pub items: Vec<InboxItem>,
 }
 
-/// An item of an [`Inbox`].
+/// An item in an [`Inbox`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct InboxItem {
-    /// Kind of the item.
+    /// The kind of item.
     pub kind: InboxKind,
-    /// Id of the proposal, document, result or invitation; for [`InboxKind::Membership`], that of the member; for
-    /// [`InboxKind::Resume`], the number of the restart; for a certificate, its SHA-256; the name of a bundle, a budget, or a
-    /// line of software; what a limit counts.
+    /// Identifies the item. The meaning depends on the kind:
+    ///
+    /// - a proposal, document, result or invitation: its ID
+    /// - [`InboxKind::Membership`]: the member ID
+    /// - [`InboxKind::Resume`]: the restart number
+    /// - a certificate: its SHA-256 hash
+    /// - a CA bundle, budget or software product line: its name
+    /// - a key release limit: the item that the limit counts
     pub id: String,
-    /// Contract that the item belongs to.
+    /// ID of the contract that the item belongs to, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contract: Option<String>,
-    /// Subject in a few words. It can contain text of other members: escape it for a terminal or a page.
+    /// A short description of the item. It can contain text written by other members, so escape it before showing it in
+    /// a terminal or web page.
     pub summary: String,
-    /// Id of the member or user that caused the item; `None` for a clean room.
+    /// ID of the member or user that caused the item, or `None` if a clean room did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// Display name of that member.
+    /// Display name of the member identified by `by`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_name: Option<String>,
-    /// Time since which the item waits, in seconds since 1970, by the clock of the service.
+    /// Unix time, in seconds, since which the item has been pending, according to the service's clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<i64>,
 }
 
-/// Kind of an [`InboxItem`].
+/// The kind of an [`InboxItem`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum InboxKind {
-    /// The members have accepted the caller, who has to acknowledge the state of the service.
+    /// The caller has been accepted as a member and must acknowledge the service state.
     Membership,
     /// An invitation that the caller's token can accept.
     Invitation,
-    /// An open proposal whose decision needs the caller's vote.
+    /// An open proposal that needs the caller's vote.
     Proposal,
     /// A proposed user document that the caller has to approve or reject.
     UserDocument,
-    /// A result of a clean room that the caller reviews.
+    /// A clean room result that awaits the caller's review.
     Review,
     /// An approved result that the caller has not opened yet.
     Result,
-    /// The service was restarted, and the caller has to [confirm](crate::resume) that nothing is missing.
+    /// The service has restarted, and the caller must [confirm](crate::resume) that no transactions are missing.
     Resume,
-    /// The caller's certificate ends soon, or has ended: it has to be renewed.
+    /// The caller's certificate has expired or will expire soon, and must be renewed.
     Certificate,
-    /// The certificate of the service ends soon, or has ended: a vote renews it.
+    /// The service certificate has expired or will expire soon. Renewing it requires a vote.
     ServiceCertificate,
-    /// The certificates with which the service recognises token issuers end soon, or have ended: a vote replaces them. Without
-    /// them, the service cannot refresh the issuers' keys.
+    /// The CA certificates that authenticate token issuers have expired or will expire soon. Replacing them requires a
+    /// vote. Without them, the service cannot refresh the issuers' keys.
     CaBundle,
-    /// All others have decided to remove the caller. Any request that it signs ends that.
+    /// All the other members have voted to remove the caller. The caller can cancel the removal by signing any request.
     OwnRemoval,
-    /// All others have decided to remove another member, who can still end that.
+    /// All the other members have voted to remove a member, which can still cancel the removal.
     Removal,
-    /// The caller's key has named a spare key in the place of one that is lost. Only the spare key ends that, if a thief did it.
+    /// The caller's signing key was used to register a replacement for a lost spare key. If an attacker did this, only
+    /// the existing spare key can cancel the replacement.
     SpareKey,
-    /// Clean rooms of a contract get nothing since the service was recovered, until the caller has signed its state. Without a contract,
-    /// nothing that belongs to the caller is released: the service was recovered without it.
+    /// The service was recovered, and a contract's clean rooms receive nothing until the caller signs the recovered
+    /// state. If the item has no contract, the service was recovered without the caller, and nothing that belongs to
+    /// the caller is released.
     Recovery,
-    /// A budget that protects the caller's data is nearly spent: its parties can agree to more, or let it end.
+    /// A budget that protects the caller's data is almost exhausted. The parties can agree to raise it or let it run
+    /// out.
     Budget,
-    /// Clean rooms of a contract have used most of a limit of releases, for example since a program fails and starts again: its parties
-    /// can agree to more, or find the cause.
+    /// A contract's clean rooms have used most of a key release limit, for example because a workload keeps crashing
+    /// and restarting. The parties can raise the limit or investigate the cause.
     Limit,
-    /// Clean rooms of a contract run a new release of their software. Each party can withdraw it alone, or have later ones wait for a
-    /// vote.
+    /// A contract's clean rooms are running a new software version. Any party can withdraw the version unilaterally, or
+    /// require a vote on future versions.
     Software,
-    /// A party has withdrawn software, and clean rooms of a contract have got nothing since.
+    /// A party has withdrawn software, and the contract's clean rooms have received nothing since.
     Withdrawal,
-    /// The keys of a token issuer cannot be fetched, for example since it has another authority: its users are locked out once the keys
-    /// change.
+    /// A token issuer's keys cannot be fetched, for example because it switched to another certificate authority. Its
+    /// users will be locked out when the keys are rotated.
     TokenIssuer,
-    /// The last request of the caller is dated in the future, and its contracts are judged by that date until it signs another one.
+    /// The caller's last signed request is dated in the future. Its contracts are evaluated against that date until it
+    /// signs another request.
     Date,
-    /// The service has the rules of an earlier release, by which it takes all members to open it after the loss of its nodes.
+    /// The service runs an older constitution, under which reopening it after the loss of its nodes requires all
+    /// members.
     Rules,
-    /// The caller should prove that its key opens its recovery share: it has not done so for eleven months, or not with its present key.
+    /// The caller should run a recovery drill to prove that it can decrypt its recovery share. It has not done so in
+    /// eleven months, or not with its current key.
     Rehearsal,
-    /// The caller has accepted a rollback. None of its data is released until it has [reviewed](Service::permissions) and confirmed its
-    /// consents.
+    /// The caller has accepted a rollback. None of its data is released until it has [reviewed](Service::permissions)
+    /// and confirmed its consents.
     Rollback,
 }
 
 impl InboxItem {
-    /// Creates an item without author and time.
+    /// Creates an item with no author or timestamp.
     fn new(kind: InboxKind, id: String, summary: String) -> Self {
         Self {
             kind,
@@ -133,14 +145,15 @@ impl InboxItem {
         }
     }
 
-    /// Returns whether the caller can do nothing about the item yet: a result that it may read only after others have approved it.
+    /// Returns whether the caller cannot act on the item yet, because it is a result that the caller can read only
+    /// after other reviewers have approved it.
     #[must_use]
     pub fn awaits_others(&self) -> bool {
-        // Without a name, the caller may not read what the result is.
+        // The summary falls back to the ID when the caller is not allowed to read the result's name.
         self.kind == InboxKind::Review && self.summary == format!("result {}", self.id)
     }
 
-    /// Returns the arguments of `cgs` that show the item, such as `proposal show 4f2a91c07d55`. Ids are quoted for a shell.
+    /// Returns the `cgs` arguments that show the item, such as `proposal show 4f2a91c07d55`. IDs are shell-quoted.
     #[must_use]
     pub fn command(&self) -> String {
         let id = shell_word(&self.id);
@@ -169,16 +182,16 @@ impl InboxItem {
     }
 }
 
-// Summaries of proposals.
+// Proposal summaries.
 
-/// Returns the names and subjects of the first actions of a proposal, such as `set_contract trial`. Subjects are texts of the
-/// proposer.
+/// Summarises a proposal by the names and subjects of its first few actions, such as `set_contract trial`. The subjects
+/// are strings supplied by the proposer.
 #[must_use]
 pub fn summarize_actions(actions: &[Action]) -> String {
     summary_of(actions, actions.len())
 }
 
-/// As [`summarize_actions`], for the first actions of a proposal with `count`.
+/// Like [`summarize_actions`], where `actions` holds only the first actions of a proposal that has `count` in total.
 fn summary_of(actions: &[Action], count: usize) -> String {
     let words = actions.iter().map(|action| match subject(action) {
         Some(subject) => format!("{} {}", action.name, shorten(subject)),
@@ -191,7 +204,7 @@ fn summary_of(actions: &[Action], count: usize) -> String {
     }
 }
 
-/// Returns the contract that an action is about.
+/// Returns the ID of the contract that an action applies to.
 pub(crate) fn contract_of(action: &Action) -> Option<&str> {
     let args = action.args.as_ref()?;
     args.get("contractId")
@@ -217,11 +230,12 @@ fn shorten(subject: &str) -> String {
     subject.chars().take(MAX_SUBJECT_CHARS).chain(more.chars()).collect()
 }
 
-// The inbox of a member at a service that does not serve it: one that is not open yet, or of an earlier version.
+// Fallback inbox, built by the client when the service is not open yet or is too old to provide one.
 
 impl Service {
-    /// Returns the open proposals without a ballot of the caller, and a restart without its signature, if it is an active member
-    /// who decides on them; or the membership that it has not activated.
+    /// Builds the caller's inbox on the client. For an active voting member, it lists the open proposals that the
+    /// member has not voted on and any restart that it has not confirmed. For an inactive member, it lists only the
+    /// pending activation.
     async fn awaiting_proposals(&self, members: &[Member]) -> Result<Vec<InboxItem>> {
         let me = self.connection().identity()?.id();
         let Some(member) = members.iter().find(|member| member.id == me) else {

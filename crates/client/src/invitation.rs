@@ -9,32 +9,32 @@ pub(crate) use node_policy::join_policy;
 pub use node_policy::trust_on_first_use;
 use node_policy::voted_policy;
 
-/// An invitation of a member, with the properties against which the invited party checks the service (D42).
+/// An invitation to become a member. It lists the properties that the invited party checks the service against (D42).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Invitation {
-    /// Address of the service, `https://HOST:PORT`.
+    /// The service URL, as `https://HOST:PORT`.
     pub url: String,
-    /// Service certificate, PEM.
+    /// PEM-encoded service certificate.
     pub service_certificate: String,
-    /// SHA-256 of the constitution, hex.
+    /// Hex-encoded SHA-256 hash of the constitution.
     pub constitution_digest: String,
     /// Version and build of the application.
     pub application: AppVersion,
-    /// Restart mode: `auto`, `witnessed` or `recovery`.
+    /// The service's resume mode: `auto`, `witnessed` or `recovery`.
     pub resume: String,
-    /// Id of the invited member.
+    /// ID of the invited member.
     pub member_id: String,
-    /// Policy for the attestation evidence of the nodes; `None` on the platform `virtual`.
+    /// The attestation policy that nodes must satisfy. `None` on the `virtual` platform.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes: Option<NodePolicy>,
 }
 
 impl Invitation {
-    /// Creates an invitation from the current state of a service.
+    /// Creates an invitation from the service's current state.
     ///
     /// # Errors
-    /// Errors of the requests.
+    /// Fails if a request fails.
     pub async fn of(service: &Service, member_id: &str) -> Result<Self> {
         let constitution = service.constitution().await?;
         let resume = service

@@ -1,25 +1,27 @@
-//! The service of a profile as it was last seen: its addresses, and the members who can testify for its successor.
+//! Cached information about a profile's service: its node URLs, and the members that can vouch for a recovered
+//! successor.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{ClientError, Result, Witnesses, connection::MAX_ADDRESSES};
 
-/// Data about the service of a profile, refreshed whenever the pin moves.
+/// Cached information about a profile's service, refreshed whenever the pinned receipt advances.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct KnownService {
-    /// Id of the service key. Data about another service are not used.
+    /// ID of the service key. The cached information is ignored if it is for a different service.
     pub(crate) service_key: String,
-    /// Addresses of all nodes.
+    /// URLs of all nodes.
     #[serde(default)]
     pub(crate) addresses: Vec<String>,
-    /// Addresses that the profile has left for another one. They only serve to find out whether the service still lives there.
+    /// URLs that the profile used before it moved to a new URL. They are used only to check whether the original
+    /// service is still running there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) left: Vec<String>,
-    /// Address of the node that answered last, unless it is that of the profile.
+    /// URL of the node that responded most recently, unless it is the profile's own URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) preferred: Option<String>,
-    /// The members who can testify that a recovered service continues this one.
+    /// The members that can vouch that a recovered service is the successor to this service.
     pub(crate) witnesses: Option<Witnesses>,
 }
 
@@ -34,8 +36,8 @@ impl KnownService {
         }
     }
 
-    /// Returns the data after the profile has left the address `url` for another one. Nodes at the published addresses may belong to
-    /// a service that was replaced by a recovery.
+    /// Returns the updated cache after the profile has moved away from `url`. The published node URLs are demoted too,
+    /// because they may belong to a service that a recovery has replaced.
     pub(crate) fn leaving(self, url: &str) -> Self {
         let mut left = vec![url.to_owned()];
         for known in self.addresses.into_iter().chain(self.left) {
@@ -51,8 +53,8 @@ impl KnownService {
         }
     }
 
-    /// Takes newer data, and keeps the earlier value of what could not be read: an older version of the service, or one that is
-    /// busy, is no reason for an error.
+    /// Merges in freshly fetched information, keeping the cached value for anything that could not be fetched. An older
+    /// or busy service is not an error.
     pub(crate) fn refreshed(
         self,
         addresses: Result<Vec<String>>,
@@ -61,7 +63,7 @@ impl KnownService {
     ) -> Self {
         let note = |why: ClientError| tracing::debug!(%why, "keeping the cached service details");
         let published = addresses.map_err(note).ok().filter(|found| !found.is_empty());
-        // The service itself has told where all of its nodes are.
+        // Former URLs can be dropped once the service has published its complete node list.
         let left = if published.is_some() { Vec::new() } else { self.left };
         Self {
             addresses: published.unwrap_or(self.addresses),

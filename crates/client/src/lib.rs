@@ -1,4 +1,4 @@
-//! Async client of a clean room governance service.
+//! An async client for a Clean Room Governance Service.
 //!
 //! ```no_run
 //! use client::{PinPolicy, Profiles, Service};
@@ -15,19 +15,20 @@
 //! # }
 //! ```
 //!
-//! A [`Profile`] names a service and the identity of the caller. A [`Connection`] sends requests to that service over
-//! TLS. A [`Service`] has a typed method for each endpoint. A [`LiveService`] is for programs that run on: it opens a service
-//! again where that is necessary, and repeats requests.
+//! A [`Profile`] specifies a service and the caller's identity. A [`Connection`] sends requests to that service over
+//! TLS. A [`Service`] provides a typed method for each endpoint. A [`LiveService`] is for long-running programs: it
+//! reconnects when necessary and retries requests.
 //!
 //! # Trust
 //!
-//! - The service certificate in the profile is the only trust anchor. System roots, proxies and redirects are not
-//!   used.
-//! - Opening a service checks the [`pin`], the receipt of the latest transaction that this client knows. A service
-//!   that was restored from an older disk, or that serves two histories, cannot show this receipt (D31).
-//! - A recovered service has a new certificate. The profile moves to it only if the members vouch for it ([`recovery`]).
-//! - If the profile has a [`NodePolicy`], a node must present attestation evidence that meets it before any request is
-//!   sent.
+//! - The service certificate in the profile is the only trust anchor. No trust is placed in system roots, proxies or
+//!   redirects.
+//! - Opening a service checks the [`pin`], which is the receipt for the latest transaction that this client has seen. A
+//!   service that was rolled back to an older disk, or that has forked, cannot produce this receipt (D31).
+//! - A recovered service has a new certificate. The profile switches to that certificate only if the members vouch for
+//!   it ([`recovery`]).
+//! - If the profile has a [`NodePolicy`], each node must present attestation evidence that satisfies the policy before
+//!   any request is sent to it.
 
 #![warn(missing_docs)]
 
@@ -122,20 +123,20 @@ pub use types::{
 pub use witnesses::{SignedWitnesses, Witness, Witnesses};
 pub use writes::with_writes;
 
-/// Deprecated name of [`Update`].
+/// Deprecated alias for [`Update`].
 #[deprecated(note = "renamed to `Update`")]
 pub type Told<T> = Update<T>;
 
-/// Deprecated name of [`trust_on_first_use`].
+/// Deprecated alias for [`trust_on_first_use`].
 ///
 /// # Errors
-/// As [`trust_on_first_use`].
+/// See [`trust_on_first_use`].
 #[deprecated(note = "renamed to `trust_on_first_use`")]
 pub async fn first_seen(url: &str, service: &crypto::Certificate) -> Result<Option<NodePolicy>> {
     trust_on_first_use(url, service).await
 }
 
-/// Returns the current time in seconds since 1970.
+/// Returns the current Unix time in seconds.
 #[must_use]
 pub fn now() -> i64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);

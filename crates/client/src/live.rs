@@ -1,10 +1,12 @@
-//! A service to which a program stays connected for as long as it runs.
+//! A service connection for long-running programs.
 //!
-//! A [`Service`] is one opened connection, and ends when the service gets a new certificate. [`LiveService`] opens it with
-//! the first request, and again when that is necessary. It repeats what a busy service has refused, and checks after each
-//! restart of the service that nothing is missing. It follows the nodes of the service, so that none of those that the program
-//! began with has to stay. The command line, agents and clean rooms differ only in where they get the service from and keep its
-//! pin: this is their [`ServiceSource`].
+//! A [`Service`] is a single opened connection, which stops working when the service gets a new certificate.
+//! [`LiveService`] opens a connection on the first request and reopens it when necessary. It retries requests that a
+//! busy service rejected, and checks for missing transactions after each service restart. It also tracks the cluster's
+//! nodes, so that it keeps working after all the original nodes have been replaced.
+//!
+//! The command line, member agents and clean rooms differ only in how they open the service and where they store the
+//! pinned receipt. Each provides this through a [`ServiceSource`].
 
 mod nodes;
 
@@ -22,25 +24,25 @@ pub use nodes::NODES_INTERVAL;
 
 use crate::{Answer, ClientError, PinPolicy, Profiles, Result, Service};
 
-/// Attempts per request.
+/// Maximum number of attempts per request.
 const MAX_ATTEMPTS: u32 = 4;
 
-/// Delay before the second attempt. It doubles for each further one.
+/// Delay before the first retry. The delay doubles with each further retry.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Longest delay that the service can ask for.
+/// Upper limit on the delay that the service can request with `Retry-After`.
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
 
-/// Time after which a request that no node has received is not repeated. A restarting service refuses connections immediately.
+/// How long to keep retrying a request that no node received. A restarting service refuses connections immediately.
 const RETRY_WINDOW: Duration = Duration::from_secs(3);
 
-/// Time after which a request is not repeated whose answer was lost. The nodes elect another primary within it, also if the last one
-/// has become silent with the request.
+/// How long to keep retrying a request whose response was lost. This leaves time for the nodes to elect a new primary,
+/// even if the old primary hung while handling the request.
 const LOST_ANSWER_WINDOW: Duration = Duration::from_secs(10);
 
-/// An error of a program that uses a service, among others the errors of this service.
+/// An application's error type that can wrap a [`ClientError`].
 pub trait ServiceError: From<ClientError> + Send {
-    /// Returns the error of the service, unless this is another one.
+    /// Returns the wrapped [`ClientError`], or `None` for any other kind of error.
     fn as_client_error(&self) -> Option<&ClientError>;
 }
 
@@ -50,61 +52,63 @@ impl ServiceError for ClientError {
     }
 }
 
-/// Where a program gets its service from, and where it keeps the pin.
+/// Defines how a program opens its service and where it stores the pinned receipt.
 pub trait ServiceSource: Send + Sync {
-    /// Why the service cannot be used.
+    /// The error returned when the service cannot be used.
     type Error: ServiceError;
 
-    /// Opens the service, and checks that it continues what this program has seen. `earlier` is the service that was opened
-    /// last.
+    /// Opens the service and checks that its ledger extends the history that this program has seen. `earlier` is the
+    /// previously opened service, if any.
     fn open(&self, earlier: Option<Arc<Service>>) -> impl Future<Output = Result<Service, Self::Error>> + Send;
 
-    /// Checks the pin of an open service, and moves it to the last answer.
+    /// Checks the pinned receipt against an open service, and advances it to the latest response.
     fn keep_pin(&self, service: &Service) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Checks that a service still has all that it has shown, after it was restarted.
+    /// Checks that a restarted service still has every transaction that it reported before.
     fn check(&self, service: &Service) -> impl Future<Output = Result<(), Self::Error>> + Send {
         self.keep_pin(service)
     }
 
-    /// Returns whether the open service may get requests. Otherwise it is opened again.
+    /// Returns whether requests can be sent to the open service. If this returns `false`, the service is reopened.
     ///
     /// # Errors
-    /// Why no requests are sent for now, not even to check the service.
+    /// Fails if no requests at all should be sent for now, not even to check the service.
     fn admits(&self) -> Result<bool, Self::Error> {
         Ok(true)
     }
 
-    /// Notes that the service has shown another certificate. Returns whether opening it again can prove this certificate.
+    /// Called when the service presents a different certificate. Returns whether reopening the service could verify the
+    /// new certificate.
     fn can_follow(&self) -> bool {
         true
     }
 }
 
-/// A service that is opened with the first request, and again when that is necessary.
+/// A service connection that is opened on the first request and reopened when necessary.
 #[derive(Debug)]
 pub struct LiveService<S> {
     source: S,
     opened: Mutex<Opened>,
     attempts: SingleFlight,
-    /// Whether the service does not continue its pin, as far as the last check tells.
+    /// Whether the latest check found that the service's ledger does not extend the pinned receipt.
     is_refused: Arc<AtomicBool>,
 }
 
-/// An attempt to open or check the service. The type of the future is erased: programs nest it in their own futures, and the
-/// compiler limits the depth.
+/// A future that opens or rechecks the service. It is boxed because callers nest it in their own futures, and the
+/// compiler limits the nesting depth of types.
 type Renewing<'a, E> = Pin<Box<dyn Future<Output = Result<Arc<Service>, E>> + Send + 'a>>;
 
-/// The service that was opened last.
+/// The most recently opened service.
 #[derive(Debug, Default)]
 struct Opened {
     service: Option<Arc<Service>>,
-    /// Whether the service has shown another certificate since.
+    /// Whether the service has presented a different certificate since it was opened.
     is_outdated: bool,
 }
 
 impl Opened {
-    /// Returns whether the connection cannot follow the service any more: to its new certificate, or to new nodes.
+    /// Returns whether the connection must be replaced, because the service has a new certificate or the connection
+    /// cannot learn any more node URLs.
     fn must_open_again(&self) -> bool {
         let is_full = |service: &Arc<Service>| service.connection().is_full();
         self.is_outdated || self.service.as_ref().is_some_and(is_full)
@@ -122,12 +126,12 @@ impl<S: ServiceSource> LiveService<S> {
         }
     }
 
-    /// Returns the source of the service.
+    /// Returns the [`ServiceSource`] that opens the service.
     pub fn source(&self) -> &S {
         &self.source
     }
 
-    /// Ends the connection, and returns the source of the service.
+    /// Closes the connection and returns the [`ServiceSource`].
     pub fn into_source(self) -> S {
         self.source
     }
@@ -142,10 +146,12 @@ impl<S: ServiceSource> LiveService<S> {
         self.opened.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the service, which continues its pin and still has all that it has shown.
+    /// Returns the open service, after ensuring that its ledger extends the pinned receipt and still has every
+    /// transaction seen so far.
     ///
     /// # Errors
-    /// Errors of the [source](ServiceSource::open). Callers that wait for the same attempt get the same error.
+    /// Any error from [opening the service](ServiceSource::open). Callers that wait for the same attempt receive the
+    /// same error.
     pub async fn service(&self) -> Result<Arc<Service>, S::Error> {
         self.attempts.run(|| self.usable(), self.renewed()).await
     }
@@ -159,7 +165,7 @@ impl<S: ServiceSource> LiveService<S> {
         Ok(current.filter(|service| !service.connection().is_doubtful()).cloned())
     }
 
-    /// Checks the open service, or opens it.
+    /// Rechecks the open service, or opens a new connection if necessary.
     fn renewed(&self) -> Renewing<'_, S::Error> {
         Box::pin(async {
             let earlier = self.opened();
@@ -182,10 +188,11 @@ impl<S: ServiceSource> LiveService<S> {
         })
     }
 
-    /// Checks the pin and moves it to the last answer, if the service has been opened.
+    /// Checks the pinned receipt and advances it to the latest response. Does nothing if the service has not been
+    /// opened.
     ///
     /// # Errors
-    /// [`ClientError::Forked`] if the service does not continue the pin.
+    /// [`ClientError::Forked`] if the service's ledger does not extend the pinned receipt.
     pub async fn keep_pin(&self) -> Result<(), S::Error> {
         match self.opened() {
             Some(service) => self.judged(self.source.keep_pin(&service).await),
@@ -193,7 +200,7 @@ impl<S: ServiceSource> LiveService<S> {
         }
     }
 
-    /// Notes whether a check has refused the service, or found that it continues its pin.
+    /// Updates `is_refused` from the outcome of a pinned receipt check, and passes the outcome through.
     fn judged<T>(&self, checked: Result<T, S::Error>) -> Result<T, S::Error> {
         match &checked {
             Ok(_) => self.is_refused.store(false, Relaxed),
@@ -205,12 +212,12 @@ impl<S: ServiceSource> LiveService<S> {
         checked
     }
 
-    /// Sends a request with a function that gets the service, and returns the answer with any status. The function is called
-    /// again while the service is busy, and after the service has got a new certificate. A request that `is_repeatable` has no
-    /// further effect if it arrives twice: it is also repeated without an answer, for as long as a restart takes.
+    /// Calls `request` with the open service and returns the response, whatever its status. The request is retried
+    /// while the service is busy, and after the service certificate changes. Set `is_repeatable` for an idempotent
+    /// request, which is also retried if no response arrives, for long enough to ride out a restart.
     ///
     /// # Errors
-    /// Errors of the request, and those of [`Self::service`].
+    /// Any error from the request or from [`Self::service`].
     pub async fn send<F>(&self, is_repeatable: bool, request: impl Fn(Arc<Service>) -> F) -> Result<Answer, S::Error>
     where
         F: Future<Output = Result<Answer>>,
@@ -221,7 +228,7 @@ impl<S: ServiceSource> LiveService<S> {
         for _ in 1..MAX_ATTEMPTS {
             let outcome = self.send_once(&request).await;
             let pause = match &outcome {
-                // The service has lost its primary with the request, and is not busy.
+                // The service lost its primary while handling the request. It is not busy, so ignore `Retry-After`.
                 Ok(answer) if is_repeatable && is_uncertain(answer) => backoff,
                 Ok(answer) if is_busy(answer, is_repeatable) => answer
                     .retry_after
@@ -243,7 +250,7 @@ impl<S: ServiceSource> LiveService<S> {
         let mut service = self.service().await?;
         let mut answer = request(service.clone()).await;
         if matches!(answer, Err(ClientError::ServiceChanged { .. })) && self.is_renewable(&service) {
-            // Nothing was sent.
+            // The request was never sent, so it is safe to retry on the reopened service.
             service = self.service().await?;
             answer = request(service.clone()).await;
         }
@@ -252,11 +259,11 @@ impl<S: ServiceSource> LiveService<S> {
         Ok(answer)
     }
 
-    /// Notes that a service has shown another certificate. Returns whether it can be opened again.
+    /// Records that `service` presented a different certificate, and returns whether the service can be reopened.
     fn is_renewable(&self, service: &Arc<Service>) -> bool {
         let is_current = |opened: &Opened| opened.service.as_ref().is_some_and(|one| Arc::ptr_eq(one, service));
         if !is_current(&self.lock()) {
-            // Another request has opened it again.
+            // A concurrent request has already reopened the service.
             return true;
         }
         let can_follow = self.source.can_follow();
@@ -267,13 +274,15 @@ impl<S: ServiceSource> LiveService<S> {
         can_follow
     }
 
-    /// Checks, before an answer is returned, that a restarted service still has its earlier transactions.
+    /// Checks that a restarted service still has its previous transactions. Runs before a response is returned to the
+    /// caller.
     async fn check(&self, service: &Service) -> Result<(), S::Error> {
         let settled = || {
             self.source.admits()?;
             Ok((!service.connection().is_doubtful()).then_some(Ok(())))
         };
-        // Requests that wait for this check can open the service again, so they do not share this error.
+        // Do not share a certificate change error with the requests waiting on this check, because they can reopen the
+        // service.
         let check = async {
             match self.judged(self.source.check(service).await) {
                 Err(why) if has_changed(&why) => Ok(Err(why)),
@@ -285,7 +294,7 @@ impl<S: ServiceSource> LiveService<S> {
             Err(why) => Err(why),
         };
         checked.map_err(|why| match why.as_client_error() {
-            // These errors would mean that the request was not sent, but its answer is here.
+            // These errors would imply that the request was never sent, but its response has already arrived.
             Some(ClientError::ServiceChanged { url, why } | ClientError::Unreachable { url, why }) => {
                 ClientError::OutcomeUnknown {
                     url: url.clone(),
@@ -300,7 +309,8 @@ impl<S: ServiceSource> LiveService<S> {
     }
 }
 
-/// The error of an attempt that the service may have carried out. The failure of a later attempt tells nothing of it.
+/// The error from an attempt that the service may have executed. It is retained because a later attempt's failure says
+/// nothing about that outcome.
 #[derive(Debug, Default)]
 struct LostAnswer(Option<ClientError>);
 
@@ -327,7 +337,8 @@ impl LostAnswer {
         self.0 = Some(error);
     }
 
-    /// Returns the outcome of the last attempt, unless that has done nothing and an earlier one may have.
+    /// Returns the final attempt's outcome, unless that attempt had no effect and a previous attempt may have been
+    /// executed.
     fn or<E: ServiceError>(self, outcome: Result<Answer, E>) -> Result<Answer, E> {
         let has_done_nothing = match &outcome {
             Ok(answer) => answer.status == 503,
@@ -344,7 +355,7 @@ fn has_changed(error: &impl ServiceError) -> bool {
     matches!(error.as_client_error(), Some(ClientError::ServiceChanged { .. }))
 }
 
-/// Returns the time within which a request is repeated after an error: zero if it was answered.
+/// Returns how long to keep retrying a request after this error. Returns zero if the service responded.
 fn retry_window(error: &impl ServiceError) -> Duration {
     match error.as_client_error() {
         Some(ClientError::Unreachable { .. }) => RETRY_WINDOW,
@@ -353,19 +364,20 @@ fn retry_window(error: &impl ServiceError) -> Duration {
     }
 }
 
-/// Returns whether the service has refused a request that it can process later.
+/// Returns whether the service rejected a request only temporarily, so that it can be retried.
 fn is_busy(answer: &Answer, is_repeatable: bool) -> bool {
     answer.status == 503 && (is_repeatable || !is_uncertain(answer))
 }
 
-/// Returns whether the service does not know itself what became of a write, so that repeating it could write twice.
+/// Returns whether the service reports that a write's outcome is unknown, in which case a retry could apply the write
+/// twice.
 fn is_uncertain(answer: &Answer) -> bool {
     answer.status == 503 && answer.refusal().is_outcome_unknown()
 }
 
-// The service of a profile.
+// Opening a service from a profile.
 
-/// The service of a profile, with the identity and the pin that are stored there.
+/// A [`ServiceSource`] that uses the identity and pinned receipt stored in a profile.
 #[derive(Debug, Clone)]
 pub struct ProfileSource {
     profiles: Profiles,
@@ -375,7 +387,7 @@ pub struct ProfileSource {
 }
 
 impl ProfileSource {
-    /// Names the profile, and says what happens to its pin.
+    /// Creates a source for the profile `name`. `policy` determines how its pinned receipt is handled.
     #[must_use]
     pub fn new(profiles: &Profiles, name: &str, policy: PinPolicy) -> Self {
         Self {
@@ -386,7 +398,7 @@ impl ProfileSource {
         }
     }
 
-    /// Opens the service without the key of the profile, for its public data.
+    /// Opens the service anonymously, without the profile's key, for reading public data.
     #[must_use]
     pub fn without_identity(self) -> Self {
         Self {
@@ -412,13 +424,13 @@ impl ServiceSource for ProfileSource {
     }
 }
 
-// Attempts that several callers wait for.
+// Sharing one attempt between concurrent callers.
 
 /// Lets concurrent callers share one attempt to obtain the same value.
 #[derive(Default)]
 struct SingleFlight(tokio::sync::Mutex<Option<FailedAttempt>>);
 
-/// The last attempt, if it has failed with an error that others would wait for too.
+/// The most recent attempt, if it failed with a slow error that other callers would hit too.
 struct FailedAttempt {
     at: Instant,
     error: ClientError,
@@ -431,10 +443,10 @@ impl fmt::Debug for SingleFlight {
 }
 
 impl SingleFlight {
-    /// Returns the value that `ready` has, or else the result of `attempt`.
+    /// Returns the value from `ready` if there is one, and otherwise the result of `attempt`.
     ///
-    /// A caller that has waited for an attempt at a service that cannot be used gets its error instead of starting another
-    /// one. Otherwise the last of n callers would wait for n timeouts.
+    /// If a caller was waiting for an attempt that found the service unusable, it receives that attempt's error instead
+    /// of starting another. Otherwise the last of n callers would have to wait for n timeouts.
     async fn run<T, E: ServiceError>(
         &self,
         ready: impl Fn() -> Result<Option<T>, E>,
@@ -463,8 +475,8 @@ impl SingleFlight {
     }
 }
 
-/// Returns a copy of an error that says that the service cannot be used, or the key of the caller in a token or vault; `None` for
-/// others, which come quickly.
+/// Clones an error that means that the service, or the caller's hardware token or vault, is unusable. Returns `None`
+/// for other errors, which occur quickly and need not be shared.
 fn shared(error: &ClientError) -> Option<ClientError> {
     Some(match error {
         ClientError::Unreachable { url, why } => ClientError::Unreachable {

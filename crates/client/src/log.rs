@@ -1,73 +1,74 @@
-//! The log of a service, newest first.
+//! The service's activity log, newest entry first.
 
 use serde::{Deserialize, Serialize};
 
 use crate::{ClientError, Pages, Result, Service, TxId, application::path};
 
-/// Most transactions on a page: enough for all ballots on a proposal.
+/// Maximum number of transactions per page, which is enough for all the votes on a proposal.
 const MAX_PER_PAGE: &str = "1000";
 
-/// An entry of the log: an event that the ledger records.
+/// An activity log entry, describing an event recorded in the ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct LogEntry {
-    /// The transaction, for which a receipt exists. One transaction can have several entries.
+    /// ID of the transaction, which can be used to fetch a receipt. One transaction can produce several entries.
     pub transaction_id: String,
-    /// Time of the transaction in seconds since 1970, by the clock of the node; `None` if it is unknown.
+    /// Unix time of the transaction in seconds, according to the node's clock. `None` if unknown.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<i64>,
-    /// Kind of the event:
+    /// The kind of event:
     ///
-    /// - of proposals: `proposal`, `ballot`, `withdrawal`, `decision`;
-    /// - of user documents: `documentProposal`, `documentBallot`, `documentWithdrawal`;
-    /// - of members and users: `activation`, `keys`, `invitation`, `draft`, `secret`, `consent`;
-    /// - of clean rooms: `release`, `result`, `event`, `delegation`;
-    /// - of the service: `service`, `restart`;
-    /// - of the transparency ledger: `statement`, with a proposal if it is about a decision of the members.
+    /// - Proposals: `proposal`, `ballot`, `withdrawal`, `decision`
+    /// - User documents: `documentProposal`, `documentBallot`, `documentWithdrawal`
+    /// - Members and users: `activation`, `keys`, `invitation`, `draft`, `secret`, `consent`
+    /// - Clean rooms: `release`, `result`, `event`, `delegation`
+    /// - The service: `service`, `restart`
+    /// - The transparency ledger: `statement`, with `proposal` set if the statement records a decision by the members
     ///
-    /// Later versions can have more kinds.
+    /// Newer versions may add more kinds.
     pub kind: String,
-    /// Id of the member or user who caused the event; `None` for clean rooms and for the service itself.
+    /// ID of the member or user that caused the event. `None` for clean rooms and for the service itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// `member` or `user`. A user can have the id of a member.
+    /// Whether `by` identifies a `member` or a `user`. A user can have the same ID as a member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by_type: Option<String>,
-    /// Contract that the event belongs to.
+    /// ID of the contract that the event belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contract: Option<String>,
-    /// Proposal that the event belongs to.
+    /// ID of the proposal that the event belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proposal: Option<String>,
-    /// Actions of the proposal with their subjects, separated by commas; id of a document, released item, result, event or invitation.
+    /// For a proposal, a comma-separated list of its actions and their subjects. Otherwise, the ID of the document,
+    /// released item, result, event or invitation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// Change of the subject, such as the state of a decided proposal; the text of an event. It can be text of
-    /// members and clean rooms: escape it for a terminal or a page.
+    /// How the subject changed (such as a decided proposal's state), or an audit event's content. This can be text
+    /// written by members or clean rooms, so escape it before showing it in a terminal or web page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
-    /// Reason that the member gave for a ballot; text of the member.
+    /// The reason for a vote, as written by the member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// Selects entries of the log; the default selects all.
+/// A filter for activity log entries. The default matches every entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogFilter {
-    /// Only this contract, with its proposals and documents.
+    /// Matches only this contract, including its proposals and documents.
     pub contract: Option<String>,
-    /// Only this proposal. It excludes a contract.
+    /// Matches only this proposal. Cannot be combined with `contract`.
     pub proposal: Option<String>,
-    /// Only transactions since this time, in seconds since 1970.
+    /// Matches only transactions since this Unix time, in seconds.
     pub since: Option<i64>,
-    /// Only transactions up to this seqno.
+    /// Matches only transactions up to this sequence number.
     pub to_seqno: Option<u64>,
 }
 
 impl LogFilter {
-    /// Selects a contract, with its proposals and documents.
+    /// Creates a filter for a contract, including its proposals and documents.
     #[must_use]
     pub fn of_contract(contract: impl Into<String>) -> Self {
         Self {
@@ -76,7 +77,7 @@ impl LogFilter {
         }
     }
 
-    /// Selects a proposal.
+    /// Creates a filter for a single proposal.
     #[must_use]
     pub fn of_proposal(proposal: impl Into<String>) -> Self {
         Self {
@@ -85,7 +86,7 @@ impl LogFilter {
         }
     }
 
-    /// Limits the selection to transactions since a time, in seconds since 1970.
+    /// Restricts the filter to transactions since the given Unix time, in seconds.
     #[must_use]
     pub fn since(self, seconds: i64) -> Self {
         Self {
@@ -94,7 +95,7 @@ impl LogFilter {
         }
     }
 
-    /// Limits the selection to transactions up to a seqno.
+    /// Restricts the filter to transactions up to the given sequence number.
     #[must_use]
     pub fn up_to(self, seqno: u64) -> Self {
         Self {
@@ -119,32 +120,32 @@ impl LogFilter {
 }
 
 impl Service {
-    /// Returns what happened, newest first (`GET /app/log`): signed requests of members, decisions, drafts, consent,
-    /// releases, results and events.
+    /// Returns the activity log, newest first (`GET /app/log`). The log covers members' signed requests, decisions,
+    /// drafts, consent, key releases, results and audit events.
     ///
-    /// Times are those of the nodes' clocks, which their host controls; the order is that of the ledger.
+    /// The order comes from the ledger, but the times come from the nodes' clocks, which their hosts control.
     ///
     /// # Errors
-    /// [`ClientError::Name`] and [`ClientError::Id`] for invalid ids. Reading a page fails as [`Self::application`], and
-    /// with [`ClientError::NotYet`] while the service rebuilds its index.
+    /// [`ClientError::Name`] or [`ClientError::Id`] if an ID is invalid. Reading a page can fail as described in
+    /// [`Self::application`], or with [`ClientError::NotYet`] while the service is rebuilding its index.
     pub fn log(&self, filter: &LogFilter) -> Result<Pages<'_, LogEntry>> {
         Ok(Pages::new(self, filter.path(None)?, "the log"))
     }
 
-    /// Returns what happened to a proposal, newest first: its ballots with their reasons, and its decision. It is empty
-    /// for a service of an earlier version, for callers who are neither member nor user, and while the service rebuilds
-    /// its index.
+    /// Returns a proposal's history, newest first, including the votes with their reasons and the decision. The list is
+    /// empty if the service is too old, is rebuilding its index, or does not know the caller as a member or user.
     ///
     /// # Errors
-    /// As [`Self::application`], and [`ClientError::Id`] for an invalid id.
+    /// See [`Self::application`]. Returns [`ClientError::Id`] if the ID is invalid.
     pub async fn proposal_log(&self, proposal: &str) -> Result<Vec<LogEntry>> {
         self.page_of_log(&LogFilter::of_proposal(proposal), MAX_PER_PAGE).await
     }
 
-    /// Returns what happened in a transaction. It is empty under the same conditions as [`Self::proposal_log`].
+    /// Returns the log entries for one transaction. The list is empty under the same conditions as for
+    /// [`Self::proposal_log`].
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn transaction_log(&self, transaction: TxId) -> Result<Vec<LogEntry>> {
         let mut entries = self
             .page_of_log(&LogFilter::default().up_to(transaction.seqno), "1")

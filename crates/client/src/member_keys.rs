@@ -22,77 +22,80 @@ const CERTIFICATE: &str = "certificate";
 
 const SPARE_KEY: &str = "spare_key";
 
-/// Days that the decision of all others to remove a member waits, under the shipped constitution.
+/// Waiting period, in days, before a removal that all other members voted for takes effect under the bundled
+/// constitution.
 pub const REMOVAL_DAYS: u32 = 30;
 
-/// The last change of a member's keys.
+/// The state of a member's keys after their most recent change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct MemberKeys {
-    /// Member id.
+    /// ID of the member that owns the keys.
     pub member_id: String,
-    /// Number of changes so far.
+    /// Number of key changes so far.
     pub change: u64,
-    /// SHA-256 of the certificate since the last change, hex.
+    /// Hex-encoded SHA-256 hash of the member's current certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<String>,
-    /// The successor of the spare key, which is lost.
+    /// The pending replacement for a lost spare key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_spare_key: Option<NextSpareKey>,
-    /// The key that signed the last change: `certificate` or `spare`.
+    /// Which key signed the last change: `certificate` or `spare`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<String>,
-    /// The spare key, PEM.
+    /// PEM-encoded public spare key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub spare_key: Option<String>,
-    /// The transaction of the last change.
+    /// ID of the transaction that made the last change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transaction_id: Option<String>,
 }
 
-/// A spare key that takes the place of a lost one.
+/// A pending replacement for a lost spare key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct NextSpareKey {
-    /// Time from which on it can sign instead of the present one, in seconds since 1970. Any use of the present one before ends that.
+    /// Unix time, in seconds, at which this key replaces the current spare key. Any use of the current spare key before
+    /// then cancels the replacement.
     pub from: i64,
-    /// The key, PEM.
+    /// PEM-encoded public key of the replacement.
     pub spare_key: String,
 }
 
-/// Statement that a new key signs.
+/// The statement that a new key signs as proof of possession.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Statement<'a> {
     member_id: &'a str,
-    /// Id of the service's key.
+    /// ID of the service key.
     service: String,
-    /// Number of the change.
+    /// Sequence number of this change among the member's key changes.
     change: u64,
     #[serde(flatten)]
     new: Value,
 }
 
-/// A second key of a member, which replaces a lost or stolen one and signs nothing else.
+/// A member's second key, which can replace a lost or stolen signing key and signs nothing else.
 #[derive(Debug)]
 pub struct SpareKey(Key);
 
 impl SpareKey {
-    /// Uses a key in memory.
+    /// Creates a spare key from an in-memory key.
     #[must_use]
     pub fn new(key: SigningKey) -> Self {
         Self(Key::Local(Arc::new(key)))
     }
 
-    /// Uses a key that stays in a token or vault.
+    /// Creates a spare key that stays in a hardware token or vault.
     #[must_use]
     pub fn external(key: Arc<dyn ExternalKey>) -> Self {
         Self(Key::External(key))
     }
 
-    /// Reads a key from a file, or opens the one that a [`KeyReference`] names. The passphrase comes from [`passphrase_for`].
+    /// Reads a spare key from a file, or opens it through a [`KeyReference`]. The passphrase comes from
+    /// [`passphrase_for`].
     ///
     /// # Errors
     /// [`ClientError::File`], [`ClientError::Content`] or [`ClientError::Signer`].
@@ -113,25 +116,25 @@ impl SpareKey {
     }
 }
 
-/// A key that the caller has replaced. What was encrypted to it before is still opened with it.
+/// A previous key of the caller, which is still needed to decrypt messages that were encrypted to it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct EarlierKey {
-    /// File of the certificate.
+    /// Path of the certificate file.
     pub certificate_file: PathBuf,
-    /// File or reference of the key.
+    /// Path of the key file, or a key reference.
     pub key_file: PathBuf,
 }
 
 impl EarlierKey {
-    /// Name of the list in the files of a profile ([`Profiles::remember`]).
+    /// Name of the profile file that lists the previous keys (see [`Profiles::remember`]).
     pub const FILE: &str = "earlier_keys.json";
 
-    /// Has a profile remember its present key, if it has one. Call this before another one takes its place.
+    /// Adds a profile's current key, if any, to its list of previous keys. Call this before replacing the key.
     ///
     /// # Errors
-    /// As [`Profiles::remember`].
+    /// See [`Profiles::remember`].
     pub fn remember(profiles: &Profiles, name: &str) -> Result<()> {
         let profile = profiles.load(name)?;
         let (Some(certificate_file), Some(key_file)) = (profile.member_certificate_file, profile.member_key_file)
@@ -152,7 +155,7 @@ impl EarlierKey {
 }
 
 impl Service {
-    /// Decrypts a message to the caller, or to a key that the caller has replaced since.
+    /// Decrypts a message that was encrypted to the caller's current key or to one of its previous keys.
     pub(crate) async fn decrypt_as_caller(&self, info: &[u8], sealed: Vec<u8>) -> Result<Zeroizing<Vec<u8>>> {
         let failure = match self.connection().identity()?.decrypt(info, sealed.clone()).await {
             Err(why @ ClientError::Crypto(_)) => why,
@@ -173,8 +176,7 @@ impl Service {
         Err(failure)
     }
 
-    /// Returns the last change of the keys of each member; `None` if the service is of a version in which members cannot renew
-    /// them.
+    /// Returns the key state of every member, or `None` if the service is too old to support key renewal.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -187,11 +189,13 @@ impl Service {
         }
     }
 
-    /// Replaces the certificate of a member by that of `new`, and the key for its recovery share. The earlier ones are worth
-    /// nothing from then on. The spare key signs, or else the caller's identity.
+    /// Replaces a member's certificate with the certificate in `new`, along with the encryption key for its recovery
+    /// share. The previous keys become invalid. The request is signed with `spare` if given, and otherwise with the
+    /// caller's identity.
     ///
     /// # Errors
-    /// [`ClientError::OutcomeUnknown`] if there was no answer: keep the new key until [`Self::members_keys`] tells. See [`ClientError`].
+    /// See [`ClientError`]. After [`ClientError::OutcomeUnknown`], keep the new key until [`Self::members_keys`] shows
+    /// whether the change took effect.
     pub async fn renew_certificate(
         &self,
         member_id: &str,
@@ -206,11 +210,12 @@ impl Service {
         self.change_keys(member_id, CERTIFICATE, fields, new.key(), spare).await
     }
 
-    /// Names the spare key of a member. The spare key so far signs, or else the caller's identity.
+    /// Registers a member's spare key. The request is signed with the previous spare key (`earlier`) if given, and
+    /// otherwise with the caller's identity.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] with the code `SpareKeyRequired` if there is a spare key, and another one has signed. See
-    /// [`ClientError`].
+    /// See [`ClientError`]. Returns [`ClientError::Refused`] with the code `SpareKeyRequired` if the member already has
+    /// a spare key and a different key signed the request.
     pub async fn name_spare_key(
         &self,
         member_id: &str,
@@ -221,8 +226,8 @@ impl Service {
         self.change_keys(member_id, SPARE_KEY, fields, &new.0, earlier).await
     }
 
-    /// Names a spare key in the place of one that is lost, with a signature of the caller's identity. It can sign after 30 days, unless
-    /// the lost one signs before.
+    /// Registers a replacement for a lost spare key, signed with the caller's identity. The replacement becomes usable
+    /// after 30 days, unless the lost key signs a request first.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -231,7 +236,8 @@ impl Service {
         self.change_keys(member_id, SPARE_KEY, fields, &new.0, None).await
     }
 
-    /// Has the new key sign the statement, which proves its possession, and then the present or spare key that message.
+    /// Submits a key change. The new key signs a statement as proof of possession, and the current signing key or spare
+    /// key then signs that message.
     async fn change_keys(
         &self,
         member_id: &str,
@@ -259,7 +265,7 @@ impl Service {
         let message = signer.sign_request(member_id, kind, proven).await?;
         let verb = if kind == CERTIFICATE { "renew" } else { "spare" };
         let path = format!("/gov/members/keys/{member_id}:{verb}?{API_VERSION}");
-        // The service refuses a repeated change, and the key that has signed it may be worth nothing by then.
+        // Do not retry: the service rejects a repeated change, and the key that signed it may no longer be valid.
         let answer = self.connection().post_once(&path, Body::Cose(message)).await?;
         answer.json("the member's keys")
     }

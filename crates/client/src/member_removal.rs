@@ -6,27 +6,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::{API_VERSION, Ballot, Proposal, Result, Service, application::path::segment};
 
-/// The decision of all others to remove a member. Any request that the member signs ends it.
+/// A pending removal that all the other members voted for. The member can cancel it by signing any request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Removal {
-    /// Id of the proposal.
+    /// ID of the removal proposal.
     pub proposal_id: String,
-    /// Time of the decision, in seconds since 1970.
+    /// Unix time of the decision, in seconds.
     pub since: i64,
-    /// Time at which it takes effect.
+    /// Unix time, in seconds, at which the removal takes effect.
     pub until: i64,
 }
 
-/// Accepted contracts that a member is a party of.
+/// The accepted contracts to which a member is a party.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct MemberContracts {
-    /// Contracts that name it as a party. They stop when it leaves.
+    /// Contracts that list the member as a party. They stop when the member leaves.
     pub named: Vec<String>,
-    /// Contracts that name no parties, and so bind everybody with a vote. They stop if it is removed without its own vote.
+    /// Contracts that list no parties and therefore bind all voting members. They stop if the member is removed without
+    /// its own vote.
     pub of_all: Vec<String>,
 }
 
@@ -43,10 +44,10 @@ struct Party {
 }
 
 impl Service {
-    /// Returns the members whom all others have decided to remove, by id. A service of an earlier release has none.
+    /// Returns the pending removals, by member ID. Older services report none.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn removals(&self) -> Result<BTreeMap<String, Removal>> {
         let members: Vec<Leaving> = self.gov("service/members").await?.list("/gov/service/members")?;
         Ok(members
@@ -55,10 +56,10 @@ impl Service {
             .collect())
     }
 
-    /// Returns the contracts that stop when a member leaves. A service of an earlier release names none.
+    /// Returns the contracts that would stop if a member left. Older services report none.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn contracts_of_member(&self, member: &str) -> Result<MemberContracts> {
         let path = format!(
             "/gov/service/members/{}?{API_VERSION}&contracts=true",
@@ -68,17 +69,18 @@ impl Service {
         Ok(answer.json::<Party>("the member")?.contracts.unwrap_or_default())
     }
 
-    /// Ends the decision of all others to remove the caller, by a ballot on its proposal. Returns the proposal, or `None` if there is
-    /// no such decision.
+    /// Cancels the caller's pending removal by voting on the removal proposal. Returns the proposal, or `None` if no
+    /// removal is pending.
     ///
     /// # Errors
-    /// As [`Self::vote`].
+    /// See [`Self::vote`].
     pub async fn end_own_removal(&self) -> Result<Option<Proposal>> {
         let me = self.connection().identity()?.id().to_owned();
         let Some(removal) = self.removals().await?.remove(&me) else {
             return Ok(None);
         };
-        // A member has one ballot on each proposal. The same one, signed again, has the same effect.
+        // A member can cast only one ballot per proposal, so sign any existing ballot again. That also cancels the
+        // removal.
         let earlier = self.ballot(&removal.proposal_id, &me).await?;
         self.vote(&removal.proposal_id, &earlier.unwrap_or(Ballot::Reject))
             .await

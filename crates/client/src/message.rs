@@ -1,4 +1,4 @@
-//! Bodies of requests to a service, and its answers.
+//! HTTP request bodies and service responses.
 
 use std::fmt;
 
@@ -9,17 +9,18 @@ use serde_json::Value;
 
 use crate::{ClientError, Result};
 
-/// Error code of a node that does not have the transactions that the client has seen. It has not executed the request.
+/// Error code returned by a node that lacks transactions that the client has already seen. The node has not executed
+/// the request.
 const NODE_BEHIND: &str = "NodeBehind";
 
-/// Body of a request. It may contain secrets, so `Debug` prints only its kind.
+/// An HTTP request body. It may contain secrets, so `Debug` prints only the variant name.
 #[derive(Clone)]
 pub enum Body {
     /// No body.
     Empty,
     /// A JSON document.
     Json(Value),
-    /// A COSE message: a signed request to the governance API.
+    /// A COSE message, such as a signed governance API request.
     Cose(Vec<u8>),
 }
 
@@ -33,16 +34,16 @@ impl fmt::Debug for Body {
     }
 }
 
-/// A response of the service.
+/// An HTTP response from the service.
 #[derive(Debug, Clone)]
 pub struct Answer {
-    /// HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// Id of the transaction that was written, or whose state was read.
+    /// ID of the transaction that the request wrote or, for a read, whose state it observed.
     pub tx_id: Option<TxId>,
-    /// Seconds of the header `Retry-After`.
+    /// Value of the `Retry-After` header, in seconds.
     pub retry_after: Option<u64>,
-    /// Body.
+    /// The response body.
     pub body: Bytes,
 }
 
@@ -50,15 +51,15 @@ impl Answer {
     /// Parses the body as JSON.
     ///
     /// # Errors
-    /// [`ClientError::Malformed`] with `what` as the name of the response.
+    /// [`ClientError::Malformed`], using `what` to describe the response.
     pub fn json<T: DeserializeOwned>(&self, what: &'static str) -> Result<T> {
         serde_json::from_slice(&self.body).map_err(|why| ClientError::malformed(what, why))
     }
 
-    /// Parses the body as a list, which is the member `value` in all answers that have one.
+    /// Parses a list response, which always holds its items in the `value` field.
     ///
     /// # Errors
-    /// As [`Self::json`].
+    /// See [`Self::json`].
     pub fn list<T: DeserializeOwned>(&self, what: &'static str) -> Result<Vec<T>> {
         #[derive(Deserialize)]
         struct List<T> {
@@ -67,18 +68,18 @@ impl Answer {
         Ok(self.json::<List<T>>(what)?.value)
     }
 
-    /// Returns the body as text.
+    /// Returns the body as a string.
     ///
     /// # Errors
-    /// [`ClientError::Malformed`] if it is not UTF-8.
+    /// [`ClientError::Malformed`] if the body is not UTF-8.
     pub fn text(&self, what: &'static str) -> Result<String> {
         String::from_utf8(self.body.to_vec()).map_err(|why| ClientError::malformed(what, why))
     }
 
-    /// Returns the response unless its status is an error.
+    /// Converts an error status into an error, and otherwise returns the response.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] for a status of 400 or more.
+    /// [`ClientError::Refused`] if the status is 400 or higher.
     pub fn success(self) -> Result<Self> {
         if self.status < 400 {
             Ok(self)
@@ -87,7 +88,7 @@ impl Answer {
         }
     }
 
-    /// Returns whether the node refuses to answer from an older state than the client has seen.
+    /// Returns whether the node rejected the request because its state is older than what the client has already seen.
     pub(crate) fn is_behind(&self) -> bool {
         self.status == 503 && self.refusal().code() == Some(NODE_BEHIND)
     }

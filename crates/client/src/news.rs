@@ -1,4 +1,5 @@
-//! News for a member: what it may want to know, and what awaits no signature of it. The inbox has the rest.
+//! A member's news feed: events that are worth knowing about but need no signature. Items that need a signature go to
+//! the inbox.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,82 +17,83 @@ use crate::{
 
 const DAY: i64 = 86_400;
 
-/// Age of the oldest news, in seconds.
+/// Maximum age of a news item, in seconds.
 const MAX_AGE: i64 = 14 * DAY;
 
-/// Days before the end of a contract at which its parties hear of it.
+/// The parties are notified this many days before a contract expires.
 const DAYS_BEFORE_END: [i64; 3] = [1, 7, 30];
 
-/// Most changes of a kind that are read, the latest ones.
+/// Maximum number of changes of each kind to read, newest first.
 const MAX_CHANGES: usize = 50;
 
-/// Most contracts whose ends are followed.
+/// Maximum number of contracts to monitor for expiry.
 const MAX_CONTRACTS: usize = 5000;
 
-/// Seconds for which news are returned again without a request: several browsers can show the same inbox.
+/// Seconds for which the news feed is served from the cache, since several browsers may be showing the same inbox.
 const FRESH: i64 = 2;
 
-/// Seconds after which a draft, or a contract that ends soon, is read again.
+/// Cache lifetime, in seconds, for drafts and for contracts that expire soon.
 const SOON: i64 = 60;
 
-/// Seconds after which other contracts are read again.
+/// Cache lifetime, in seconds, for contracts that do not expire soon.
 const LATER: i64 = 3600;
 
-/// Something that a member may want to know.
+/// An item in a member's news feed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct News {
-    /// Kind of the news.
+    /// The kind of news item.
     pub kind: NewsKind,
-    /// Contract that they are about; `None` for a decision about no contract.
+    /// ID of the contract concerned, or `None` for a decision that does not concern a contract.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub contract: Option<String>,
-    /// Document of the contract that was written.
+    /// ID of the contract document that was written.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub document: Option<String>,
-    /// Proposal that was decided.
+    /// ID of the proposal that was decided.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proposal: Option<String>,
-    /// State of that proposal.
+    /// Final state of the decided proposal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
-    /// Its actions in a few words. They can contain text of other members: escape them for a terminal or a page.
+    /// A short summary of the proposal's actions. It can contain text written by other members, so escape it before
+    /// showing it in a terminal or web page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// Id of the member or user who has caused it.
+    /// ID of the member or user that caused the event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// Display name of that member.
+    /// Display name of the member identified by `by`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by_name: Option<String>,
-    /// Time of it in seconds since 1970, by the clock of the node.
+    /// Unix time of the event in seconds, according to the node's clock.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time: Option<i64>,
-    /// Time at which the contract ends, in seconds since 1970.
+    /// Unix time, in seconds, at which the contract expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ends: Option<i64>,
-    /// The transaction that has caused it; for the end of a contract, that time and the number of days before it. Who has heard of
-    /// this event hears nothing new.
+    /// Identifies the underlying event, so that a member is not notified of it twice. This is the transaction ID or,
+    /// for an expiring contract, the expiry time and the number of days' notice.
     pub event: String,
 }
 
-/// Kind of [`News`].
+/// The kind of a [`News`] item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum NewsKind {
-    /// Another member has written the draft of a contract to which the caller would be a party.
+    /// Another member wrote a draft contract to which the caller would be a party.
     Draft,
-    /// Another member has written a document for such a draft, or for a contract of the caller.
+    /// Another member wrote a document for a draft or contract to which the caller is a party.
     Document,
-    /// Another member has commented on such a draft.
+    /// Another member commented on a draft contract to which the caller would be a party.
     Comment,
-    /// A contract of the caller ends soon.
+    /// One of the caller's contracts expires soon.
     Ending,
-    /// A contract of the caller was accepted.
+    /// One of the caller's contracts was accepted.
     Accepted,
-    /// A proposal of the caller was decided otherwise, or was about something else.
+    /// One of the caller's proposals was decided. Accepted contracts are reported as `Accepted` instead.
     Decision,
 }
 
@@ -121,22 +123,23 @@ impl News {
         }
     }
 
-    /// Returns the subject, which later news of the same kind have too. Each author of comments is one.
+    /// Returns a key that is shared by all news items of the same kind about the same subject. Comments by different
+    /// authors have different keys.
     #[must_use]
     pub fn subject(&self) -> String {
         let by = self.by.as_ref().filter(|_| self.kind == NewsKind::Comment);
         serde_json::json!([self.kind, self.contract, self.document, self.proposal, by]).to_string()
     }
 
-    /// Returns the transaction that has caused it; `None` for the end of a contract.
+    /// Returns the transaction that caused the news item, or `None` for an expiring contract.
     #[must_use]
     pub fn transaction(&self) -> Option<TxId> {
         self.event.parse().ok()
     }
 }
 
-/// Returns whether a document of a contract is a comment on its draft, as the page writes them: `comment-`, twelve digits for the
-/// contract, and twelve for the comment.
+/// Returns whether a document ID identifies a comment on a draft contract. The web UI writes these IDs as `comment-`,
+/// twelve hex digits for the contract, a hyphen, and twelve hex digits for the comment.
 #[must_use]
 pub fn is_comment(document: &str) -> bool {
     let is_digits = |part: &str| part.len() == 12 && part.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -146,26 +149,26 @@ pub fn is_comment(document: &str) -> bool {
         .is_some_and(|(contract, comment)| is_digits(contract) && is_digits(comment))
 }
 
-/// Reads the news of a member, and keeps what it knows of texts that have not changed.
+/// Builds a member's news feed, caching records that have not changed.
 #[derive(Debug, Default)]
 pub struct NewsReader(Mutex<NewsState>);
 
 #[derive(Debug, Default)]
 struct NewsState {
-    /// The caller and its service.
+    /// The caller and service that the cached state belongs to.
     whose: String,
-    /// The last result and its time.
+    /// The most recently built feed, with the time at which it was built.
     latest: Option<(i64, Vec<News>)>,
     drafts: Known<Draft>,
-    /// Contracts of documents.
+    /// The contract ID for each document.
     documents: Known<Option<String>>,
-    /// Contracts with such documents.
+    /// The contracts that recently changed documents belong to.
     documented: Known<Draft>,
     contracts: Known<InForce>,
     decisions: Known<Option<Decision>>,
 }
 
-/// What is known of records, by their ids, with the time at which it was read and the transaction that it is about.
+/// Cached values by record ID, each with the time at which it was read and the transaction that it reflects.
 type Known<T> = BTreeMap<String, Fact<T>>;
 
 #[derive(Debug, Clone)]
@@ -175,52 +178,52 @@ struct Fact<T> {
     value: T,
 }
 
-/// The draft of a contract.
+/// Cached facts about a draft contract.
 #[derive(Debug, Clone, Copy)]
 struct Draft {
-    /// Whether nobody has proposed it yet.
+    /// Whether the draft has not been proposed yet.
     is_open: bool,
     concerns_me: bool,
 }
 
-/// An accepted contract.
+/// Cached facts about an accepted contract.
 #[derive(Debug, Clone, Copy)]
 struct InForce {
     concerns_me: bool,
-    /// Its end, if it is in force.
+    /// The contract's expiry time, if the contract is in force.
     ends: Option<i64>,
 }
 
-/// A decision on a proposal of the caller.
+/// The outcome of one of the caller's proposals.
 #[derive(Debug, Clone)]
 struct Decision {
     state: String,
     actions: Vec<Action>,
 }
 
-/// The caller and its service.
+/// The member for which news is being read, and its service connection.
 struct NewsCaller<'a> {
     service: &'a Service,
     id: &'a str,
-    /// Whether it decides on contracts that name no parties.
+    /// Whether the caller is a voting member, and therefore a party to contracts that list no parties.
     is_counted: bool,
     names: Names,
     now: i64,
 }
 
 impl NewsReader {
-    /// Returns the news of the last 14 days, the latest first, and the contracts that end within 30 days. They are empty for users and
-    /// for members who have not joined yet.
+    /// Returns the news from the last 14 days, newest first, and the contracts that expire within 30 days. The list is
+    /// empty for users and for members that have not joined yet.
     ///
     /// # Errors
-    /// As [`Service::application`].
+    /// See [`Service::application`].
     pub async fn read(&self, service: &Service) -> Result<Vec<News>> {
         let Ok(identity) = service.connection().identity() else {
             return Ok(Vec::new());
         };
         let now = now();
         let whose = format!("{} {}", identity.id(), service.connection().service().id());
-        // Others wait for the first one, and share its result.
+        // Concurrent callers wait on this lock and then reuse the first caller's result.
         let mut state = self.0.lock().await;
         if state.whose != whose {
             *state = NewsState {
@@ -293,7 +296,7 @@ impl NewsState {
         Ok(of_me.map(of_draft).collect())
     }
 
-    /// Returns the news of comments and documents, one for each author and contract or document.
+    /// Returns news about comments and documents, with at most one item per author and contract, or per document.
     async fn of_documents(&mut self, caller: &NewsCaller<'_>, changes: Vec<Change>) -> Result<Vec<News>> {
         let changes: Vec<Change> = changes
             .into_iter()
@@ -320,7 +323,7 @@ impl NewsState {
             };
             let draft = drafts.get(&contract);
             let is_comment = is_comment(&change.id);
-            // Nobody reads the comments on a contract that is in the vote or in force.
+            // Comments are no longer of interest once a contract has been proposed or accepted.
             let is_wanted = draft.is_some_and(|draft| draft.concerns_me && (draft.is_open || !is_comment));
             let kind = if is_comment {
                 NewsKind::Comment
@@ -332,7 +335,7 @@ impl NewsState {
                 document: Some(change.id.clone()).filter(|_| !is_comment),
                 ..News::of_change(kind, change, &caller.names)
             };
-            // The latest change comes first.
+            // Changes are sorted newest first, so this keeps the latest item for each subject.
             if is_wanted && subjects.insert(one.subject()) {
                 news.push(one);
             }
@@ -340,7 +343,7 @@ impl NewsState {
         Ok(news)
     }
 
-    /// Returns the accepted contracts.
+    /// Returns the accepted contracts, by ID.
     async fn in_force(&mut self, caller: &NewsCaller<'_>) -> Result<BTreeMap<String, InForce>> {
         let mut accepted = caller.service.contracts(Some(ContractState::Accepted)).await?;
         accepted.truncate(MAX_CONTRACTS);
@@ -366,11 +369,11 @@ impl NewsState {
         let mut news = Vec::new();
         for change in &changes {
             let decision = decisions.get(&change.id).cloned().flatten();
-            // Who has cast the last vote knows the result.
+            // Skip decisions in which the caller cast the final vote, since it already knows the outcome.
             let Some(Decision { state, actions }) = decision.filter(|_| caller.is_of_another(change)) else {
                 continue;
             };
-            // That is news of its own.
+            // An accepted contract is reported as a separate kind of news.
             let is_contract = actions.iter().any(|action| action.name == "set_contract");
             if state == "Accepted" && is_contract {
                 continue;
@@ -387,7 +390,7 @@ impl NewsState {
     }
 }
 
-/// Returns the records that have changed, each with the transaction.
+/// Returns the record ID and transaction ID of each change.
 fn wanted(changes: &[Change]) -> Vec<(&str, &str)> {
     let wanted = changes
         .iter()
@@ -396,7 +399,8 @@ fn wanted(changes: &[Change]) -> Vec<(&str, &str)> {
 }
 
 impl NewsCaller<'_> {
-    /// Returns the latest changes of a kind that are not too old. While the service rebuilds its index, they have no time.
+    /// Returns the latest changes of a kind that are younger than `MAX_AGE`. Changes have no timestamp, and are
+    /// skipped, while the service is rebuilding its index.
     async fn latest(&self, kind: ChangeKind) -> Result<Vec<Change>> {
         let mut changes = self.service.newest_changes(&kind).await?;
         changes.retain(|change| change.time.is_some_and(|time| time > self.now - MAX_AGE));
@@ -412,8 +416,9 @@ impl NewsCaller<'_> {
         parties.map_or(self.is_counted, |parties| parties.iter().any(|party| party == self.id))
     }
 
-    /// Returns what is known of the wanted records, each with the transaction that it is about, and forgets the others. Those that have
-    /// changed or were read too long ago are read now; what was removed meanwhile is left out.
+    /// Returns the values of the `wanted` records, given as pairs of record ID and transaction ID, and evicts all other
+    /// records from the cache. Changed or stale records are fetched again. Records that have since been deleted are
+    /// omitted.
     async fn know<T: Clone, F: Future<Output = Result<T>>>(
         &self,
         known: &mut Known<T>,
@@ -454,7 +459,7 @@ impl NewsCaller<'_> {
         })
     }
 
-    /// Returns the contract of a document.
+    /// Returns the ID of the contract that a document belongs to.
     async fn contract_of(&self, document: String) -> Result<Option<String>> {
         let document = self.service.member_document(&document).await?;
         Ok(Some(document.contract_id).filter(|contract| !contract.is_empty()))
@@ -469,7 +474,7 @@ impl NewsCaller<'_> {
         })
     }
 
-    /// Returns the decision on a proposal of the caller that it has not withdrawn itself.
+    /// Returns the outcome of a proposal, provided that the caller proposed it and it is neither open nor withdrawn.
     async fn decision(&self, id: String) -> Result<Option<Decision>> {
         let proposal = self.service.proposal(&id).await?;
         if proposal.is_open() || proposal.state == "Withdrawn" || proposal.proposer_id != self.id {
@@ -482,14 +487,15 @@ impl NewsCaller<'_> {
     }
 }
 
-/// Returns the number of days before an end at which its parties hear of it, if that time has come.
+/// Returns the notice period, in days, that currently applies to a contract expiring at `ends`. Returns `None` if the
+/// expiry is too far away or has passed.
 fn step(ends: i64, now: i64) -> Option<i64> {
     let left = ends - now;
     let begun = DAYS_BEFORE_END.into_iter().find(|days| left <= days * DAY);
     begun.filter(|_| left > 0)
 }
 
-/// Returns the contracts of the caller that end soon, the next one first.
+/// Returns news items for the caller's contracts that expire soon, earliest expiry first.
 fn endings(contracts: &BTreeMap<String, InForce>, now: i64) -> Vec<News> {
     let mine = contracts.iter().filter(|(_, contract)| contract.concerns_me);
     let ending = |(id, contract): (&String, &InForce)| {

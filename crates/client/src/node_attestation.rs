@@ -1,7 +1,7 @@
-//! Attestation of nodes before the first request.
+//! Remote attestation of nodes before the first request.
 //!
-//! The evidence is requested over a connection without a client certificate. It binds the public key of the node;
-//! afterwards only TLS connections that end at this key are accepted.
+//! The evidence is fetched over a connection without a client certificate, and binds the node's public key. From then
+//! on, only TLS connections that terminate at that key are accepted.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,12 +29,12 @@ const UVM_ISSUER: &str = "uvm_endorsements-did";
 
 const UVM_FEED: &str = "uvm_endorsements-feed";
 
-/// Ids of the node keys that attestation evidence has bound.
+/// IDs of the node keys that verified attestation evidence has bound.
 #[derive(Debug, Default)]
 pub(crate) struct AttestedKeys(Mutex<BTreeSet<String>>);
 
 impl AttestedKeys {
-    /// Returns whether the certificate is for one of the keys.
+    /// Returns whether a DER-encoded certificate is for an attested key.
     pub(crate) fn contains(&self, certificate: &[u8]) -> bool {
         let key = Certificate::from_der(certificate).and_then(|certificate| certificate.public_key());
         let keys = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -45,17 +45,17 @@ impl AttestedKeys {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Replaces all keys: one node answers at an address.
+    /// Replaces the attested keys with `key`, since only one node serves a URL at a time.
     pub(crate) fn replace(&self, key: &PublicKey) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = BTreeSet::from([key.id()]);
     }
 }
 
-/// Verifies SEV-SNP evidence. It must bind the public key of the node: SHA-256 of its SubjectPublicKeyInfo in DER
-/// (CCF) or in PEM (agents that run beside containers).
+/// Verifies SEV-SNP evidence. The evidence must bind the node's public key through the SHA-256 hash of its
+/// SubjectPublicKeyInfo, encoded as DER (CCF) or PEM (attestation agents that run alongside containers).
 ///
 /// # Errors
-/// The failed check as text.
+/// A description of the check that failed.
 pub(crate) fn verify(quote: &Quote, key: &PublicKey) -> Result<Proven, String> {
     if quote.format != "AMD_SEV_SNP_v1" {
         return Err(format!(
@@ -95,7 +95,7 @@ pub(crate) fn verify(quote: &Quote, key: &PublicKey) -> Result<Proven, String> {
     ))
 }
 
-/// Describes the attested software and processor.
+/// Describes the attested software and CPU.
 pub(crate) fn describe(proven: &Proven) -> String {
     let Some(snp) = &proven.snp else {
         return "nothing".into();
@@ -108,35 +108,35 @@ pub(crate) fn describe(proven: &Proven) -> String {
     )
 }
 
-// The policy for the evidence of nodes.
+// Attestation policy for nodes.
 
-/// Policy for the attestation evidence that a node must present before any request is sent to it.
+/// The attestation policy that a node must satisfy before any request is sent to it.
 ///
-/// It has the form of a clean room policy: claims, each with its accepted values.
+/// The format is the same as for a clean room policy: a set of claims, each with its accepted values.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodePolicy {
-    /// Alternatives. The evidence must meet one of them.
+    /// Alternative sets of claims. The evidence must satisfy at least one set.
     pub any_of: Vec<Map<String, Value>>,
-    /// Minimum TCB version of each processor model: CPUID to `TCB_VERSION`, both hex. If the map is not empty, other
-    /// models are rejected.
+    /// Minimum TCB version for each CPU model, as a map from CPUID to `TCB_VERSION` (both hex). If the map is not
+    /// empty, unlisted models are rejected.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub minimum_tcb: BTreeMap<String, String>,
-    /// Whether the policy was received over another channel, for example in an invitation. Otherwise it is the one
-    /// that the service published on first use.
+    /// Whether the policy was received out of band, for example in an invitation. If not, it is the policy that the
+    /// service published on first use.
     #[serde(default)]
     pub promised: bool,
 }
 
-/// The part of `GET /gov/service/join-policy` for SEV-SNP.
+/// The SEV-SNP section of the response to `GET /gov/service/join-policy`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct JoinPolicy {
     host_data: Map<String, Value>,
-    /// Program of the members that admits other host data by signed statements.
+    /// The members' join program, which admits additional host data based on signed statements.
     pub(crate) join_program: Option<String>,
     measurements: BTreeSet<String>,
-    /// Host data of trusted nodes that were admitted so.
+    /// Host data of the trusted nodes that the join program admitted.
     #[serde(default)]
     signed_host_data: BTreeSet<String>,
     tcb_versions: BTreeMap<String, MinimumTcb>,
@@ -154,11 +154,11 @@ struct Endorsed {
 }
 
 impl NodePolicy {
-    /// Creates a policy from a launch measurement, host data, or both (hex). `None` if neither is given.
+    /// Creates a policy from a hex-encoded launch measurement, host data, or both. Returns `None` if neither is given.
     ///
-    /// The host chooses the host data at launch, so alone they prove nothing. They count only if the launched software
-    /// enforces them. Without a measurement, the policy therefore requires the utility VM of Azure containers,
-    /// endorsed by Microsoft.
+    /// Host data alone proves nothing, because the host chooses it at launch. It is meaningful only if the launched
+    /// software enforces it. Without a measurement, the policy therefore requires the Microsoft-endorsed utility VM for
+    /// Azure confidential containers.
     #[must_use]
     pub fn promised(measurement: Option<&str>, host_data: Option<&str>) -> Option<Self> {
         let mut claims = Map::new();
@@ -178,7 +178,7 @@ impl NodePolicy {
         })
     }
 
-    /// Creates a policy from the accepted join policy of a service.
+    /// Creates a node policy from a service's accepted join policy.
     pub(crate) fn from_join_policy(policy: JoinPolicy) -> Self {
         let listed = policy.host_data.into_iter().map(|(host_data, _)| host_data);
         let host_data: BTreeSet<String> = listed.chain(policy.signed_host_data).collect();
@@ -207,10 +207,10 @@ impl NodePolicy {
         }
     }
 
-    /// Compares evidence with the policy. The inner error describes the difference.
+    /// Checks verified evidence against the policy. The inner error describes the mismatch.
     ///
     /// # Errors
-    /// [`ClientError::Malformed`] for a malformed policy.
+    /// [`ClientError::Malformed`] if the policy is malformed.
     pub(crate) fn check(&self, proven: &Proven) -> Result<Result<(), String>> {
         let policies = self.any_of.iter().map(Policy::from_json).collect::<Result<Vec<_>, _>>();
         let policies = policies.map_err(|why| ClientError::malformed("the node policy", why))?;
@@ -248,7 +248,7 @@ impl NodePolicy {
     }
 }
 
-/// Describes the unmet claims of the alternative with the fewest of them.
+/// Describes the unmet claims of the policy alternative that came closest to matching.
 fn difference(explanation: &Explanation) -> String {
     let misses = |claims: &[attestation::policy::Explained]| claims.iter().filter(|claim| !claim.met).count();
     let closest = explanation.alternatives.iter().min_by_key(|one| misses(&one.claims));

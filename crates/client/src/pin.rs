@@ -1,9 +1,9 @@
-//! The pin: the highest transaction that the service has answered with, and its receipt (D31).
+//! The pinned receipt: the receipt for the highest transaction that the service has reported (D31).
 //!
-//! Encryption at rest gives confidentiality, not freshness: the operator of the host can restore an older disk or run
-//! two copies of a service. Neither copy can show the receipt of a transaction that its ledger does not contain,
-//! because the commit evidence is derived from a ledger secret and the Merkle root covers all earlier transactions. A
-//! client therefore stores one receipt, and requests it again before it trusts the service.
+//! Encryption at rest provides confidentiality but not freshness, since the host can restore an older disk or run two
+//! copies of the service. However, no copy can produce a receipt for a transaction that is missing from its ledger,
+//! because the commit evidence is derived from a ledger secret and the Merkle root covers all previous transactions. A
+//! client therefore stores one receipt and requests it again before trusting the service.
 
 use std::{
     collections::BTreeMap,
@@ -20,19 +20,19 @@ use crate::{Result, files};
 
 const WHAT: &str = "a pinned receipt";
 
-/// Most earlier pins in a file.
+/// Maximum number of previous pins retained in a pin file.
 const MAX_EARLIER: usize = 4;
 
-/// Number of remembered views. A change of the view triggers a check of the earlier ones, so there are rarely more
-/// than two.
+/// Maximum number of Raft views to track. A view change triggers a check of the previous views, so there are rarely
+/// more than two.
 const MAX_VIEWS: usize = 32;
 
-/// A transaction and its receipt, as a client stores them.
+/// A pinned transaction and its receipt, as stored by a client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pin {
-    /// Transaction id, `view.seqno`.
+    /// Transaction ID, written as `view.seqno`.
     pub transaction_id: String,
-    /// Receipt, verified before it was stored.
+    /// The transaction's receipt, which was verified before it was stored.
     pub receipt: Receipt,
 }
 
@@ -46,19 +46,19 @@ impl Pin {
         }
     }
 
-    /// Returns the pinned transaction id; `None` if `transaction_id` is malformed.
+    /// Returns the pinned transaction ID, or `None` if `transaction_id` is malformed.
     #[must_use]
     pub fn tx_id(&self) -> Option<TxId> {
         self.transaction_id.parse().ok()
     }
 
-    /// Compares the pinned receipt with the current one.
+    /// Compares the pinned receipt with a freshly fetched receipt.
     ///
-    /// The node certificate and the endorsements of earlier service identities may change (renewal, recovery). All
-    /// other fields are determined by the ledger.
+    /// The node certificate and the endorsements of previous service identities are ignored, because they change on
+    /// renewal or recovery. All other fields are determined by the ledger.
     ///
     /// # Errors
-    /// The first field that differs.
+    /// Reports the first field that differs.
     pub fn compare(&self, got: &Receipt) -> Result<(), Fork> {
         let tx_id = self.tx_id().unwrap_or_default();
         let fields = fields(&self.receipt).into_iter().zip(fields(got));
@@ -98,19 +98,21 @@ fn fields(receipt: &Receipt) -> [(&'static str, String); 7] {
     ]
 }
 
-/// Content of the file of a pin.
+/// The contents of a pin file.
 #[derive(Debug, Serialize, Deserialize)]
 struct Stored {
     #[serde(flatten)]
     pin: Pin,
-    /// The last pin of each earlier view since the caller has [confirmed](crate::resume) a restart. Each restart begins a view,
-    /// and the present pin may be of a copy that lacks what an earlier one proves.
+    /// The last pin from each previous Raft view since the caller last [confirmed](crate::resume) a restart. Each
+    /// restart starts a new view, and the current pin may come from a copy of the service that lacks a transaction that
+    /// a previous pin proves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     earlier: Vec<Pin>,
 }
 
 impl Stored {
-    /// Returns the content after the pin has moved. Of too many earlier pins, the first ones and the last one are kept.
+    /// Returns the file contents after advancing to `pin`. If there are too many previous pins, the oldest ones and the
+    /// newest one are retained.
     fn advanced(self, pin: &Pin) -> Self {
         let view = |pin: &Pin| pin.tx_id().map(|tx_id| tx_id.view);
         let mut earlier = self.earlier;
@@ -125,7 +127,7 @@ impl Stored {
     }
 }
 
-/// The file with the pin of a profile.
+/// The file that stores a profile's pinned receipt.
 #[derive(Debug)]
 pub(crate) struct PinFile {
     path: PathBuf,
@@ -140,7 +142,7 @@ impl PinFile {
         Ok(self.stored()?.map(|stored| stored.pin))
     }
 
-    /// Returns the earlier pins and the present one.
+    /// Returns the previous pins, followed by the current pin.
     pub(crate) fn all(&self) -> Result<Vec<Pin>> {
         Ok(self.stored()?.map_or(Vec::new(), |Stored { pin, earlier }| {
             earlier.into_iter().chain([pin]).collect()
@@ -165,7 +167,7 @@ impl PinFile {
         Ok(stored)
     }
 
-    /// Stores a pin, unless another process has stored a higher one.
+    /// Stores a pin, unless another process has already stored a higher one.
     pub(crate) fn advance(&self, pin: &Pin) -> Result<()> {
         let _lock = files::lock(&self.path.with_extension("lock"))?;
         match self.stored()? {
@@ -178,7 +180,7 @@ impl PinFile {
         }
     }
 
-    /// Removes the earlier pins.
+    /// Removes the pins from previous views, leaving only the current pin.
     pub(crate) fn forget_earlier(&self) -> Result<()> {
         let _lock = files::lock(&self.path.with_extension("lock"))?;
         match self.stored()? {
@@ -200,25 +202,25 @@ impl PinFile {
     }
 }
 
-// Transactions that were seen since the pin.
+// Tracking the transactions seen since the pin was last advanced.
 
-/// The transactions in responses that the service has yet to prove it still has (D31).
+/// Tracks the transactions seen in responses until the service proves that it still has them (D31).
 ///
-/// A service that restarts from an older disk continues in a new view. The transactions that it has lost are then
-/// below the newest response, so the highest transaction alone does not detect the rollback.
+/// A service that restarts from an older disk continues in a new Raft view. Its new transaction IDs then sort above the
+/// lost transactions, so tracking only the highest ID would not detect the rollback.
 #[derive(Debug, Default)]
 pub(crate) struct RollbackDetector(Mutex<Views>);
 
 #[derive(Debug, Default)]
 struct Views {
-    /// Highest seqno of each view.
+    /// The highest sequence number seen in each Raft view.
     highest: BTreeMap<u64, u64>,
-    /// Whether a response was older than a transaction that was known when its request was sent.
+    /// Whether a response was older than a transaction that was already known when its request was sent.
     went_back: bool,
 }
 
 impl RollbackDetector {
-    /// Records the transaction of a response, and the highest one at the time of the request.
+    /// Records a response's transaction ID. `before` is the highest ID that was known when the request was sent.
     pub(crate) fn note(&self, tx_id: TxId, before: Option<TxId>) {
         let mut views = self.views();
         views.went_back |= Some(tx_id) < before;
@@ -230,7 +232,7 @@ impl RollbackDetector {
         }
     }
 
-    /// Returns the highest transaction.
+    /// Returns the highest transaction ID seen so far.
     pub(crate) fn highest(&self) -> Option<TxId> {
         self.views()
             .highest
@@ -238,13 +240,13 @@ impl RollbackDetector {
             .map(|(view, seqno)| TxId::new(*view, *seqno))
     }
 
-    /// Returns whether the recorded transactions need a check.
+    /// Returns whether a rollback is possible, so that the recorded transactions need to be checked.
     pub(crate) fn is_doubtful(&self) -> bool {
         let views = self.views();
         views.went_back || views.highest.len() > 1
     }
 
-    /// Returns the highest transaction of each view.
+    /// Returns the highest transaction ID seen in each Raft view.
     pub(crate) fn all(&self) -> Vec<TxId> {
         self.views()
             .highest
@@ -253,7 +255,7 @@ impl RollbackDetector {
             .collect()
     }
 
-    /// Forgets transactions that the service still has, except those of the last view.
+    /// Stops tracking the transactions that the service has confirmed it still has, except in the latest view.
     pub(crate) fn confirm(&self, there: &[TxId]) {
         let mut views = self.views();
         let last = views.highest.last_key_value().map(|(view, _)| *view);
@@ -356,7 +358,7 @@ mod tests {
         };
         let advance = |view, seqno| file.advance(&Pin::new(TxId::new(view, seqno), receipt("ce"))).unwrap();
         assert!(kept().is_empty());
-        // As earlier versions have stored it.
+        // Write the pin in the format that older versions used.
         std::fs::write(&path, serde_json::json!(pin()).to_string()).unwrap();
         for (view, seqno) in [(3, 42), (4, 43), (4, 50)] {
             advance(view, seqno);
@@ -415,7 +417,7 @@ mod tests {
     #[test]
     fn d31_a_response_older_than_its_request_is_doubtful() {
         let seen = seen(&[(2, 150)]);
-        // It was asked for before the other one was answered.
+        // An older response is fine if its request was sent before the newer response arrived.
         seen.note(TxId::new(2, 120), Some(TxId::new(2, 119)));
         assert!(!seen.is_doubtful());
         seen.note(TxId::new(2, 121), Some(TxId::new(2, 150)));

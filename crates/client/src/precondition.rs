@@ -1,7 +1,8 @@
-//! The precondition of requests that widen access: giving consent and storing a secret (D56).
+//! Preconditions for requests that widen access, namely giving consent and storing a secret (D56).
 //!
-//! Such a request can reach a node long after its sender has given up. It therefore states the transaction at which the sender read the
-//! service, and the service refuses it if the sender has withdrawn that consent, or changed that secret, in a later transaction.
+//! Such a request can reach a node long after its sender has given up on it. The request therefore includes the
+//! transaction at which the sender last read the service. The service rejects the request if the sender withdrew that
+//! consent, or changed that secret, in a later transaction.
 
 use std::{fmt, str::FromStr};
 
@@ -15,17 +16,18 @@ tokio::task_local! {
     static PRECONDITION: Option<Precondition>;
 }
 
-/// The transaction at which a caller read the service before it decided to widen access. Its text form is the transaction id.
+/// The transaction at which a caller read the service before deciding to widen access. Formats as a transaction ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Precondition(TxId);
 
-/// Runs requests with a precondition that was read earlier, for example when a form was shown. With `None`, each request reads its own.
+/// Runs `requests` with a precondition that was read previously, for example when a form was rendered. With `None`,
+/// each request fetches its own precondition.
 pub async fn with_precondition<T>(precondition: Option<Precondition>, requests: impl Future<Output = T>) -> T {
     PRECONDITION.scope(precondition, requests).await
 }
 
 impl Precondition {
-    /// Adds the precondition to a path without a query. Nodes of earlier releases ignore the parameter.
+    /// Appends the precondition to a path that has no query string. Older nodes ignore the parameter.
     #[must_use]
     pub fn add_to(self, path: &str) -> String {
         format!("{path}?if_unchanged_since={self}")
@@ -33,20 +35,21 @@ impl Precondition {
 }
 
 impl Service {
-    /// Returns the precondition for giving consent or storing a secret under a contract: the one of an enclosing
-    /// [`with_precondition`], or else the latest transaction of the service.
+    /// Returns the precondition for giving consent or storing a secret under a contract. This is the value set by an
+    /// enclosing [`with_precondition`] or, failing that, the service's latest transaction.
     ///
     /// # Errors
-    /// As [`Self::application`], except for refusals.
+    /// See [`Self::application`], except that error responses from the service are ignored.
     pub async fn precondition(&self, contract: &str) -> Result<Precondition> {
         if let Ok(Some(precondition)) = PRECONDITION.try_with(|precondition| *precondition) {
             return Ok(precondition);
         }
-        // The primary answers this request, so the response includes every acknowledged withdrawal.
+        // The primary serves this request, so the response reflects every acknowledged withdrawal.
         let path = path::stored_contract(contract)? + "/runtimeoptions/execution/status";
         let connection = self.connection();
         let answer = connection.send_idempotent(Method::POST, &path, Body::Empty).await?;
-        // If the read is refused, the write will report its own error. An older transaction only makes the precondition stricter.
+        // If the read is rejected, the write will report its own error. Falling back to an older transaction only makes
+        // the precondition stricter.
         let read = answer.success().ok().and_then(|answer| answer.tx_id);
         Ok(Precondition(read.or(connection.highest_seen()).unwrap_or_default()))
     }

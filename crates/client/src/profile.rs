@@ -1,4 +1,4 @@
-//! Profiles: the services that a user knows, each with an identity, and the display names of their members.
+//! Client profiles, each of which pairs a service with an identity, and display names for members.
 
 mod display_names;
 mod earlier;
@@ -29,24 +29,26 @@ const CURRENT: &str = "current";
 
 const MAX_PROFILE_NAME_CHARS: usize = 128;
 
-/// A service and the identity of the caller. Keys and tokens stay in their files; the profile has only the paths.
+/// A service together with the caller's identity. The profile stores only the paths to keys and tokens, never their
+/// contents.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profile {
-    /// Address of the service, `https://HOST:PORT`.
+    /// The service URL, as `https://HOST:PORT`.
     pub url: String,
-    /// Service certificate, PEM.
+    /// PEM-encoded service certificate.
     pub service_certificate: String,
-    /// File with the member's certificate.
+    /// Path of the member's certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member_certificate_file: Option<PathBuf>,
-    /// File with the member's private key.
+    /// Path of the member's private key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member_key_file: Option<PathBuf>,
-    /// Policy for the attestation evidence of the nodes; `None` on the platform `virtual`.
+    /// The attestation policy that nodes must satisfy. `None` on the `virtual` platform.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes: Option<NodePolicy>,
-    /// File with a user token. It is read for each connection, so the token can be replaced at any time.
+    /// Path of a file containing a user token. The file is read for each connection, so the token can be replaced at
+    /// any time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token_file: Option<PathBuf>,
 }
@@ -60,7 +62,8 @@ impl Profile {
         Ok(Certificate::from_pem(&self.service_certificate)?)
     }
 
-    /// Returns whether both profiles are for the same service. A renewed certificate has the same key.
+    /// Returns whether both profiles are for the same service. Certificates are compared by key, which a renewal does
+    /// not change.
     ///
     /// # Errors
     /// [`ClientError::Crypto`]
@@ -69,10 +72,10 @@ impl Profile {
             || self.service()?.spki_der() == other.service()?.spki_der())
     }
 
-    /// Reads the identity of the member; `None` if the profile has no key.
+    /// Reads the member's identity, or returns `None` if the profile has no key.
     ///
     /// # Errors
-    /// As [`Identity::read`].
+    /// See [`Identity::read`].
     pub fn identity(&self) -> Result<Option<Identity>> {
         match (&self.member_certificate_file, &self.member_key_file) {
             (Some(certificate), Some(key)) => Identity::read(certificate, key).map(Some),
@@ -80,10 +83,10 @@ impl Profile {
         }
     }
 
-    /// Creates a connection to the service.
+    /// Creates a connection to the profile's service.
     ///
     /// # Errors
-    /// As [`Connection::new`], [`Self::identity`] and [`Token::read`].
+    /// See [`Connection::new`], [`Self::identity`] and [`Token::read`].
     pub fn connection(&self) -> Result<Connection> {
         let connection = Connection::new(&self.url, self.service()?, self.identity()?)?;
         let connection = connection.requiring_if_given(self.nodes.as_ref())?;
@@ -94,20 +97,20 @@ impl Profile {
     }
 }
 
-/// The profiles of a user: one directory for each, with mode 0700.
+/// A user's profile store. Each profile has its own directory, with mode 0700.
 #[derive(Debug, Clone)]
 pub struct Profiles {
     directory: PathBuf,
 }
 
 impl Profiles {
-    /// Uses the profiles in a directory, which need not exist.
+    /// Uses `directory` as the profile store. The directory does not have to exist yet.
     #[must_use]
     pub fn in_directory(directory: PathBuf) -> Self {
         Self { directory }
     }
 
-    /// Returns the directory.
+    /// Returns the directory that contains the profiles.
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
@@ -133,7 +136,7 @@ impl Profiles {
         Ok(names)
     }
 
-    /// Returns the name of the default profile, the one saved last.
+    /// Returns the name of the default profile, which is the most recently saved profile.
     ///
     /// # Errors
     /// [`ClientError::File`]
@@ -167,13 +170,13 @@ impl Profiles {
         Ok(profile)
     }
 
-    /// Returns the file in this directory that takes the place of one that is missing, after the directory was copied from another machine
-    /// or user with the keys in it.
+    /// Looks for a missing key or token file inside the profile directory. This lets profiles keep working after the
+    /// directory, with the keys in it, was copied from another machine or user.
     fn copy_of(&self, file: &Path) -> Option<PathBuf> {
         if !file.is_absolute() || file.exists() {
             return None;
         }
-        // The name of the directory can be another one, so all ends of the path are looked for, the longest first.
+        // The directory may have been renamed, so try every suffix of the path, starting with the full path.
         let mut rest = file.components();
         while rest.next().is_some() {
             let copy = self.directory.join(rest.as_path());
@@ -184,8 +187,8 @@ impl Profiles {
         None
     }
 
-    /// Writes a profile and makes it the default. The pin is kept if the service is the same, and removed otherwise. With
-    /// another URL, the addresses that the service has published are forgotten.
+    /// Writes a profile and makes it the default. The pinned receipt is retained if the service is unchanged, and
+    /// removed otherwise. If the URL has changed, the cached node URLs are discarded.
     ///
     /// # Errors
     /// [`ClientError::Name`] or [`ClientError::File`].
@@ -195,7 +198,8 @@ impl Profiles {
         let before: Option<Profile> = files::optional_json(&directory.join(PROFILE), "a profile")?;
         match before {
             Some(before) if !before.has_service_of(profile).unwrap_or(false) => {
-                // The other service can be a recovered copy that lacks the pinned transaction.
+                // The new service may be a recovered copy that lacks the pinned transaction, so record a possible
+                // rollback.
                 self.rollback_file(name)?.note(false)?;
                 self.pin_file(name)?.forget()?;
                 self.forget(name, SERVICE)?;
@@ -207,8 +211,8 @@ impl Profiles {
         files::replace(&self.directory.join(CURRENT), name.as_bytes())
     }
 
-    /// Removes a profile with its pin. Keys and tokens stay in their files. Afterwards there is no default profile if it was this
-    /// one.
+    /// Removes a profile and its pinned receipt, but not its key or token files. If it was the default profile, there
+    /// is no default afterwards.
     ///
     /// # Errors
     /// [`ClientError::NoProfile`], [`ClientError::Name`] or [`ClientError::File`].
@@ -226,17 +230,17 @@ impl Profiles {
         std::fs::remove_dir_all(&directory).map_err(files::failed(&directory))
     }
 
-    /// Sends no more requests to the nodes of a profile, whose address changes.
+    /// Stops using a profile's cached node URLs when the profile's URL changes.
     fn leave_address(&self, name: &str, before: &Profile) -> Result<()> {
         let known = self.known_service(name, before)?;
         self.keep_known_service(name, &known.leaving(&before.url))
     }
 
-    /// Changes the address of a profile, and forgets those that the service has published. Everything else is kept, also
-    /// which profile is the default.
+    /// Changes a profile's URL and discards the cached node URLs. Nothing else changes, including which profile is the
+    /// default.
     ///
     /// # Errors
-    /// [`ClientError::Url`], and as [`Self::load`] and [`Self::save`].
+    /// [`ClientError::Url`], or any error from [`Self::load`] or [`Self::save`].
     pub fn set_address(&self, name: &str, url: &str) -> Result<()> {
         let url = base_url(url)?;
         let before = self.load(name)?;
@@ -244,26 +248,26 @@ impl Profiles {
         self.remember(name, PROFILE, &Profile { url, ..before })
     }
 
-    /// Replaces a profile for the same service, for example after a renewal of its certificate or key. Everything else is kept, also
-    /// which profile is the default.
+    /// Overwrites a profile for the same service, for example after a certificate or key renewal. Nothing else changes,
+    /// including which profile is the default.
     ///
     /// # Errors
-    /// As [`Self::save`].
+    /// See [`Self::save`].
     pub fn replace(&self, name: &str, profile: &Profile) -> Result<()> {
         self.remember(name, PROFILE, profile)
     }
 
-    /// Stores a value in a file of the profile.
+    /// Stores a value as a JSON file in the profile's directory.
     ///
     /// # Errors
-    /// As [`Self::save`].
+    /// See [`Self::save`].
     pub fn remember<T: Serialize>(&self, name: &str, file: &str, value: &T) -> Result<()> {
         let text =
             serde_json::to_string_pretty(value).map_err(|why| ClientError::malformed("the stored value", why))?;
         files::replace(&self.of(name)?.join(file), text.as_bytes())
     }
 
-    /// Reads a value that [`Self::remember`] has stored; `None` if there is none.
+    /// Reads a value stored by [`Self::remember`], or returns `None` if there is none.
     ///
     /// # Errors
     /// [`ClientError::File`] or [`ClientError::Content`].
@@ -271,7 +275,7 @@ impl Profiles {
         files::optional_json(&self.of(name)?.join(file), "a valid file for this cgs version")
     }
 
-    /// Removes a value that [`Self::remember`] has stored.
+    /// Removes a value stored by [`Self::remember`].
     ///
     /// # Errors
     /// [`ClientError::File`]
@@ -279,7 +283,8 @@ impl Profiles {
         files::remove(&self.of(name)?.join(file))
     }
 
-    /// Reads the data about the service of a profile; empty if there are none, or if they are about another service.
+    /// Reads the cached information about a profile's service. Returns an empty value if nothing is cached or the cache
+    /// is for a different service.
     pub(crate) fn known_service(&self, name: &str, profile: &Profile) -> Result<KnownService> {
         let key = key_id(&profile.service()?)?;
         let known: Option<KnownService> = self.recall(name, SERVICE)?;
@@ -288,11 +293,12 @@ impl Profiles {
             .unwrap_or_else(|| KnownService::new(key)))
     }
 
-    /// Returns all addresses at which the profiles of this directory know, or have known, the service with this certificate.
+    /// Returns every current or former URL that any profile in this directory has for the service with this
+    /// certificate.
     pub(crate) fn addresses_of(&self, service: &Certificate) -> Result<Vec<String>> {
         let mut addresses = Vec::new();
         for name in self.names()? {
-            // Other profiles only add to what the present one knows, so a damaged one is no reason to stop.
+            // Other profiles only supply extra URLs, so a corrupt profile can be skipped.
             let Ok(profile) = self.load(&name) else { continue };
             if !profile
                 .service()
@@ -308,7 +314,7 @@ impl Profiles {
         Ok(addresses)
     }
 
-    /// Stores the data about the service of a profile.
+    /// Stores the cached information about a profile's service.
     pub(crate) fn keep_known_service(&self, name: &str, known: &KnownService) -> Result<()> {
         self.remember(name, SERVICE, known)
     }

@@ -1,5 +1,5 @@
-//! Receipts that say what they prove: with the public writes of their transaction, for third parties who have only the
-//! certificate of the service.
+//! Self-describing receipts, which include their transaction's public writes. A third party can verify them with only
+//! the service certificate.
 //!
 //! ```no_run
 //! # async fn example(service: &client::Service) -> Result<(), Box<dyn std::error::Error>> {
@@ -13,12 +13,13 @@
 //! # }
 //! ```
 //!
-//! The JSON form is CCF's receipt with three more members: `writes` for people, `members` with certificates, and `entry`, the
-//! ledger entry in base64. Only the entry is proven, by its digest in the signed leaf. The readable writes are compared with it.
-//! In a COSE receipt the entry and the certificates are in the unprotected header.
+//! The JSON format is a CCF receipt with three extra fields: `writes` (human-readable), `members` (certificates) and
+//! `entry` (the base64-encoded ledger entry). Only the entry is proven, through its digest in the signed leaf, so the
+//! readable writes are checked against it. A COSE receipt carries the entry and the certificates in its unprotected
+//! header.
 //!
-//! A transparent statement (SCITT architecture) is such a file too: a signed statement with receipts of the ledger that has
-//! registered it.
+//! This module also handles transparent statements (SCITT architecture), which are signed statements bundled with
+//! receipts from the ledger that registered them.
 
 mod content;
 mod file;

@@ -1,21 +1,22 @@
-//! Disaster recovery, as clients see it.
+//! The client side of disaster recovery.
 //!
-//! A recovered service has a new key. [`Service::open`](crate::Service::open) follows it, and moves the profile to the new certificate, if all
-//! of this holds:
+//! A recovered service has a new key. [`Service::open`](crate::Service::open) switches the profile to the new
+//! certificate only if all of the following hold:
 //!
-//! - the node is attested, where the profile demands it;
-//! - for each recovery since the pinned identity, members whose certificates were kept beside the pin
-//!   ([`Witnesses`](crate::Witnesses)) have signed a proposal that names both identities: an operator, as many others as
-//!   recovery shares are needed, or all who have a vote;
-//! - the service shows the pinned receipt, signed by the earlier identity that the new one endorses.
+//! - The node passes attestation, if the profile requires it.
+//! - For each recovery since the pinned identity, enough members whose certificates were stored with the pinned receipt
+//!   ([`Witnesses`](crate::Witnesses)) have signed a proposal that specifies both identities. Enough means an operator,
+//!   as many other members as the recovery threshold, or all voting members.
+//! - The service produces the pinned receipt, signed by the previous identity, which the new identity endorses.
 //!
-//! Until the members have opened the recovered service, they look at it and give their shares through [`Recovering`].
+//! Until the recovered service has been opened, members inspect it and submit their recovery shares through
+//! [`Recovering`].
 //!
-//! While the earlier service still answers with a majority of its nodes, its profiles stay with it, and nobody signs anything
-//! for the copy or gives a share ([`check_ended`]).
+//! While the original service still responds with a quorum, profiles stay with it, and clients refuse to sign anything
+//! for the copy or to submit a share ([`check_ended`]).
 //!
-//! A member that accepts the loss of transactions [reports that](crate::Service::report_rollback) to the service, which holds back the
-//! member's data until the member confirms its [`Permission`]s.
+//! A member that accepts the loss of transactions [reports the rollback](crate::Service::report_rollback) to the
+//! service, which withholds the member's data until the member confirms its [`Permission`]s.
 
 mod opening;
 mod predecessor;
@@ -39,44 +40,44 @@ pub use successor::{Successor, successor};
 
 pub use crate::types::Recovered;
 
-/// Days for which a rehearsal counts: a year, and some weeks to repeat it.
+/// Number of days for which a recovery drill remains valid: one year, plus a few weeks in which to repeat it.
 pub const REHEARSAL_DAYS: i64 = 400;
 
-/// All recoveries of a service, the earliest first.
+/// A service's disaster recovery history and status.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Recoveries {
-    /// The recoveries.
+    /// All recoveries, oldest first.
     #[serde(default)]
     pub recoveries: Vec<Recovery>,
-    /// When members have last proven that they can open their recovery share, by member id: seconds since 1970. Members who have not,
-    /// or only with an earlier key, are missing.
+    /// Unix time, in seconds, of each member's last successful recovery drill, by member ID. Members that have never
+    /// run a drill, or only with a previous key, are omitted.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rehearsals: BTreeMap<String, i64>,
-    /// Progress of reading the private tables, once there are enough shares.
+    /// Progress in decrypting the private tables, once enough shares have been submitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub private: Option<Progress>,
 }
 
-/// A recovery: the step from one identity of the service to the next.
+/// A disaster recovery, which replaces one service identity with the next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Recovery {
-    /// Number of the recovery, from 1.
+    /// Number of the recovery, starting at 1.
     pub recovery: u64,
-    /// Certificate of the earlier service, PEM.
+    /// PEM-encoded certificate of the previous service.
     pub previous_service_identity: String,
-    /// Certificate of the service that continues it, PEM.
+    /// PEM-encoded certificate of the recovered service.
     pub service_identity: String,
-    /// The last transaction of the earlier service.
+    /// ID of the previous service's last transaction.
     pub last_transaction_id: String,
-    /// The first transaction of the service that continues it.
+    /// ID of the recovered service's first transaction.
     pub create_transaction_id: String,
-    /// Signed requests of the members to open the service.
+    /// The members' signed requests to open the recovered service.
     #[serde(default)]
     pub requests: Vec<SignedRequest>,
-    /// Recovery shares, while the service waits for them.
+    /// Status of the recovery shares, while the service is waiting for them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shares: Option<Shares>,
 }
@@ -86,38 +87,39 @@ pub struct Recovery {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct SignedRequest {
-    /// Member who signed it.
+    /// ID of the member that signed the request.
     pub member_id: String,
-    /// Id of the proposal.
+    /// ID of the proposal to open the service.
     pub proposal_id: String,
-    /// `proposal` or `ballot`.
+    /// The request type: `proposal` or `ballot`.
     #[serde(rename = "type")]
     pub kind: String,
-    /// COSE_Sign1 message, base64.
+    /// The base64-encoded COSE_Sign1 message.
     pub request: String,
-    /// Merkle root from which the id of a proposal was made, hex. It proves that a ballot is for this proposal.
+    /// The hex-encoded Merkle root from which the proposal ID was derived. It proves that a ballot belongs to this
+    /// proposal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub root: Option<String>,
 }
 
-/// Recovery shares of a service that waits for them.
+/// Status of the recovery shares that a recovering service is waiting for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Shares {
-    /// Number of shares that are needed.
+    /// Number of shares required.
     pub needed: u64,
-    /// Ids of the members who have a share.
+    /// IDs of the members that hold a share.
     pub holders: Vec<String>,
-    /// Ids of the members whose share alone is enough.
+    /// IDs of the members whose share alone is sufficient.
     #[serde(default)]
     pub owners: Vec<String>,
-    /// Ids of the members who have submitted theirs.
+    /// IDs of the members that have submitted their share.
     #[serde(default)]
     pub submitted: Vec<String>,
 }
 
 impl Shares {
-    /// Returns the ids of the members who have not submitted their share.
+    /// Returns the IDs of the members that have not submitted their share yet.
     pub fn missing(&self) -> impl Iterator<Item = &str> {
         self.holders
             .iter()
@@ -126,12 +128,12 @@ impl Shares {
     }
 }
 
-/// Progress of reading the private tables.
+/// Progress in decrypting the private tables during a recovery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Progress {
-    /// Transactions that were read.
+    /// Number of transactions read so far.
     pub done: u64,
-    /// All transactions to read.
+    /// Total number of transactions to read.
     pub total: u64,
 }

@@ -1,4 +1,4 @@
-//! Other records of the governance API: users, nodes, token issuers, witnesses.
+//! Governance API records for users, nodes, token issuers and recovery witnesses.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use serde_json::Value;
 
 use crate::{Result, Service, SignedWitnesses, Witness, Witnesses, witnesses::key_id};
 
-/// A user with a certificate.
+/// A user that authenticates with a certificate.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct User {
-    /// SHA-256 of the certificate, hex.
+    /// Hex-encoded SHA-256 hash of the user's certificate.
     #[serde(rename = "userId")]
     pub id: String,
-    /// Certificate, PEM.
+    /// The user's PEM-encoded certificate.
     pub certificate: String,
-    /// The record `{"user_data": …}`, or null.
+    /// The raw `{"user_data": …}` record, or null.
     #[serde(default)]
     pub user_data: Value,
 }
@@ -29,25 +29,25 @@ impl User {
     }
 }
 
-/// A node in the governance tables.
+/// A node's record in the governance tables.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeRecord {
-    /// Node id, hex.
+    /// Hex-encoded node ID.
     #[serde(rename = "nodeId")]
     pub id: String,
-    /// `Pending`, `Trusted` or `Retired`.
+    /// Node status: `Pending`, `Trusted` or `Retired`.
     pub status: String,
     /// Data that the members have assigned to the node.
     #[serde(default)]
     pub node_data: Value,
-    /// Certificate issued by the service, PEM.
+    /// The PEM-encoded node certificate, issued by the service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<String>,
-    /// Attestation evidence. The member `format` is always present.
+    /// The node's attestation evidence. The `format` field is always present.
     #[serde(default)]
     pub quote_info: Value,
-    /// Published address of each interface.
+    /// The published address of each of the node's RPC interfaces.
     #[serde(default)]
     pub rpc_interfaces: Value,
 }
@@ -59,10 +59,10 @@ pub struct TokenIssuers {
     /// Issuers, by URL or name.
     #[serde(default)]
     pub issuers: BTreeMap<String, TokenIssuer>,
-    /// Keys, by key id. Several issuers may use the same key id.
+    /// Token verification keys, by key ID. Several issuers can use the same key ID.
     #[serde(default)]
     pub keys: BTreeMap<String, Vec<TokenKey>>,
-    /// CA certificates (PEM), by the name of the bundle.
+    /// PEM-encoded CA certificates, by bundle name.
     #[serde(default)]
     pub ca_cert_bundles: BTreeMap<String, String>,
 }
@@ -74,7 +74,7 @@ pub struct TokenIssuer {
     /// Whether the service refreshes the issuer's keys periodically.
     #[serde(default)]
     pub auto_refresh: bool,
-    /// CA bundle that authenticates the issuer's server.
+    /// Name of the CA bundle that authenticates the issuer's server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_cert_bundle_name: Option<String>,
 }
@@ -83,11 +83,11 @@ pub struct TokenIssuer {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TokenKey {
-    /// Issuer of the key.
+    /// The issuer that the key belongs to.
     pub issuer: Option<String>,
-    /// Required claim `iss` of the tokens, if restricted.
+    /// The `iss` claim that tokens signed with this key must have, if restricted.
     pub constraint: Option<String>,
-    /// Public key, PEM.
+    /// The PEM-encoded public key.
     pub public_key: Option<String>,
 }
 
@@ -96,42 +96,42 @@ pub struct TokenKey {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ExposedRecord {
-    /// Table.
+    /// Name of the table that holds the record.
     pub table: String,
-    /// Key of the record, for example a member id.
+    /// The record's key in the table, such as a member ID.
     pub key: String,
-    /// Transaction that wrote the record.
+    /// ID of the transaction that wrote the record.
     pub transaction_id: String,
     /// Format of the private key, for example `PEM`.
     pub form: String,
 }
 
 impl Service {
-    /// Returns the users with certificates, sorted by id (`GET /gov/service/users`).
+    /// Returns the certificate-authenticated users, sorted by ID (`GET /gov/service/users`).
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn users(&self) -> Result<Vec<User>> {
         let mut users: Vec<User> = self.gov("service/users").await?.list("/gov/service/users")?;
         users.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(users)
     }
 
-    /// Returns public records that contain private keys (`GET /gov/service/private-keys`). The caller must be a
+    /// Returns the public records that contain private keys (`GET /gov/service/private-keys`). The caller must be a
     /// member.
     ///
     /// # Errors
-    /// As [`Self::service_info`]; 404 if the version of the service does not have this endpoint.
+    /// See [`Self::service_info`]. Older services respond with 404.
     pub async fn exposed_records(&self) -> Result<Vec<ExposedRecord>> {
         self.gov("service/private-keys")
             .await?
             .list("/gov/service/private-keys")
     }
 
-    /// Returns the nodes, sorted by id (`GET /gov/service/nodes`).
+    /// Returns the nodes, sorted by ID (`GET /gov/service/nodes`).
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn nodes(&self) -> Result<Vec<NodeRecord>> {
         let mut nodes: Vec<NodeRecord> = self.gov("service/nodes").await?.list("/gov/service/nodes")?;
         nodes.sort_by(|a, b| a.id.cmp(&b.id));
@@ -141,7 +141,7 @@ impl Service {
     /// Returns the token issuers and their keys (`GET /gov/service/jwk`).
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn token_issuers(&self) -> Result<TokenIssuers> {
         self.gov("service/jwk").await?.json("/gov/service/jwk")
     }
@@ -160,11 +160,11 @@ struct Issuer {
 }
 
 impl Service {
-    /// Returns the accepted audiences of each token issuer. A user token must be for one of them. An issuer without
-    /// audiences is unrestricted: its tokens for other services are accepted too.
+    /// Returns the accepted audiences for each token issuer. A user token must be issued for one of them. An issuer
+    /// with no audiences is unrestricted, so tokens that it issues for other services are accepted too.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn token_audiences(&self) -> Result<BTreeMap<String, Vec<String>>> {
         let known: Issuers = self.gov("service/jwk").await?.json("/gov/service/jwk")?;
         Ok(known
@@ -175,13 +175,13 @@ impl Service {
     }
 }
 
-// The members who can testify for the successor of a service.
+// Fetching the members that can vouch for a service's recovered successor.
 
 impl Witnesses {
-    /// Reads the members from a service. The caller must trust it: call this after its pin is checked.
+    /// Reads the active members from a service. The service must already be trusted, so check its pinned receipt first.
     ///
     /// # Errors
-    /// As [`Service::members`].
+    /// See [`Service::members`].
     pub async fn of(service: &Service) -> Result<Self> {
         let (info, members) = tokio::try_join!(service.service_info(), service.members())?;
         Ok(Self {
@@ -197,10 +197,11 @@ impl Witnesses {
 }
 
 impl SignedWitnesses {
-    /// Requests the members from a service.
+    /// Fetches the node-signed member list from a service.
     ///
     /// # Errors
-    /// [`ClientError::Refused`](crate::ClientError::Refused) if the version of the service does not have this endpoint, and connection errors.
+    /// [`ClientError::Refused`](crate::ClientError::Refused) if the service is too old to have this endpoint, or a
+    /// connection error.
     pub async fn of(service: &Service) -> Result<Self> {
         let path = "/node/service/witnesses";
         service.connection().get(path).await?.json(path)

@@ -1,4 +1,4 @@
-//! A filter for the requests of one task, for programs that act for several people with one identity.
+//! Per-task request filtering, for programs that act for several users under one identity.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use crate::Result;
 
 /// Decides whether a request may be sent.
 pub trait RequestFilter: Send + Sync {
-    /// Checks a request before it is sent. `path` starts with `/`, and may have a query.
+    /// Checks a request before it is sent. `path` starts with `/` and may include a query string.
     ///
     /// # Errors
-    /// The error that the caller gets in place of a response.
+    /// An error blocks the request and is returned to the caller instead of a response.
     fn check(&self, method: &Method, path: &str) -> Result<()>;
 }
 

@@ -1,8 +1,8 @@
-//! Restarts that the members confirm.
+//! Witnessed restarts, which the members must confirm.
 //!
-//! A service with the resume mode `witnessed` restarts by itself, but gives nothing to clean rooms, and changes nothing in the
-//! application, until each member with a vote has signed the restart. The host could have restored an older disk, or run two
-//! copies, so a member signs only if the ledger has what the member saw before:
+//! A service in the `witnessed` resume mode restarts automatically, but releases nothing to clean rooms and accepts no
+//! application writes until every voting member has signed the restart. Because the host could have restored an older
+//! disk or be running two copies, a member signs only if the ledger contains everything that the member saw before:
 //!
 //! ```no_run
 //! # async fn example(service: client::Service) -> client::Result<()> {
@@ -13,8 +13,8 @@
 //! # }
 //! ```
 //!
-//! One answer holds the statement to sign and the receipt of a transaction that the caller has seen. So a host with two
-//! copies cannot have one show the receipt and the other be signed.
+//! A single response contains both the statement to sign and the receipt for a transaction that the caller has seen. A
+//! host with two copies therefore cannot serve the receipt from one copy and have the other copy signed.
 
 use http::Method;
 use kv::TxId;
@@ -28,68 +28,69 @@ use crate::{
 };
 
 const PATH: &str = "/node/service/resume";
-/// Type of the signed message.
+/// Message type of a signed restart confirmation.
 const MESSAGE: &str = "resume";
-/// Attempts to compare all pins with one restart, since the service can restart again in between.
+/// Maximum number of attempts to check all pinned receipts against the same restart. The service can restart again
+/// between requests.
 const MAX_ATTEMPTS: usize = 3;
 
-/// The last restart of a service that its members confirm (`GET /node/service/resume`).
+/// The latest restart that members must confirm (`GET /node/service/resume`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Status {
-    /// Number of the restart.
+    /// The restart's sequence number.
     pub counter: u64,
-    /// The text that members sign.
+    /// The statement that members sign.
     pub statement: Statement,
-    /// Ids of the members whose signatures are missing.
+    /// IDs of the members that have not signed yet.
     #[serde(default)]
     pub awaited: Vec<String>,
-    /// Ids of those of them for whom the service does not wait, since all others are removing them. Nothing that belongs to
-    /// them is released before they have signed.
+    /// IDs of the `awaited` members that the service does not wait for, because all the other members are removing
+    /// them. Nothing that belongs to them is released until they sign.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving: Vec<String>,
-    /// Ids of the members who have signed.
+    /// IDs of the members that have signed.
     #[serde(default)]
     pub signed: Vec<String>,
 }
 
-/// The facts about a restart that a member signs, from its record in the ledger.
+/// The details of a restart that a member signs, taken from the restart's ledger record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Statement {
-    /// Number of the restart.
+    /// The restart's sequence number.
     pub counter: u64,
-    /// Random value of this restart, hex, because of which no earlier signature fits.
+    /// A hex-encoded random value unique to this restart, which prevents previous signatures from being replayed.
     pub nonce: String,
-    /// Root of the Merkle tree before the restart, hex.
+    /// The hex-encoded Merkle root before the restart.
     pub previous_root: String,
-    /// Last transaction before the restart.
+    /// ID of the last transaction before the restart.
     pub previous_transaction_id: String,
-    /// Transaction that recorded the restart.
+    /// ID of the transaction that recorded the restart.
     pub transaction_id: String,
 }
 
-/// A restart whose ledger has all that the caller saw before. [`Service::check_resume`] returns it.
+/// A restart whose ledger contains everything that the caller saw before. Returned by [`Service::check_resume`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Checked {
-    /// The restart.
+    /// The restart that was checked.
     pub status: Status,
-    /// The last transaction that the caller saw before the restart; `None` if this was [not
-    /// checked](PinPolicy::Forget).
+    /// The last transaction that the caller saw before the restart, or `None` if the check was
+    /// [skipped](PinPolicy::Forget).
     pub last_seen: Option<TxId>,
 }
 
-/// The signatures after that of the caller.
+/// The state of a restart confirmation after the caller has signed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Signatures {
-    /// Ids of the members whose signatures are missing.
+    /// IDs of the members that have not signed yet.
     #[serde(default)]
     pub awaited: Vec<String>,
-    /// Ids of the members who have signed.
+    /// IDs of the members that have signed.
     #[serde(default)]
     pub signed: Vec<String>,
 }
@@ -108,20 +109,20 @@ struct Seen {
 }
 
 impl Status {
-    /// Returns whether the signature of a member is missing.
+    /// Returns whether the given member has yet to sign.
     #[must_use]
     pub fn awaits(&self, member: &str) -> bool {
         self.awaited.iter().any(|awaited| awaited == member)
     }
 
-    /// Returns the ids of the members for whom the service waits.
+    /// Returns the IDs of the members that the service is waiting for, excluding members that are being removed.
     pub fn waits_for(&self) -> impl Iterator<Item = &String> {
         self.awaited.iter().filter(|member| !self.leaving.contains(member))
     }
 }
 
 impl Statement {
-    /// Returns the last transaction before the restart, and the one that recorded it.
+    /// Returns the last transaction before the restart and the transaction that recorded the restart.
     fn boundary(&self) -> Result<(TxId, TxId)> {
         let parse = |text: &str| text.parse().map_err(|why| ClientError::malformed(PATH, why));
         let last: TxId = parse(&self.previous_transaction_id)?;
@@ -135,7 +136,8 @@ impl Statement {
         ))
     }
 
-    /// Checks that a transaction is either before the restart or after it. One in between would be lost.
+    /// Checks that a transaction lies either before or after the restart. A transaction in the gap between them was
+    /// lost.
     fn check_has(&self, tx_id: TxId) -> Result<()> {
         let (last, first) = self.boundary()?;
         let is_before = tx_id.view <= last.view && tx_id.seqno <= last.seqno;
@@ -149,11 +151,11 @@ impl Statement {
 }
 
 impl Service {
-    /// Returns the last restart that the members confirm, with those who have not yet; `None` if the service has restarted
-    /// without them or not at all, or is of a version that knows no confirmation.
+    /// Returns the latest restart that members must confirm, including which members have yet to sign. Returns `None`
+    /// if the service has not restarted, restarted without needing confirmation, or is too old to support confirmation.
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub async fn resume_status(&self) -> Result<Option<Status>> {
         let answer = self.connection().send(Method::GET, PATH, Body::Empty).await?;
         match answer.status {
@@ -162,12 +164,13 @@ impl Service {
         }
     }
 
-    /// Checks that a restarted service has all that the open profile saw before, if the signature of the caller is missing.
-    /// With [`PinPolicy::Forget`] nothing is checked, and the caller's data is [held back](Self::report_rollback) after it has signed.
+    /// If the caller has yet to sign a restart, checks that the restarted service has everything that the profile saw
+    /// before. With [`PinPolicy::Forget`] the check is skipped, and the caller's data is
+    /// [withheld](Self::report_rollback) after it signs.
     ///
     /// # Errors
-    /// [`ClientError::Forked`] if a transaction is missing; [`ClientError::NothingSeen`] if the profile saw nothing before
-    /// the restart; [`ClientError::NoIdentity`], and errors of the requests.
+    /// [`ClientError::Forked`] if a transaction is missing, [`ClientError::NothingSeen`] if the profile saw nothing
+    /// before the restart, [`ClientError::NoIdentity`], or a request error.
     pub async fn check_resume(&self, policy: PinPolicy) -> Result<Option<Checked>> {
         let me = self.connection().identity()?.id();
         for _ in 0..MAX_ATTEMPTS {
@@ -180,7 +183,7 @@ impl Service {
                     last_seen: None,
                 }));
             }
-            // Transactions since the last pin have no receipt here, but must be there.
+            // Transactions seen since the last pin have no stored receipt, but must also still be in the ledger.
             self.check_seen().await?;
             let pins = self.pins()?;
             if self.has_all(&status.statement, &pins).await? {
@@ -200,8 +203,8 @@ impl Service {
         Err(ClientError::Forked { fork: Fork::Alternates })
     }
 
-    /// Returns whether the ledger with this restart has all pinned transactions; false if an answer is about another
-    /// restart.
+    /// Checks that the ledger containing this restart has every pinned transaction. Returns false if a response refers
+    /// to a different restart.
     async fn has_all(&self, statement: &Statement, pins: &[Pin]) -> Result<bool> {
         for pin in pins {
             let tx_id = pin.tx_id().unwrap_or_default();
@@ -223,11 +226,11 @@ impl Service {
         Ok(true)
     }
 
-    /// Signs a restart that was checked. A repeated signature has no further effect.
+    /// Signs a restart that has been checked. The call is idempotent.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] with the code `ResumeMismatch` if the service has restarted again, with `ServiceNotResuming`
-    /// if the signature is not needed any more.
+    /// [`ClientError::Refused`] with the code `ResumeMismatch` if the service has restarted again, or
+    /// `ServiceNotResuming` if the signature is no longer needed.
     pub async fn witness_resume(&self, checked: &Checked) -> Result<Signatures> {
         if let Some(file) = self.rollback_file().filter(|_| checked.last_seen.is_none()) {
             file.note(false)?;

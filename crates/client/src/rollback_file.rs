@@ -7,23 +7,23 @@ use serde_json::json;
 
 use crate::{Result, files, pin::Pin};
 
-/// A profile's note that it has discarded its pin.
+/// A profile's record that it has discarded its pinned receipt.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RollbackNote {
-    /// Whether to request a hold even from a service that does not wait for the member: the pin was discarded to follow a recovery, or
-    /// the rollback was reported before.
+    /// Whether to request a hold on the member's data even if the service is not waiting for the member. Set if the
+    /// pinned receipt was discarded to follow a recovery, or the rollback was reported before.
     pub(crate) needs_hold: bool,
-    /// Key id of the service that received the last report. A recovery that starts again has another key.
+    /// Key ID of the service that received the last report. A restarted recovery has a different key.
     pub(crate) reported_to: Option<String>,
-    /// Whether the pin was discarded again since the last report.
+    /// Whether the pinned receipt has been discarded again since the last report.
     pub(crate) is_new: bool,
-    /// A transaction at which the open service showed the hold. If a ledger contains that transaction and shows no hold, the member has
-    /// confirmed its consents from another profile.
+    /// A transaction at which the open service was withholding the member's data. If a ledger contains this transaction
+    /// but shows no hold, the member has confirmed its consents from another profile.
     pub(crate) hold: Option<Pin>,
 }
 
-/// The file that contains the [`RollbackNote`] of a profile.
+/// The file that stores a profile's [`RollbackNote`].
 #[derive(Debug, Clone)]
 pub(crate) struct RollbackFile(PathBuf);
 
@@ -32,7 +32,8 @@ impl RollbackFile {
         Self(path)
     }
 
-    /// Notes a rollback that has yet to be reported. Call it before the pin is discarded, since an agent can share the profile.
+    /// Records a rollback that has yet to be reported. Call this before discarding the pinned receipt, since a member
+    /// agent may share the profile.
     pub(crate) fn note(&self, is_recovery: bool) -> Result<()> {
         let earlier = self.read().ok().flatten().unwrap_or_default();
         let is_pending = earlier.is_new || earlier.reported_to.is_none();
@@ -44,7 +45,7 @@ impl RollbackFile {
         })
     }
 
-    /// Notes a rollback in a recovery that is in progress, and keeps the record of a report to it.
+    /// Records a rollback during an ongoing recovery, preserving the record of any report already made to that service.
     pub(crate) fn note_in_recovery(&self) -> Result<()> {
         self.write(&RollbackNote {
             needs_hold: true,

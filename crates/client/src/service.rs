@@ -21,40 +21,41 @@ use crate::{
     types::Recovered,
 };
 
-/// Attempts to get a response other than 202.
+/// Maximum number of attempts while the service responds with 202.
 const MAX_ATTEMPTS: u32 = 8;
 const MAX_RETRY_AFTER_SECONDS: u64 = 3;
 const NODES: &str = "/node/network/nodes";
 /// Status of a transaction that is not in the ledger and never will be.
 const INVALID: &str = "Invalid";
 
-/// Handling of the stored pin when a service is opened.
+/// Determines how the pinned receipt is handled when a service is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PinPolicy {
-    /// Reject a service that does not continue the pinned history.
+    /// Reject a service whose ledger does not extend the pinned history.
     Enforce,
-    /// Remove the pin, for a service that was restored from a backup on purpose. After a recovery or a witnessed restart, the member's
-    /// data is then [held back](Service::report_rollback) until the member confirms its consents.
+    /// Discard the pinned receipt, for a service that was deliberately restored from a backup. After a recovery or a
+    /// witnessed restart, the member's data is then [withheld](Service::report_rollback) until the member confirms its
+    /// consents.
     Forget,
 }
 
-/// A service, with a typed method for each endpoint.
+/// A client for one service, with a typed method for each endpoint.
 #[derive(Debug)]
 pub struct Service {
     connection: Connection,
     stored: Option<StoredProfile>,
     recovered: Vec<Recovered>,
-    /// The service that this one replaces, while its members recover it.
+    /// The original service, while the members are recovering this service to replace it.
     predecessor: Option<Predecessor>,
-    /// Where the profile notes an accepted rollback; `None` without a profile.
+    /// The file in which the profile records an accepted rollback. `None` if there is no profile.
     rollback_file: Option<RollbackFile>,
-    /// Whether the service is known not to wait for its members after a recovery. The next recovery gives it another certificate, so it
-    /// stays like that.
+    /// Whether the service is known to be open rather than recovering. This never has to be reset, because the next
+    /// recovery changes the service certificate.
     is_open: AtomicBool,
     max_lag: Duration,
 }
 
-/// The files of an open profile.
+/// The on-disk state of the profile from which a service was opened.
 #[derive(Debug)]
 struct StoredProfile {
     profiles: Profiles,
@@ -64,7 +65,7 @@ struct StoredProfile {
 }
 
 impl Service {
-    /// Creates a service without a stored pin.
+    /// Creates a service client that has no stored pinned receipt.
     #[must_use]
     pub fn without_pin(connection: Connection) -> Self {
         Self {
@@ -78,7 +79,7 @@ impl Service {
         }
     }
 
-    /// Reads a value that was stored with the profile; `None` if there is none, or no profile.
+    /// Reads a value stored in the profile. Returns `None` if there is no such value or no profile.
     pub(crate) fn recall<T: DeserializeOwned>(&self, file: &str) -> Result<Option<T>> {
         self.stored
             .as_ref()
@@ -90,12 +91,11 @@ impl Service {
         Self { recovered, ..self }
     }
 
-    /// Sets the service that this one replaces.
+    /// Sets the original service that this recovered service replaces.
     pub(crate) fn replacing(self, predecessor: Option<Predecessor>) -> Self {
         Self { predecessor, ..self }
     }
 
-    /// Sets the file in which the profile notes an accepted rollback.
     pub(crate) fn with_rollback_file(self, file: RollbackFile) -> Self {
         Self {
             rollback_file: Some(file),
@@ -107,7 +107,8 @@ impl Service {
         self.rollback_file.as_ref()
     }
 
-    /// Checks, before a member signs a proposal or ballot, that this is no second service beside the one that it replaces.
+    /// Checks that this service is not a recovered copy of a service that is still running. Called before a member
+    /// signs a proposal or ballot.
     ///
     /// # Errors
     /// [`ClientError::ServiceLives`]
@@ -133,36 +134,37 @@ impl Service {
         Predecessor::of(self.connection(), profiles).await
     }
 
-    /// Sets the longest time for which nodes may not know a transaction that the service has shown before; three seconds by
-    /// default. After it, the transaction counts as lost.
+    /// Sets how long to wait for lagging nodes to report a transaction that the service has already shown. After that
+    /// time, the transaction is considered lost. The default is three seconds.
     #[must_use]
     pub fn with_max_lag(self, max_lag: Duration) -> Self {
         Self { max_lag, ..self }
     }
 
-    /// Starts to wait for a node that does not know a transaction yet.
+    /// Starts a backoff for waiting on a node that does not have a transaction yet.
     pub(crate) fn lag(&self) -> Lag {
         Lag::new(self.max_lag)
     }
 
-    /// Returns the connection.
+    /// Returns the underlying connection.
     #[must_use]
     pub fn connection(&self) -> &Connection {
         &self.connection
     }
 
-    /// Returns the recoveries that [`Self::open`] has followed, the earliest first. The profile has the new certificate
-    /// now, so the next call does not return them again.
+    /// Returns the recoveries that [`Self::open`] followed, oldest first. The profile now has the new certificate, so
+    /// the next `open` does not report them again.
     #[must_use]
     pub fn recovered(&self) -> &[Recovered] {
         &self.recovered
     }
 
-    /// Checks that the service still shows the pinned receipt. A node that does not know the transaction yet is asked
-    /// again [for a while](Self::with_max_lag), and the other nodes after it.
+    /// Checks that the service can still produce the pinned receipt. A node that does not have the transaction yet is
+    /// retried [for a limited time](Self::with_max_lag), and then the other nodes are tried.
     ///
     /// # Errors
-    /// [`ClientError::Forked`] if it does not; [`ClientError::NotYet`] while the service rebuilds its index (D22).
+    /// [`ClientError::Forked`] if the service cannot produce the receipt, or [`ClientError::NotYet`] while it is
+    /// rebuilding its index (D22).
     pub async fn check_pin(&self, pin: &Pin) -> Result<()> {
         let tx_id = pin.tx_id().unwrap_or_default();
         self.connection.expect(tx_id);
@@ -171,11 +173,11 @@ impl Service {
         self.verify_receipt(tx_id, &receipt)
     }
 
-    /// Checks that the service still shows the stored pin, if there is one. Call it before you send something that only this
-    /// service may get: a copy with an older disk can answer with transaction ids that look right.
+    /// Checks the profile's pinned receipt, if there is one. Call this before sending anything that only the genuine
+    /// service should receive, because a copy restored from an older disk can respond with plausible transaction IDs.
     ///
     /// # Errors
-    /// As [`Self::check_pin`].
+    /// See [`Self::check_pin`].
     pub async fn check_stored_pin(&self) -> Result<()> {
         let kept = self
             .stored
@@ -189,8 +191,9 @@ impl Service {
         }
     }
 
-    /// Checks that the service still has every transaction in its responses: the last one of each view since the last
-    /// check. Call it before you rely on a response if the connection [is doubtful](Connection::is_doubtful).
+    /// Checks that the service still has every transaction seen in its responses, by checking the last transaction of
+    /// each Raft view since the previous check. Call this before relying on a response if the connection [suspects a
+    /// rollback](Connection::is_doubtful).
     ///
     /// # Errors
     /// [`ClientError::Forked`] if a transaction is missing.
@@ -210,31 +213,31 @@ impl Service {
         Ok(())
     }
 
-    /// Returns the stored pins, from the earliest to the present one.
+    /// Returns the profile's pinned receipts, oldest first.
     pub(crate) fn pins(&self) -> Result<Vec<Pin>> {
         self.stored.as_ref().map_or(Ok(Vec::new()), |stored| stored.pin.all())
     }
 
-    /// Forgets the pins before the present one, after the caller has confirmed that the service has them.
+    /// Discards all pinned receipts except the current one, after the caller has confirmed that the service has them.
     pub(crate) fn forget_earlier_pins(&self) -> Result<()> {
         self.stored
             .as_ref()
             .map_or(Ok(()), |stored| stored.pin.forget_earlier())
     }
 
-    /// Returns the open profile; `None` for a service without one.
+    /// Returns the profile store and profile name, or `None` if the service was not opened from a profile.
     pub(crate) fn profile(&self) -> Option<(&Profiles, &str)> {
         self.stored
             .as_ref()
             .map(|stored| (&stored.profiles, stored.name.as_str()))
     }
 
-    /// Returns the receipt of a committed transaction, verified against the service certificate.
+    /// Returns a committed transaction's receipt, verified against the service certificate.
     ///
     /// # Errors
-    /// [`ClientError::Forked`] if the service no longer has a transaction of an earlier response,
-    /// [`ClientError::Refused`] for an unknown transaction, [`ClientError::Receipt`] and [`ClientError::OtherReceipt`]
-    /// for an invalid receipt.
+    /// [`ClientError::Forked`] if the service has lost a transaction from a previous response, [`ClientError::Refused`]
+    /// if the transaction is unknown, or [`ClientError::Receipt`] or [`ClientError::OtherReceipt`] if the receipt is
+    /// invalid.
     pub async fn receipt(&self, tx_id: TxId) -> Result<Receipt> {
         if self.connection.highest_seen() == Some(tx_id) {
             return self.shown_receipt(tx_id).await;
@@ -244,15 +247,15 @@ impl Service {
         Ok(receipt)
     }
 
-    /// Returns the verified receipt of a transaction that an earlier response has named.
+    /// Returns the verified receipt for a transaction that appeared in a previous response.
     pub(crate) async fn shown_receipt(&self, tx_id: TxId) -> Result<Receipt> {
         let receipt = self.fetch_known_receipt(tx_id).await?;
         self.verify_receipt(tx_id, &receipt)?;
         Ok(receipt)
     }
 
-    /// Returns the receipt of a committed transaction as a COSE message (CCF profile of COSE receipts), verified
-    /// against the service certificate.
+    /// Returns a committed transaction's receipt as a COSE message (CCF profile of COSE receipts), verified against the
+    /// service certificate.
     ///
     /// # Errors
     /// [`ClientError::Refused`], [`ClientError::Receipt`] or [`ClientError::OtherReceipt`].
@@ -276,11 +279,11 @@ impl Service {
         Ok(answer.body.to_vec())
     }
 
-    /// Returns the ledger entry of a verified receipt. The caller must be a member.
+    /// Returns the ledger entry for a verified receipt. The caller must be a member.
     ///
     /// # Errors
-    /// [`ClientError::Refused`], also for a transaction with private writes; [`ClientError::Receipt`] if the entry
-    /// does not match the receipt.
+    /// [`ClientError::Refused`], including for a transaction with private writes, or [`ClientError::Receipt`] if the
+    /// entry does not match the receipt.
     pub async fn entry(&self, of: &Components) -> Result<Vec<u8>> {
         let malformed = |why| ClientError::malformed("the receipt", why);
         let tx_id = of.tx_id().map_err(malformed)?;
@@ -296,13 +299,14 @@ impl Service {
         Ok(answer.body.to_vec())
     }
 
-    /// Returns the receipt of a transaction that an earlier response has named.
+    /// Fetches, without verifying, the receipt for a transaction that appeared in a previous response.
     async fn fetch_known_receipt(&self, tx_id: TxId) -> Result<Receipt> {
         self.get_known(tx_id, &receipt_path(tx_id)).await?.json("the receipt")
     }
 
-    /// Sends a GET request whose answer has the receipt of a transaction that an earlier response has named. A node that does
-    /// not know it yet lags. If all of them do for too long, or if the transaction is invalid, the service was rolled back.
+    /// Sends a GET request whose response includes the receipt for a previously seen transaction. A node that does not
+    /// have the transaction is assumed to be lagging. If all nodes lag for too long, or the transaction is invalid, the
+    /// service was rolled back.
     pub(crate) async fn get_known(&self, tx_id: TxId, path: &str) -> Result<Answer> {
         let mut lag = self.lag();
         loop {
@@ -317,8 +321,8 @@ impl Service {
         }
     }
 
-    /// Returns the error for a transaction that the service does not have. While a service is being recovered, it shows
-    /// no receipts of earlier transactions.
+    /// Builds the error for a transaction that the service does not have. A recovering service serves no receipts for
+    /// previous transactions, so that case is not reported as a fork.
     async fn missing(&self, tx_id: TxId, code: String) -> ClientError {
         match self.network().await {
             Ok(network) if network.is_recovering() => ClientError::Recovering {
@@ -346,8 +350,8 @@ impl Service {
         }
     }
 
-    /// Sends a GET request, and repeats it while the response is not there yet: the status is 202 or, of the transparency ledger,
-    /// 302.
+    /// Sends a GET request and retries while the result is pending, as indicated by status 202 or, from the
+    /// transparency ledger, 302.
     pub(crate) async fn get_when_available(&self, path: &str, what: &str) -> Result<Answer> {
         for _ in 0..MAX_ATTEMPTS {
             let answer = self.connection.send(Method::GET, path, Body::Empty).await?.success()?;
@@ -361,9 +365,9 @@ impl Service {
     }
 }
 
-// The addresses of the nodes.
+// Node URL discovery.
 
-/// Longest time for which one node is waited for when its client only looks for new addresses.
+/// Maximum time to wait for each node during background node discovery.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Deserialize)]
@@ -385,21 +389,22 @@ struct Interface {
 }
 
 impl Service {
-    /// Returns the addresses of all trusted nodes (`GET /node/network/nodes`), at the interface where this client has
-    /// reached one of them. Later requests of this client use them too. Empty if the nodes publish other addresses than the one
-    /// that this client uses, for example if it goes through a forwarded port.
+    /// Returns the URLs of all trusted nodes (`GET /node/network/nodes`) on the interface through which this client
+    /// connected, and adds them to the connection. The list is empty if the nodes publish different addresses from the
+    /// one that this client uses, for example behind a forwarded port.
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub async fn addresses(&self) -> Result<Vec<String>> {
         let answer = self.connection().get(NODES).await?;
         Ok(self.learn_addresses(&answer.json(NODES)?))
     }
 
-    /// Learns the addresses as [`Self::addresses`]. A node that does not answer soon is passed over, also by later requests.
+    /// Refreshes the node URLs like [`Self::addresses`], but with a short timeout. A slow node is skipped, and later
+    /// requests avoid it too.
     ///
     /// # Errors
-    /// As [`Self::network`].
+    /// See [`Self::network`].
     pub(crate) async fn look_for_nodes(&self) -> Result<()> {
         let answer = self.connection().get_within(NODES, LOOK_TIMEOUT).await?;
         self.learn_addresses(&answer.json(NODES)?);

@@ -1,4 +1,5 @@
-//! TLS to a service: trust in its certificate or in attested keys, client authentication, and errors in words.
+//! TLS configuration for connecting to a service: server verification by service certificate or attested key, client
+//! authentication, and readable errors.
 
 use std::{
     error::Error,
@@ -24,11 +25,12 @@ use tokio::{
 
 use crate::{ClientError, Identity, Result, identity::Key, node_attestation::AttestedKeys};
 
-/// Time for a signature. A node gives up on a handshake after ten seconds, and the caller should hear the reason of the vault.
+/// Timeout for a handshake signature. It is shorter than the ten seconds after which a node abandons the handshake, so
+/// that the caller sees the vault's error instead.
 const SIGNATURE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Creates a TLS 1.2 and 1.3 client configuration that trusts certificates issued by `service` only. With `proven`,
-/// the connection must also end at an attested key.
+/// Creates a TLS 1.2 and 1.3 client configuration that trusts only certificates issued by `service`. If `proven` is
+/// set, the server's key must also be attested.
 ///
 /// # Errors
 /// [`ClientError::Crypto`] for a certificate or key that TLS does not support.
@@ -81,7 +83,7 @@ pub(crate) fn config(
     Ok(config)
 }
 
-/// Checks that a node has proven that this key is its own.
+/// Checks that the certificate is for a key that a node has attested.
 fn check_attested(proven: &AttestedKeys, certificate: &CertificateDer<'_>) -> Result<(), rustls::Error> {
     if proven.contains(certificate) {
         Ok(())
@@ -90,11 +92,12 @@ fn check_attested(proven: &AttestedKeys, certificate: &CertificateDer<'_>) -> Re
     }
 }
 
-/// Creates a client configuration for a service whose certificate is not known yet. Any certificate is accepted, with
-/// `proven` only one of an attested key. Nothing that is received over such a connection is proven by TLS.
+/// Creates a client configuration for a service whose certificate is not known yet. Any certificate is accepted or, if
+/// `proven` is set, any certificate for an attested key. TLS does not authenticate anything received over such a
+/// connection.
 ///
 /// # Errors
-/// As [`config`].
+/// See [`config`].
 pub(crate) fn unknown_service(proven: Option<Arc<AttestedKeys>>) -> Result<ClientConfig> {
     anonymous(move |server| match &proven {
         Some(proven) => check_attested(proven, server.certificate),
@@ -102,10 +105,11 @@ pub(crate) fn unknown_service(proven: Option<Arc<AttestedKeys>>) -> Result<Clien
     })
 }
 
-/// Creates a client configuration that accepts each node of `service`, whatever the dates and names in its certificate are.
+/// Creates a client configuration that accepts any node certificate issued by `service`, ignoring its validity period
+/// and host names.
 ///
 /// # Errors
-/// As [`config`].
+/// See [`config`].
 pub(crate) fn any_node(service: &Certificate) -> Result<ClientConfig> {
     let service = service.clone();
     anonymous(move |server| {
@@ -115,7 +119,7 @@ pub(crate) fn any_node(service: &Certificate) -> Result<ClientConfig> {
     })
 }
 
-/// Creates a client configuration without a client certificate, for servers that `accepts` accepts.
+/// Creates a client configuration with no client certificate, using `accepts` to verify the server.
 fn anonymous(
     accepts: impl Fn(&PresentedServer<'_>) -> Result<(), rustls::Error> + Send + Sync + 'static,
 ) -> Result<ClientConfig> {
@@ -136,7 +140,7 @@ fn config_error(why: rustls::Error) -> ClientError {
     ClientError::Crypto(crypto::CryptoError::Certificate(why.to_string()))
 }
 
-/// Converts an error of the HTTP client.
+/// Converts an HTTP client error into a [`ClientError`] with a readable explanation.
 pub(crate) fn explain(url: &str, error: &reqwest::Error) -> ClientError {
     let url = url.to_owned();
     match find_tls_error(error) {
@@ -152,7 +156,7 @@ pub(crate) fn explain(url: &str, error: &reqwest::Error) -> ClientError {
         },
         None => {
             let cause = net::proxy::root_cause(error);
-            // The TLS library adds the address of its manual.
+            // Strip the documentation link that rustls appends to its message.
             let why = cause.split(": https://").next().unwrap_or_default().to_owned();
             ClientError::Unreachable { url, why }
         }
@@ -187,8 +191,8 @@ fn explain_certificate(url: String, error: &CertificateError) -> ClientError {
     }
 }
 
-/// Finds the rustls error in the chain of sources. `io::Error` does not return its inner error from `source`, so it is
-/// unwrapped.
+/// Finds the rustls error in an error's source chain. `io::Error` does not return its inner error from `source`, so it
+/// is unwrapped explicitly.
 fn find_tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
     let mut next: Option<&'a (dyn Error + 'static)> = Some(error);
     for _ in 0..16 {
@@ -206,9 +210,10 @@ fn find_tls_error<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a rustls::Er
     None
 }
 
-// Client authentication with a key in a token or vault.
+// Client authentication with a key in a hardware token or vault.
 
-/// Runtime for the connections that such keys authenticate. `None` if the system gave no threads.
+/// A dedicated runtime for connections that authenticate with a hardware token or vault key. `None` if the runtime
+/// could not be started.
 static CONNECTIONS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
     Builder::new_multi_thread()
         .worker_threads(1)
@@ -218,21 +223,21 @@ static CONNECTIONS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         .ok()
 });
 
-/// Sends a request on a runtime of its own, since rustls signs synchronously during the handshake. The caller's runtime
-/// goes on in the meantime, also if it has one thread only.
+/// Sends a request on a dedicated runtime, because rustls signs synchronously during the handshake. This keeps the
+/// caller's runtime responsive, even if it is single-threaded.
 ///
-/// Returns `None` if the task of the request has panicked.
+/// Returns `None` if the request task panicked.
 pub(crate) async fn send_with_external_key(request: RequestBuilder) -> Option<reqwest::Result<Response>> {
     let Some(runtime) = &*CONNECTIONS else {
         return Some(request.send().await);
     };
-    // Dropping the set stops the request.
+    // Dropping the `JoinSet` cancels the request.
     let mut task = JoinSet::new();
     task.spawn_on(async move { request.send().await }, runtime.handle());
     task.join_next().await?.ok()
 }
 
-/// Returns the certificate with its key, for a client configuration.
+/// Creates a rustls client certificate resolver that signs with an external key.
 fn resolver(certificate: &Certificate, key: &Arc<dyn ExternalKey>) -> Arc<dyn ResolvesClientCert> {
     let chain = vec![CertificateDer::from(certificate.der().to_vec())];
     Arc::new(SingleCertAndKey::from(CertifiedKey::new(
@@ -263,7 +268,8 @@ impl SigningKey for ClientKey {
 impl Signer for ClientKey {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
         let sign = || self.0.sign_within(message, SIGNATURE_TIMEOUT);
-        // Other connections of the runtime go on while this one waits.
+        // Use `block_in_place` where possible, so that the runtime's other connections keep running while the key
+        // signs.
         let can_yield = Handle::try_current().is_ok_and(|on| on.runtime_flavor() == RuntimeFlavor::MultiThread);
         let signature = if can_yield { block_in_place(sign) } else { sign() };
         let signature = signature.map_err(|why| OtherError(Arc::new(why)))?;

@@ -3,123 +3,124 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// Status of the service (`GET /node/network`).
+/// The service status (`GET /node/network`).
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Network {
-    /// `Opening`, `Open`, `Recovering` or `WaitingForRecoveryShares`.
+    /// The status: `Opening`, `Open`, `Recovering` or `WaitingForRecoveryShares`.
     pub service_status: String,
-    /// Service certificate, PEM.
+    /// PEM-encoded service certificate.
     pub service_certificate: String,
-    /// Current view.
+    /// The current Raft view.
     #[serde(default)]
     pub current_view: Option<u64>,
-    /// Number of disaster recoveries.
+    /// Number of disaster recoveries so far.
     #[serde(default)]
     pub recovery_count: Option<u64>,
 }
 
 impl Network {
-    /// Returns whether the members have not opened the recovered service yet.
+    /// Returns whether the service is being recovered and the members have not opened it yet.
     #[must_use]
     pub fn is_recovering(&self) -> bool {
         matches!(self.service_status.as_str(), "Recovering" | "WaitingForRecoveryShares")
     }
 }
 
-/// State of a node (`GET /node/state`).
+/// A node's state (`GET /node/state`).
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NodeState {
-    /// Node id, hex.
+    /// Hex-encoded node ID.
     pub node_id: String,
-    /// State, for example `PartOfNetwork`.
+    /// The node's lifecycle state, such as `PartOfNetwork`.
     pub state: String,
-    /// Restart mode (D31).
+    /// The node's resume mode (D31).
     #[serde(default)]
     pub resume: Option<Resume>,
 }
 
-/// Restart mode of a node.
+/// A node's resume mode, which determines who must confirm a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resume {
-    /// `auto`, `witnessed` or `recovery`.
+    /// The mode: `auto`, `witnessed` or `recovery`.
     pub mode: String,
-    /// Limits of the mode, as the node describes them.
+    /// The node's description of the mode's limitations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// Attestation evidence of a node (`GET /node/quotes/self`).
+/// A node's attestation evidence (`GET /node/quotes/self`).
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Quote {
-    /// `Insecure_Virtual`, `AMD_SEV_SNP_v1` or `OE_SGX_v1`.
+    /// Evidence format: `Insecure_Virtual`, `AMD_SEV_SNP_v1` or `OE_SGX_v1`.
     pub format: String,
-    /// Launch measurement, hex.
+    /// Hex-encoded launch measurement.
     #[serde(default)]
     pub measurement: Option<String>,
-    /// Id of the node whose key the evidence binds.
+    /// ID of the node whose key the evidence binds.
     pub node_id: String,
-    /// Evidence, base64.
+    /// The base64-encoded attestation report.
     #[serde(default)]
     pub raw: String,
-    /// Certificate chain of the evidence: PEM in base64.
+    /// The report's certificate chain, as base64-encoded PEM.
     #[serde(default)]
     pub endorsements: String,
-    /// Endorsement of the utility VM of a container, base64.
+    /// The base64-encoded endorsement of the utility VM that hosts the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uvm_endorsements: Option<String>,
 }
 
 impl Quote {
-    /// Returns whether the node runs on the platform `virtual`, whose evidence proves nothing.
+    /// Returns whether the node runs on the `virtual` platform, whose evidence provides no security guarantees.
     #[must_use]
     pub fn is_virtual(&self) -> bool {
         self.format == "Insecure_Virtual"
     }
 }
 
-/// Version of the application (`GET /app/version`, D2).
+/// The application version (`GET /app/version`, D2).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppVersion {
-    /// Name.
+    /// The application name.
     pub name: String,
-    /// Version.
+    /// The version number.
     pub version: String,
-    /// SHA-256 of the executable, hex, as the node reports it. Only attestation evidence proves it.
+    /// Hex-encoded SHA-256 hash of the executable, as self-reported by the node. Only attestation evidence can prove
+    /// this value.
     #[serde(alias = "buildDigest", alias = "build_digest")]
     pub build: String,
 }
 
-/// Certificate, status and settings of the service (`GET /gov/service/info`).
+/// The service's certificate, status and settings (`GET /gov/service/info`).
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServiceInfo {
-    /// Service certificate, PEM.
+    /// PEM-encoded service certificate.
     pub certificate: String,
-    /// Settings.
+    /// The service's settings.
     pub configuration: ServiceConfiguration,
-    /// First transaction of the service.
+    /// ID of the service's first transaction.
     #[serde(default)]
     pub creation_transaction_id: Option<String>,
-    /// Number of disaster recoveries.
+    /// Number of disaster recoveries so far.
     #[serde(default)]
     pub recovery_count: u64,
     /// Data that the operator has assigned to the service.
     #[serde(default)]
     pub service_data: Value,
-    /// `Opening`, `Open`, …
+    /// The service status, such as `Opening` or `Open`.
     pub status: String,
 }
 
-/// Settings of a service.
+/// A service's settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServiceConfiguration {
-    /// Number of recovery shares that restore the ledger secret.
+    /// Number of recovery shares needed to restore the ledger secret.
     pub recovery_threshold: u64,
-    /// Longest validity of node certificates, in days.
+    /// Maximum validity of node certificates, in days.
     #[serde(default)]
     pub maximum_node_certificate_validity_days: Option<u64>,
-    /// Longest validity of the service certificate, in days.
+    /// Maximum validity of the service certificate, in days.
     #[serde(default)]
     pub maximum_service_certificate_validity_days: Option<u64>,
     /// Number of recent proposals that are stored to detect replays.
@@ -127,42 +128,43 @@ pub struct ServiceConfiguration {
     pub recent_cose_proposals_window_size: Option<u64>,
 }
 
-/// A member.
+/// A consortium member.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// SHA-256 of the certificate, hex; or, at services with later releases of CCF, the key as `did:key:z…`.
+    /// The hex-encoded SHA-256 hash of the member's certificate. Services running newer CCF versions may instead use
+    /// the member's key, as `did:key:z…`.
     #[serde(rename = "memberId")]
     pub id: String,
-    /// Certificate, PEM; empty for a member who was admitted with a key alone.
+    /// The PEM-encoded certificate. Empty if the member was admitted with only a public key.
     #[serde(default)]
     pub certificate: String,
-    /// Data that the members have assigned to the member.
+    /// Metadata that the consortium has assigned to the member.
     #[serde(default)]
     pub member_data: Value,
-    /// Public key (PEM) that recovery shares are encrypted with.
+    /// PEM-encoded public key to which the member's recovery share is encrypted.
     #[serde(default)]
     pub public_encryption_key: Option<String>,
-    /// `NonParticipant`, `Participant` or `Owner`.
+    /// The member's recovery role: `NonParticipant`, `Participant` or `Owner`.
     pub recovery_role: String,
-    /// `Accepted` or `Active`.
+    /// Membership status: `Accepted` or `Active`.
     pub status: String,
 }
 
 impl Member {
-    /// Returns the name in the member data: `identifier` or `name`.
+    /// Returns the member's name, from the `identifier` or `name` field of its member data.
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         protocol::given_name(&self.member_data)
     }
 
-    /// Returns whether a member of the member data is truthy in JavaScript.
+    /// Returns whether the given field of the member data is truthy by JavaScript's rules.
     #[must_use]
     pub fn flag(&self, name: &str) -> bool {
         self.member_data.get(name).is_some_and(protocol::is_truthy)
     }
 
-    /// Returns whether the member has a role of the application, for example `cgsOperator`.
+    /// Returns whether the member has an application role, such as `cgsOperator`.
     #[must_use]
     pub fn has_role(&self, role: &str) -> bool {
         self.member_data
@@ -172,7 +174,7 @@ impl Member {
             == Some("true")
     }
 
-    /// Returns whether proposals need the member's vote under the shipped constitution.
+    /// Returns whether the member's vote is required on proposals under the bundled constitution.
     #[must_use]
     pub fn is_counted(&self) -> bool {
         protocol::is_counted(&self.member_data)
@@ -184,13 +186,13 @@ impl Member {
         self.status == "Active"
     }
 
-    /// Returns whether the member takes part in decisions: it is active, and its vote counts.
+    /// Returns whether this is a voting member, meaning that it is active and its vote counts.
     #[must_use]
     pub fn decides(&self) -> bool {
         self.is_active() && self.is_counted()
     }
 
-    /// Returns whether the member holds one of the recovery shares. Members get theirs when they are active.
+    /// Returns whether the member holds a recovery share. Members receive their share when they become active.
     #[must_use]
     pub fn holds_share(&self) -> bool {
         self.is_active() && self.recovery_role == "Participant"
@@ -203,19 +205,18 @@ impl Member {
     }
 }
 
-/// A recovery that a client has followed.
+/// A disaster recovery that a client has verified and followed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovered {
-    /// Number of the recovery, from 1.
+    /// Number of the recovery, starting at 1.
     pub recovery: u64,
-    /// The last transaction of the earlier service. Later ones are lost.
+    /// ID of the last transaction recovered from the previous service. Any later transactions were lost.
     pub last_transaction_id: String,
-    /// Names or ids of the members whose signatures prove the new identity.
+    /// Names or IDs of the members whose signatures vouch for the new identity.
     pub opened_by: Vec<String>,
 }
 
-/// Creates a member for tests.
 #[cfg(test)]
 pub(crate) fn member(id: &str, status: &str, data: Value) -> Member {
     let member = serde_json::json!({
@@ -224,28 +225,28 @@ pub(crate) fn member(id: &str, status: &str, data: Value) -> Member {
     serde_json::from_value(member).unwrap()
 }
 
-/// A proposal.
+/// A governance proposal.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Proposal {
-    /// Id, hex.
+    /// Hex-encoded proposal ID.
     #[serde(rename = "proposalId")]
     pub id: String,
-    /// `Open`, `Accepted`, `Rejected`, `Withdrawn`, `Failed` or `Dropped`.
+    /// The proposal's state: `Open`, `Accepted`, `Rejected`, `Withdrawn`, `Failed` or `Dropped`.
     #[serde(rename = "proposalState")]
     pub state: String,
-    /// Member id of the proposer.
+    /// Member ID of the proposer.
     pub proposer_id: String,
-    /// Number of ballots.
+    /// Number of ballots cast.
     #[serde(default)]
     pub ballot_count: u64,
-    /// Votes by member, once the proposal is closed.
+    /// Each member's vote, available once the proposal is closed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub final_votes: Option<BTreeMap<String, bool>>,
-    /// Errors of ballots that could not be evaluated, by member.
+    /// Errors from ballots that could not be evaluated, by member ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vote_failures: Option<BTreeMap<String, Value>>,
-    /// Error that kept the proposal from being applied.
+    /// The error that prevented the proposal from being applied, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<Value>,
 }
@@ -258,17 +259,17 @@ impl Proposal {
     }
 }
 
-/// A state that a proposal has had.
+/// An entry in a proposal's state history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HistoricalState {
-    /// Seqno of the transaction that set the state.
+    /// Sequence number of the transaction that set the state.
     pub seqno: u64,
-    /// State; see [`Proposal::state`].
+    /// The state that was set. See [`Proposal::state`].
     pub proposal_state: String,
 }
 
-/// State of a contract.
+/// A contract's lifecycle state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ContractState {
     /// Not yet proposed.
@@ -289,45 +290,45 @@ impl fmt::Display for ContractState {
     }
 }
 
-/// A contract.
+/// A contract, in any state from draft to accepted.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Contract {
-    /// Id.
+    /// The contract ID.
     pub id: String,
-    /// State.
+    /// The contract's lifecycle state.
     pub state: ContractState,
-    /// Transaction id of the last write.
+    /// ID of the transaction that last wrote the contract.
     #[serde(default)]
     pub version: String,
-    /// Content.
+    /// The contract's content.
     pub data: Value,
-    /// Proposal to accept the contract; empty if there is none.
+    /// ID of the proposal to accept the contract, or empty if there is none.
     #[serde(default)]
     pub proposal_id: String,
-    /// Votes of the members, once the contract is accepted.
+    /// The members' votes, available once the contract is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub final_votes: Option<Vec<Vote>>,
 }
 
-/// Accepted deployment specification or deployment information of a contract.
+/// A contract's accepted deployment specification or deployment information.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Deployment {
-    /// Content; an empty object if none is accepted.
+    /// The accepted content, or an empty object if nothing has been accepted.
     #[serde(default)]
     pub data: Value,
-    /// Open proposals that would change it.
+    /// IDs of open proposals that would change the content.
     #[serde(default)]
     pub proposal_ids: Vec<String>,
 }
 
-/// Vote of a member on a contract.
+/// A member's vote on a contract.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Vote {
-    /// Member id.
+    /// ID of the member that voted.
     pub member_id: String,
-    /// Whether the member agrees.
+    /// Whether the member voted in favour.
     pub vote: bool,
 }

@@ -4,45 +4,46 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClientError, Member, Result};
 
-/// The members who can testify that a recovered service continues this one.
+/// The members that can vouch that a recovered service is the successor to a known service.
 ///
-/// A recovery replaces the key of the service, so a client cannot recognise it by the pinned certificate. It can by the
-/// members: they sign a proposal that names both identities. A client therefore keeps their certificates, as read while
-/// it trusted the service.
+/// A recovery replaces the service key, so the pinned certificate cannot identify the recovered service. The members
+/// can, because they sign a proposal that specifies both identities. A client therefore stores their certificates while
+/// it still trusts the original service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Witnesses {
-    /// Id of the service key under which the members were read: SHA-256 of its public key, hex.
+    /// ID of the service key from which the members were read: the hex-encoded SHA-256 hash of the public key.
     pub service_key: String,
-    /// Number of recovery shares that restore the ledger secret, and of members whose signatures are needed.
+    /// Number of recovery shares needed to restore the ledger secret. The same number of members must vouch for a
+    /// successor.
     pub recovery_threshold: u64,
     /// The active members.
     pub members: Vec<Witness>,
 }
 
-/// A member as kept by a client.
+/// A member's details, as stored by a client for verifying a future recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Witness {
-    /// Member id.
+    /// The member ID.
     pub id: String,
-    /// Certificate, PEM.
+    /// The member's PEM-encoded certificate.
     pub certificate: String,
-    /// Whether the member is an operator, who may open a recovered service alone.
+    /// Whether the member is an operator, which can open a recovered service alone.
     #[serde(default)]
     pub is_operator: bool,
-    /// Whether proposals need the member's vote.
+    /// Whether the member's vote is required on proposals.
     #[serde(default)]
     pub is_counted: bool,
-    /// Name in the member data.
+    /// The member's name, taken from its member data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }
 
 impl Witnesses {
-    /// Returns the same members for the service that continues the earlier one.
+    /// Returns the same members, associated with the successor service's key.
     pub(crate) fn moved_to(self, successor: &Certificate) -> Result<Self> {
         Ok(Self {
             service_key: key_id(successor)?,
@@ -55,24 +56,25 @@ impl Witnesses {
     }
 }
 
-/// The members of a service, signed by one of its nodes (`GET /node/service/witnesses`).
+/// A service's member list, signed by one of its nodes (`GET /node/service/witnesses`).
 ///
-/// A clean room starts with an empty disk. It gets the members from its host together with the pin, and trusts them only
-/// with this signature: otherwise the host could name members of its own, and lead the clean room to another service.
+/// A clean room starts with an empty disk, so it receives the member list from its host along with the pinned receipt.
+/// It trusts the list only because of this signature. Otherwise the host could substitute its own members and redirect
+/// the clean room to another service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SignedWitnesses {
-    /// Certificate of the node, issued by the service, PEM.
+    /// The signing node's PEM-encoded certificate, issued by the service.
     pub certificate: String,
-    /// COSE_Sign1 message (RFC 9052) with the JSON text of [`Witnesses`], base64.
+    /// A base64-encoded COSE_Sign1 message (RFC 9052) whose payload is [`Witnesses`] as JSON.
     pub message: String,
 }
 
 impl SignedWitnesses {
-    /// Verifies the signature with the certificate of the service, and returns the members.
+    /// Verifies the signature against the service certificate and returns the members.
     ///
     /// # Errors
-    /// [`ClientError::Crypto`] if the service did not issue the certificate or the signature does not verify,
+    /// [`ClientError::Crypto`] if the service did not issue the node certificate or the signature is invalid, or
     /// [`ClientError::Malformed`].
     pub fn verify(&self, service: &Certificate) -> Result<Witnesses> {
         let malformed = |why: String| ClientError::malformed("the signed list of members", why);
@@ -96,7 +98,7 @@ impl SignedWitnesses {
 }
 
 impl Witness {
-    /// Returns the name of the member, or else its id.
+    /// Returns the member's name, or its ID if it has no name.
     #[must_use]
     pub fn label(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.id)
@@ -115,7 +117,7 @@ impl From<&Member> for Witness {
     }
 }
 
-/// Returns the id of a certificate's key, which stays the same when the certificate is renewed.
+/// Returns the ID of a certificate's public key, which does not change when the certificate is renewed.
 pub(crate) fn key_id(certificate: &Certificate) -> Result<String> {
     Ok(certificate.public_key()?.id())
 }

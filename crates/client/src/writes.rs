@@ -1,4 +1,4 @@
-//! The transactions of requests that change something, for programs that record what they have done.
+//! Collects the transaction IDs of write requests, for programs that keep an audit log of their actions.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -8,7 +8,7 @@ tokio::task_local! {
     static WRITES: Mutex<Vec<TxId>>;
 }
 
-/// Runs requests, and returns the transactions of those that can have changed something, in their order.
+/// Runs `requests` and also returns, in order, the transaction IDs of the requests that may have modified state.
 pub async fn with_writes<T>(requests: impl Future<Output = T>) -> (T, Vec<TxId>) {
     let noting = async {
         let answer = requests.await;
@@ -18,8 +18,8 @@ pub async fn with_writes<T>(requests: impl Future<Output = T>) -> (T, Vec<TxId>)
     WRITES.scope(Mutex::default(), noting).await
 }
 
-/// Notes the transaction of an accepted request.
+/// Records the transaction ID of a successful write request.
 pub(crate) fn note(transaction: TxId) {
-    // Without a caller who wants to know it, there is no list.
+    // The task-local list exists only inside `with_writes`, so a failure here is expected.
     let _ = WRITES.try_with(|writes| writes.lock().unwrap_or_else(PoisonError::into_inner).push(transaction));
 }

@@ -1,4 +1,4 @@
-//! Who approves a user document that names nobody.
+//! The default approvers for a user document that does not list any.
 
 use std::collections::BTreeSet;
 
@@ -8,14 +8,15 @@ use super::{Approver, ApproverKind, Terms};
 use crate::{ClientError, Result, Service};
 
 impl Service {
-    /// Returns those who approve a user document that names nobody: the owners of the budgets that an analysis charges, and for other
-    /// documents the parties of the contract. A contract without parties is up to all active members with a vote.
+    /// Returns the default approvers for a user document that does not list any. For an analysis, these are the owners
+    /// of the budgets that it charges. For other documents, they are the contract's parties, or all Active voting
+    /// members if the contract lists no parties.
     ///
     /// # Errors
-    /// As [`Self::members`].
+    /// Any error from [`Self::members`].
     pub async fn usual_approvers(&self, contract: &str, data: &Value) -> Result<Vec<Approver>> {
         let terms = match self.contract_terms(contract).await {
-            // The contract is not accepted yet, or the service is of an earlier version.
+            // The contract has not been accepted yet, or the service runs an older version of cgs.
             Err(ClientError::Refused { .. } | ClientError::Name { .. }) => None,
             status => status?.terms,
         };
@@ -37,7 +38,7 @@ impl Service {
     }
 }
 
-/// Returns those whom the terms name; `None` if it is up to all members with a vote.
+/// Returns the approvers that the terms imply for a document, or `None` if all voting members must approve.
 fn owners(terms: &Terms, data: &Value) -> Option<BTreeSet<String>> {
     let amounts = data.pointer("/analysis/amounts").and_then(Value::as_object);
     let is_charged = |name: &str| amounts.is_some_and(|amounts| amounts.contains_key(name));

@@ -1,4 +1,4 @@
-//! Budgets of contracts: amounts that programs spend before they compute, and the approved analyses that spend them.
+//! Contract budgets, which workloads charge before they compute, and the approved analyses that charge them.
 
 use std::collections::BTreeMap;
 
@@ -9,93 +9,95 @@ use strict_input::amount::Amount;
 use super::{Pages, path};
 use crate::{Body, Result, Service};
 
-/// A budget in the terms of a contract. Amounts are thousandths of a unit that its name says.
+/// A budget in a contract's terms. Amounts are in thousandths of a unit, which the budget's name indicates.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Budget {
-    /// Name in the words of the parties.
+    /// The budget's name, as chosen by the parties.
     pub name: String,
-    /// The whole amount.
+    /// The budget's total size, in thousandths.
     pub most: u64,
-    /// The whole amount as a text such as `0.000010`, where thousandths are too coarse. Then `most` is rounded up.
+    /// The exact total as a decimal string, such as `0.000010`, if thousandths are not precise enough. `most` is then
+    /// rounded up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exact_most: Option<String>,
-    /// Spent share in percent from which on its owners are warned.
+    /// The percentage of the budget that must be spent before its owners are warned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warn_at: Option<u64>,
-    /// Ids of the parties whose data it protects; `None` for all who decide on the contract.
+    /// IDs of the parties whose data the budget protects. `None` means all members that vote on the contract.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owners: Option<Vec<String>>,
-    /// Whether only approved analyses charge it.
+    /// Whether only approved analyses can charge the budget.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_approved: bool,
 }
 
-/// A budget of an accepted contract, and what is left of it.
+/// An accepted contract's budget, with its remaining amount.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct BudgetStatus {
-    /// Name.
+    /// The budget's name.
     pub name: String,
-    /// The whole amount, in thousandths.
+    /// The budget's total size, in thousandths.
     pub most: u64,
     /// The amount that can still be charged, in thousandths.
     pub left: u64,
-    /// The whole amount where thousandths are too coarse, such as `0.000010`.
+    /// The exact total as a decimal string, such as `0.000010`, if thousandths are not precise enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exact_most: Option<String>,
-    /// The amount that can still be charged, where thousandths are too coarse.
+    /// The exact remaining amount as a decimal string, if thousandths are not precise enough.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exact_left: Option<String>,
-    /// Spent share in percent from which on its owners are warned.
+    /// The percentage of the budget that must be spent before its owners are warned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warn_at: Option<u64>,
 }
 
-/// Record of amounts that a clean room has charged to budgets.
+/// The ledger record of amounts that a clean room charged to budgets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Charge {
-    /// Transaction id, for which a receipt exists.
+    /// ID of the transaction that recorded the charge, for which a receipt is available.
     pub transaction_id: String,
-    /// The contract that it was made under, if that is another one: the contract has replaced it, and goes on with its sums.
+    /// The contract under which the charge was made, if it is not the requested contract but one that it replaced.
+    /// Spending carries over to the replacement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contract_id: Option<String>,
-    /// Time by which the terms of the contract were judged, such as `2027-06-30T00:00:00Z`.
+    /// The time at which the contract's terms were evaluated, such as `2027-06-30T00:00:00Z`.
     pub time: String,
-    /// The charged amounts in thousandths, by the names of budgets.
+    /// The charged amounts in thousandths, keyed by budget name.
     pub amounts: BTreeMap<String, u64>,
-    /// Amounts that were left of these budgets after it.
+    /// The amounts that remained in the charged budgets afterwards, in thousandths.
     pub left: BTreeMap<String, u64>,
-    /// Those of the charged amounts for which thousandths are too coarse, exactly.
+    /// The exact charged amounts, for the budgets where thousandths are not precise enough.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub exact_amounts: BTreeMap<String, String>,
-    /// Those of the amounts that were left for which thousandths are too coarse, exactly.
+    /// The exact remaining amounts, for the budgets where thousandths are not precise enough.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub exact_left: BTreeMap<String, String>,
-    /// Purpose in the words of the program.
+    /// The free-form purpose that the workload gave for the charge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purpose: Option<String>,
-    /// Id of the approved analysis that it ran.
+    /// ID of the approved analysis that the clean room ran.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub analysis: Option<String>,
-    /// SHA-256 of the data of that document, hex.
+    /// Hex-encoded SHA-256 of the analysis document's data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// Parameters of the run.
+    /// The parameter values of the analysis run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parameters: Option<Map<String, Value>>,
-    /// Id of the question that the run answers.
+    /// ID of the question that the analysis run answers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub question: Option<String>,
-    /// Digest that identifies the attestation evidence of the clean room, hex.
+    /// The hex-encoded digest that identifies the clean room's attestation evidence.
     pub evidence_digest: String,
-    /// The policy that the evidence met.
+    /// Name of the policy that the clean room's evidence met.
     pub policy: String,
-    /// SHA-256 of the claims of this policy, hex.
+    /// Hex-encoded SHA-256 of the matched policy's claims.
     pub policy_version: String,
 }
 
@@ -107,7 +109,7 @@ struct Budgets {
 }
 
 impl Budget {
-    /// Creates a budget of `most` thousandths, which all who decide on the contract own.
+    /// Creates a budget of `most` thousandths, owned by all members that vote on the contract.
     #[must_use]
     pub fn new(name: impl Into<String>, most: u64) -> Self {
         Self {
@@ -122,7 +124,7 @@ impl Budget {
 }
 
 impl BudgetStatus {
-    /// Returns whether the share is spent from which on the owners are warned.
+    /// Returns whether spending has reached the threshold at which the budget's owners are warned.
     #[must_use]
     pub fn is_low(&self) -> bool {
         let most = Amount::of_record(self.most, self.exact_most.as_deref());
@@ -139,29 +141,30 @@ impl BudgetStatus {
 }
 
 impl Service {
-    /// Returns the budgets of an accepted contract, and what is left of them.
+    /// Returns an accepted contract's budgets with their remaining amounts.
     ///
     /// # Errors
-    /// As [`Self::application`]: 404 `ContractNotAccepted`.
+    /// 404 `ContractNotAccepted`, and the common request errors (see [`Self::application`]).
     pub async fn budgets(&self, contract: &str) -> Result<Vec<BudgetStatus>> {
         let path = path::contract(contract)? + "/budgets";
         let answer = self.connection().post_idempotent(&path, Body::Empty).await?;
         Ok(answer.json::<Budgets>("the budgets")?.budgets)
     }
 
-    /// Returns what clean rooms have charged to the budgets of a contract and of those that it has replaced, newest first.
+    /// Returns the budget charges under a contract and the contracts that it replaced, newest first.
     ///
     /// # Errors
-    /// As [`Self::events`].
+    /// The same as [`Self::events`].
     pub fn charges(&self, contract: &str) -> Result<Pages<'_, Charge>> {
         let path = path::contract(contract)? + "/charges";
         Ok(Pages::new(self, path, CHARGES))
     }
 
-    /// Returns the last `count` of [`Self::charges`].
+    /// Returns up to `count` of the most recent entries of [`Self::charges`].
     ///
     /// # Errors
-    /// As [`Self::application`]; [`ClientError::NotYet`](crate::ClientError::NotYet) while the service rebuilds its index.
+    /// [`ClientError::NotYet`](crate::ClientError::NotYet) while the service rebuilds its index, and the common request
+    /// errors (see [`Self::application`]).
     pub async fn last_charges(&self, contract: &str, count: usize) -> Result<Vec<Charge>> {
         let path = format!("{}/charges?limit={count}", path::contract(contract)?);
         let page = Pages::new(self, path, CHARGES).next().await?;

@@ -1,23 +1,23 @@
-//! The certificate authority of a contract.
+//! Per-contract certificate authority.
 
 use serde::{Deserialize, Serialize};
 
 use super::path;
 use crate::{Body, Result, Service};
 
-/// State of the certificate authority of a contract.
+/// Status of a contract's certificate authority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Authority {
-    /// Whether the members have accepted the certificate authority.
+    /// Whether the members have voted to enable the certificate authority.
     pub enabled: bool,
-    /// CA certificate (PEM); `None` until its key is generated.
+    /// PEM-encoded CA certificate, or `None` until the CA key is generated.
     #[serde(rename = "caCert", default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<String>,
-    /// Public key of the CA (PEM).
+    /// PEM-encoded CA public key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_key: Option<String>,
-    /// Open proposals to enable the certificate authority.
+    /// IDs of open proposals to enable the certificate authority.
     #[serde(default)]
     pub proposal_ids: Vec<String>,
 }
@@ -29,20 +29,20 @@ struct Made {
 }
 
 impl Service {
-    /// Returns the state of the certificate authority of a contract.
+    /// Returns the status of a contract's certificate authority.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn authority(&self, contract: &str) -> Result<Authority> {
         let path = path::contract(contract)? + "/ca/status";
         self.read(&path, "the certificate authority").await
     }
 
-    /// Generates the CA key and certificate that the members have accepted, unless they exist. Returns the id of the
+    /// Generates the CA key and certificate that the members approved, unless they already exist. Returns the ID of the
     /// key generation request.
     ///
     /// # Errors
-    /// As [`Self::application`]: 405 `CANotEnabled`.
+    /// See [`Self::application`]. Includes 405 `CANotEnabled`.
     pub async fn generate_authority_key(&self, contract: &str) -> Result<String> {
         let path = path::contract(contract)? + "/ca/generateSigningKey";
         Ok(self

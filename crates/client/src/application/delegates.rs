@@ -10,17 +10,17 @@ use crate::{Result, Service};
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct InactiveDelegate {
-    /// The delegate.
+    /// The delegate's type and ID.
     #[serde(flatten)]
     pub delegate: Delegate,
     /// The affected kind of evidence, such as `snp-cvm`; `None` if all kinds are affected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy_type: Option<String>,
-    /// The reason, for people.
+    /// A human-readable explanation of why the delegate grants no access.
     pub reason: String,
 }
 
-/// Services of earlier versions omit the list.
+/// The response that lists a contract's delegates. Older versions of the service omit `inactive`.
 #[derive(Deserialize)]
 struct DelegateList {
     #[serde(default)]
@@ -28,10 +28,10 @@ struct DelegateList {
 }
 
 impl Service {
-    /// Returns the stored delegates of a contract that grant no access, sorted by type and id.
+    /// Returns a contract's stored delegates that grant no access, sorted by type and ID.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn inactive_delegates(&self, contract: &str) -> Result<Vec<InactiveDelegate>> {
         let path = path::contract(contract)? + "/cleanroompolicy/delegates?inactive=true";
         let mut list: DelegateList = self.connection().get(&path).await?.json("the list of delegates")?;

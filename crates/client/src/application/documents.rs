@@ -1,4 +1,4 @@
-//! Documents that belong to a contract: those of members, and those of users.
+//! Member documents and user documents, which are attached to a contract.
 
 use std::collections::BTreeMap;
 
@@ -10,39 +10,39 @@ use serde_json::{Map, Value, json};
 use super::{Approver, NamedItem, check_id, path};
 use crate::{Body, ClientError, ContractState, Result, Service, Vote};
 
-/// The only action of proposals to approvers.
+/// The only action that a user document proposal can contain.
 const SET_DOCUMENT: &str = "set_user_document";
 
-// Documents of members, accepted by a vote.
+// Member documents, which are accepted by a vote of the members.
 
 /// A document that the members vote on.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberDocument {
-    /// Id of the document, unique among member documents.
+    /// The document's ID, which is unique among member documents.
     pub id: String,
-    /// State of the document; the same states as for a contract.
+    /// The document's state. Documents have the same states as contracts.
     pub state: ContractState,
-    /// Transaction id of the last write.
+    /// ID of the transaction that last wrote the document.
     #[serde(default)]
     pub version: String,
-    /// Contract that the document belongs to.
+    /// ID of the contract that the document belongs to.
     pub contract_id: String,
-    /// Content.
+    /// The document's content.
     pub data: Value,
-    /// Proposal to accept the document; empty if there is none.
+    /// ID of the proposal to accept the document, or empty if there is none.
     #[serde(default)]
     pub proposal_id: String,
-    /// Votes of the members, once the document is accepted.
+    /// The members' votes, once the document is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub final_votes: Option<Vec<Vote>>,
 }
 
 impl Service {
-    /// Returns the sorted ids of the member documents of all contracts.
+    /// Returns the sorted IDs of all member documents, across all contracts.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn member_documents(&self) -> Result<Vec<String>> {
         let list: Vec<NamedItem> = self.fetch("/app/memberdocuments", "the list of documents").await?;
         let mut ids: Vec<String> = list.into_iter().map(|entry| entry.id).collect();
@@ -50,30 +50,29 @@ impl Service {
         Ok(ids)
     }
 
-    /// Returns a document in its current state.
+    /// Returns a member document in its current state.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn member_document(&self, id: &str) -> Result<MemberDocument> {
         let value = self.member_document_json(id).await?;
         serde_json::from_value(value).map_err(|why| ClientError::malformed("the document", why))
     }
 
-    /// Returns a document as the JSON document of the service. A proposal of the document has to contain this
-    /// document.
+    /// Returns a member document as the service's raw JSON. A proposal to accept the document must contain this JSON.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn member_document_json(&self, id: &str) -> Result<Value> {
         let path = format!("/app/memberdocuments/{}", path::segment("document", id)?);
         check_id(id, self.fetch(&path, "the document").await?)
     }
 
-    /// Writes the draft of a document and returns its new version. `version` is the version to replace; `None` creates
-    /// the draft.
+    /// Writes a member document draft and returns its new version. `version` is the version to replace, or `None` to
+    /// create the draft.
     ///
     /// # Errors
-    /// As [`Self::put_contract`].
+    /// The same as [`Self::put_contract`].
     pub async fn put_member_document(
         &self,
         contract: &str,
@@ -100,7 +99,7 @@ impl Service {
     }
 }
 
-/// Returns the JSON members that drafts of member and user documents share.
+/// Builds the JSON fields that member and user document drafts have in common.
 pub(super) fn draft(contract: &str, data: &Value, version: Option<&str>) -> Map<String, Value> {
     let mut draft = Map::from_iter([
         ("contractId".to_owned(), contract.into()),
@@ -110,84 +109,84 @@ pub(super) fn draft(contract: &str, data: &Value, version: Option<&str>) -> Map<
     draft
 }
 
-// Documents of users, decided by the approvers that each names.
+// User documents, each of which is decided by its own approvers.
 
-/// A document that its approvers decide on.
+/// A document that is decided by its own list of approvers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserDocument {
-    /// Id of the document, unique among user documents.
+    /// The document's ID, which is unique among user documents.
     pub id: String,
-    /// State of the document.
+    /// The document's state.
     pub state: ContractState,
-    /// Transaction id of the last write.
+    /// ID of the transaction that last wrote the document.
     #[serde(default)]
     pub version: String,
-    /// Contract that the document belongs to.
+    /// ID of the contract that the document belongs to.
     pub contract_id: String,
-    /// Content.
+    /// The document's content.
     pub data: Value,
-    /// Labels for selecting documents.
+    /// Labels that can be used to filter the list of documents.
     #[serde(default)]
     pub labels: Option<BTreeMap<String, Value>>,
-    /// Approvers; `None` until they are named.
+    /// The document's approvers, or `None` until they are specified.
     #[serde(default)]
     pub approvers: Option<Vec<Approver>>,
-    /// Proposal to accept the document; empty if there is none.
+    /// ID of the proposal to accept the document, or empty if there is none.
     #[serde(default)]
     pub proposal_id: String,
-    /// Author of the proposal.
+    /// ID of the member or user that proposed the document.
     #[serde(default)]
     pub proposer_id: String,
-    /// Decisions of the approvers, once the document is accepted.
+    /// The approvers' votes, once the document is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub final_votes: Option<Vec<UserVote>>,
 }
 
-/// Decision of an approver.
+/// An approver's decision on a user document proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UserBallot {
-    /// Accept.
+    /// Accept the proposal.
     Accepted,
-    /// Reject, which ends the proposal.
+    /// Reject the proposal. A single rejection is final.
     Rejected,
 }
 
-/// Decision of one approver.
+/// One approver's vote on a user document proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserVote {
-    /// Id of the approver.
+    /// The approver's ID.
     pub approver_id: String,
-    /// Decision.
+    /// The approver's decision.
     pub ballot: UserBallot,
 }
 
-/// State of a proposal to approvers.
+/// The status of a user document proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserProposal {
-    /// Author of the proposal.
+    /// ID of the member or user that made the proposal.
     pub proposer_id: String,
-    /// `Open`, `Accepted`, `Rejected` or `Withdrawn`.
+    /// The proposal's state: `Open`, `Accepted`, `Rejected` or `Withdrawn`.
     pub state: String,
-    /// Decisions so far.
+    /// The votes cast so far.
     pub ballots: Vec<UserVote>,
 }
 
-/// Draft of a user document.
+/// A user document draft to write to the service.
 #[derive(Debug, Clone, Default)]
 pub struct UserDraft<'a> {
-    /// Contract that the document belongs to.
+    /// ID of the contract that the document belongs to.
     pub contract: &'a str,
-    /// Content.
+    /// The document's content.
     pub data: Value,
-    /// Labels for selecting documents.
+    /// Labels that can be used to filter the list of documents.
     pub labels: BTreeMap<String, Value>,
-    /// Approvers; `None` leaves the choice to the proposer.
+    /// The document's approvers, or `None` to let the proposer choose them.
     pub approvers: Option<Vec<Approver>>,
-    /// Version to replace; `None` for a new document.
+    /// The version to replace, or `None` for a new document.
     pub version: Option<&'a str>,
 }
 
@@ -199,10 +198,11 @@ struct UserDocumentEntry {
 }
 
 impl Service {
-    /// Returns the ids and labels of user documents. `selector` (`a:b,c:d`) selects those that have all of its labels.
+    /// Returns the labels of each user document, keyed by document ID. If `selector` is given (`a:b,c:d`), only
+    /// documents with all of its labels are returned.
     ///
     /// # Errors
-    /// As [`Self::application`]: 400 `InvalidParameter` for a malformed selector.
+    /// 400 `InvalidParameter` for a malformed selector, and the common request errors (see [`Self::application`]).
     pub async fn user_documents(&self, selector: Option<&str>) -> Result<BTreeMap<String, BTreeMap<String, Value>>> {
         let path = format!("/app/userdocuments{}", path::query(&[("labelSelector", selector)])?);
         let documents: Vec<UserDocumentEntry> = self.connection().get(&path).await?.list("the list of documents")?;
@@ -212,19 +212,19 @@ impl Service {
             .collect())
     }
 
-    /// Returns a document in its current state.
+    /// Returns a user document in its current state.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn user_document(&self, id: &str) -> Result<UserDocument> {
         let document = check_id(id, self.fetch(&document_path(id)?, "the document").await?)?;
         serde_json::from_value(document).map_err(|why| ClientError::malformed("the document", why))
     }
 
-    /// Writes the draft of a document and returns its new version.
+    /// Writes a user document draft and returns its new version.
     ///
     /// # Errors
-    /// As [`Self::put_contract`].
+    /// The same as [`Self::put_contract`].
     pub async fn put_user_document(&self, id: &str, of: &UserDraft<'_>) -> Result<TxId> {
         let mut body = draft(of.contract, &of.data, of.version);
         if !of.labels.is_empty() {
@@ -238,11 +238,12 @@ impl Service {
         self.put_draft(&document_path(id)?, body).await
     }
 
-    /// Proposes a draft to its approvers and returns the id of the proposal. `approvers` must equal those of the
-    /// draft, if it names any.
+    /// Proposes a user document draft to its approvers and returns the proposal ID. If the draft lists approvers,
+    /// `approvers` must match them.
     ///
     /// # Errors
-    /// As [`Self::application`]: 409 `UserDocumentAlreadyProposed`, 412 if the draft has changed.
+    /// 409 `UserDocumentAlreadyProposed`, 412 if the draft has changed, and the common request errors (see
+    /// [`Self::application`]).
     pub async fn propose_user_document(&self, document: &UserDocument, approvers: &[Approver]) -> Result<String> {
         let id = hex::encode(crypto::random_bytes::<16>()?);
         let labels = &document.labels;
@@ -262,28 +263,29 @@ impl Service {
         Ok(id)
     }
 
-    /// Returns the state of a proposal to approvers.
+    /// Returns the status of a user document proposal.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// The common request errors (see [`Self::application`]).
     pub async fn user_proposal(&self, id: &str) -> Result<UserProposal> {
         let path = step_path(id, "status")?;
         self.read(&path, "the proposal").await
     }
 
-    /// Decides on a proposal as one of its approvers.
+    /// Votes on a user document proposal as one of its approvers.
     ///
     /// # Errors
-    /// As [`Self::application`]: 403 `NotProposalApprover`, 409 `BallotAlreadySubmitted`.
+    /// 403 `NotProposalApprover`, 409 `BallotAlreadySubmitted`, and the common request errors (see
+    /// [`Self::application`]).
     pub async fn decide_user_proposal(&self, id: &str, ballot: UserBallot) -> Result<UserProposal> {
         self.step(id, "ballots/submit", Body::Json(json!({ "ballot": ballot })))
             .await
     }
 
-    /// Withdraws a proposal of the caller.
+    /// Withdraws one of the caller's user document proposals.
     ///
     /// # Errors
-    /// As [`Self::application`]: 403 `NotProposalOwner`.
+    /// 403 `NotProposalOwner`, and the common request errors (see [`Self::application`]).
     pub async fn withdraw_user_proposal(&self, id: &str) -> Result<UserProposal> {
         self.step(id, "withdraw", Body::Empty).await
     }

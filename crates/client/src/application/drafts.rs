@@ -8,78 +8,80 @@ use serde_json::Value;
 use super::{ApproverKind, Pages, check_id, path};
 use crate::{Body, ClientError, Result, Service};
 
-/// Names the draft of a contract or document.
+/// Identifies a contract or document draft.
 ///
-/// The service finds documents by their own id, so the contract of a removed document, which is unknown, can be `-`.
+/// The service looks up a document by its own ID alone, so `contract` can be `-` if it is unknown, as for a deleted
+/// document.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DraftId<'a> {
-    /// The draft of a contract.
+    /// A contract draft, identified by the contract ID.
     Contract(&'a str),
-    /// A document that the members vote on.
+    /// A member document, which the members vote on.
     MemberDocument {
-        /// Contract that the document belongs to.
+        /// ID of the contract that the document belongs to.
         contract: &'a str,
-        /// Id of the document.
+        /// The document's ID.
         id: &'a str,
     },
-    /// A document that its approvers decide on.
+    /// A user document, which its approvers decide on.
     UserDocument {
-        /// Contract that the document belongs to.
+        /// ID of the contract that the document belongs to.
         contract: &'a str,
-        /// Id of the document.
+        /// The document's ID.
         id: &'a str,
     },
 }
 
-/// Author of a draft.
+/// The member or user that wrote a version of a draft.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Author {
-    /// Id of the member or user.
+    /// The author's member or user ID.
     pub id: String,
-    /// Kind of the id.
+    /// Whether the author is a member or a user.
     #[serde(rename = "idType")]
     pub kind: ApproverKind,
 }
 
-/// A version that a draft has had.
+/// An entry in a draft's version history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct DraftVersion {
-    /// Id of the transaction that wrote it.
+    /// ID of the transaction that wrote this version.
     pub version: String,
-    /// Its time in seconds since 1970, by the clock of the node; `None` if it is unknown.
+    /// When this version was written, in seconds since the Unix epoch by the node's clock. `None` if it is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<i64>,
-    /// Its author; `None` for drafts of early versions of the service.
+    /// The author of this version, or `None` for drafts written by early versions of the service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Author>,
 }
 
-/// Content of an earlier version of a draft.
+/// The content of a previous version of a draft.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct EarlierDraft {
-    /// Id of the contract or document.
+    /// The contract or document ID.
     pub id: String,
-    /// Id of the transaction that wrote it.
+    /// ID of the transaction that wrote this version.
     pub version: String,
-    /// Its time in seconds since 1970, by the clock of the node; `None` if it is unknown.
+    /// When this version was written, in seconds since the Unix epoch by the node's clock. `None` if it is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<i64>,
-    /// Its author; `None` for drafts of early versions of the service.
+    /// The author of this version, or `None` for drafts written by early versions of the service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<Author>,
-    /// Contract that a document belongs to.
+    /// For a document, the ID of the contract that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contract_id: Option<String>,
-    /// Content. That of a sealed text is the commitment to it: the service keeps only the latest text.
+    /// The draft's content. For sealed text, this is only the commitment, because the service stores only the latest
+    /// text.
     pub data: Value,
-    /// Terms of a contract.
+    /// For a contract, its terms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terms: Option<Value>,
 }
@@ -108,18 +110,19 @@ impl<'a> DraftId<'a> {
 }
 
 impl Service {
-    /// Returns the versions that a draft has had, oldest first.
+    /// Returns a draft's version history, oldest first.
     ///
     /// # Errors
-    /// [`ClientError::Name`] or [`ClientError::Id`] for an id that cannot be sent.
+    /// [`ClientError::Name`] or [`ClientError::Id`] if an ID cannot be used in a request.
     pub fn draft_versions(&self, draft: DraftId<'_>) -> Result<Pages<'_, DraftVersion>> {
         Ok(Pages::new(self, draft.path()? + "/versions", "the draft versions"))
     }
 
-    /// Returns an earlier version of a draft.
+    /// Returns a previous version of a draft.
     ///
     /// # Errors
-    /// As [`Self::application`]: 404 `VersionNotFound`; [`ClientError::NotYet`] while the service rebuilds its index.
+    /// 404 `VersionNotFound`, [`ClientError::NotYet`] while the service rebuilds its index, and the common request
+    /// errors (see [`Self::application`]).
     pub async fn draft_version(&self, draft: DraftId<'_>, version: TxId) -> Result<EarlierDraft> {
         let path = format!("{}/versions/{version}", draft.path()?);
         let answer = self.get_when_available(&path, "the previous version").await?;
@@ -134,11 +137,11 @@ impl Service {
         ))
     }
 
-    /// Removes a draft that was never accepted. Fails unless it is still at `version`, if that is given.
+    /// Deletes a draft that has never been accepted. If `version` is given, the draft must still be at that version.
     ///
     /// # Errors
-    /// As [`Self::application`]: 405 for an accepted contract or document, 409 if it is proposed or in use, 412 if it has
-    /// another version.
+    /// 405 for an accepted contract or document, 409 if the draft is proposed or in use, 412 if it is at a different
+    /// version, and the common request errors (see [`Self::application`]).
     pub async fn delete_draft(&self, draft: DraftId<'_>, version: Option<TxId>) -> Result<()> {
         let query = version.map(|version| format!("?version={version}")).unwrap_or_default();
         self.connection()
@@ -150,11 +153,12 @@ impl Service {
 }
 
 impl Service {
-    /// Removes the draft of a contract in one step with its member documents whose ids begin with `documents`, as far as they are drafts.
-    /// Fails unless the contract is still at `version`, if that is given.
+    /// Atomically deletes a contract draft and those of its member document drafts whose IDs start with the prefix
+    /// `documents`. If `version` is given, the contract must still be at that version.
     ///
     /// # Errors
-    /// As [`Self::delete_draft`]. A service of an earlier version refuses contracts with documents: 409 `ContractInUse`.
+    /// The same as [`Self::delete_draft`]. Older versions of the service reject any contract that has documents with
+    /// 409 `ContractInUse`.
     pub async fn delete_contract_with(&self, contract: &str, documents: &str, version: Option<TxId>) -> Result<()> {
         let version = version.map(|version| version.to_string());
         let query = path::query(&[("version", version.as_deref()), ("documents", Some(documents))])?;

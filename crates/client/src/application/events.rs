@@ -1,4 +1,4 @@
-//! Records of clean rooms, audit events and releases, as lists and as live streams.
+//! Audit events and key release records of clean rooms, as paged lists and live streams.
 
 mod event_stream;
 
@@ -12,42 +12,42 @@ use super::{
 use crate::{Result, Service};
 pub use event_stream::{Follow, Update};
 
-/// An audit event that a clean room has reported.
+/// An audit event reported by a clean room.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Event {
-    /// Scope; empty if none was given.
+    /// Scope that the clean room assigned to the event, or empty if it gave none.
     #[serde(default)]
     pub scope: String,
-    /// Id that the clean room has given; by default the id of the contract.
+    /// Event ID chosen by the clean room. Defaults to the contract ID.
     pub id: String,
-    /// Seqno in the ledger.
+    /// Ledger sequence number of the event.
     pub seqno: u64,
-    /// Time that the clean room has given, `YYYY-MM-DDTHH:MM:SS.mmmZ`. It is not verified; only the order of the
-    /// seqnos is.
+    /// Timestamp reported by the clean room, as `YYYY-MM-DDTHH:MM:SS.mmmZ`. The timestamp is not verified; only the
+    /// order of sequence numbers can be trusted.
     #[serde(rename = "timestampIso")]
     pub time: String,
-    /// Content of the event.
+    /// Event payload.
     #[serde(default)]
     pub data: Value,
 }
 
-/// Record of a release: a secret, token, certificate, signature or consent that a clean room has received. It does not
-/// contain the released value.
+/// The record of a key release: a secret, token, certificate, signature or consent delivered to a clean room. The
+/// record does not contain the released value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Release {
-    /// Seqno in the ledger.
+    /// Ledger sequence number of the key release.
     pub seqno: u64,
-    /// Transaction id, for which a receipt exists.
+    /// ID of the recording transaction, which can be used to fetch a receipt.
     pub transaction_id: String,
-    /// `secret`, `token`, `certificate`, `signature`, `consent`, `document-consent`, …
+    /// Kind of item released, such as `secret`, `token`, `certificate`, `signature`, `consent` or `document-consent`.
     pub kind: String,
-    /// Id of the released item.
+    /// ID of the released item.
     pub item: String,
     /// Subject of a token or certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    /// Subject alternative names of a certificate, separated by commas.
+    /// Comma-separated subject alternative names of a released certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub names: Option<String>,
     /// Issuer of a token.
@@ -56,20 +56,20 @@ pub struct Release {
     /// Audience of a token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audience: Option<String>,
-    /// Digest that identifies the attestation evidence of the clean room, hex.
+    /// Hex-encoded digest of the clean room's attestation evidence.
     pub evidence_digest: String,
-    /// The policy that the evidence met: `contract`, or type and id of a delegate.
+    /// The attestation policy that the evidence satisfied: `contract`, or a delegate's type and ID.
     pub policy: String,
-    /// SHA-256 of the claims of this policy, hex.
+    /// Hex-encoded SHA-256 hash of the claims in the satisfied policy.
     pub policy_version: String,
 }
 
 /// Filter for the audit events of a contract.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Events<'a> {
-    /// Id of the events; `None` for the id of the contract.
+    /// Event ID to match. `None` selects the contract ID.
     pub id: Option<&'a str>,
-    /// Scope of the events; `None` for any.
+    /// Event scope to match. `None` matches any scope.
     pub scope: Option<&'a str>,
 }
 
@@ -77,16 +77,16 @@ impl Service {
     /// Returns the audit events of a contract, oldest first.
     ///
     /// # Errors
-    /// [`ClientError::Name`] for an invalid contract id.
+    /// [`ClientError::Name`] if the contract ID is invalid.
     pub fn events(&self, contract: &str, which: Events<'_>, range: Range) -> Result<Pages<'_, Event>> {
         let path = events_path(contract, "", which, range.from.or(Some(1)), range.to)?;
         Ok(Pages::new(self, path, "the list of events").without_end_if(range.to.is_none()))
     }
 
-    /// Returns the releases to clean rooms of a contract, oldest first.
+    /// Returns the key releases to a contract's clean rooms, oldest first.
     ///
     /// # Errors
-    /// As [`Self::events`].
+    /// See [`Self::events`].
     pub fn releases(&self, contract: &str, range: Range) -> Result<Pages<'_, Release>> {
         let path = releases_path(contract, "", range.from, range.to)?;
         Ok(Pages::new(self, path, "the list of key releases").without_end_if(range.to.is_none()))

@@ -1,4 +1,4 @@
-//! Evidence of clean rooms, which the parties of a contract can read.
+//! Clean room attestation evidence, which a contract's parties can read.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -6,13 +6,13 @@ use serde_json::Value;
 use super::path;
 use crate::{Result, Service};
 
-/// Evidence as a clean room has sent it.
+/// Attestation evidence as submitted by a clean room.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CleanRoomEvidence {
-    /// Kind of evidence, as in policies.
+    /// Evidence kind, named as in attestation policies.
     pub kind: String,
-    /// The `attestation` of its requests.
+    /// The `attestation` field of the clean room's requests.
     pub attestation: Value,
 }
 
@@ -22,20 +22,21 @@ struct Kept {
 }
 
 impl Service {
-    /// Returns the digests of the evidence that is kept for a contract, in hexadecimal. Records of releases and charges have the same.
+    /// Returns the hex-encoded digests of the evidence stored for a contract. Key release and budget charge records
+    /// refer to evidence by these digests.
     ///
     /// # Errors
-    /// As [`Self::application`]: 403 `NotParty`.
+    /// See [`Self::application`]. Includes 403 `NotParty`.
     pub async fn evidence_digests(&self, contract: &str) -> Result<Vec<String>> {
         let path = path::contract(contract)? + "/evidence";
         let kept: Vec<Kept> = self.connection().get(&path).await?.list("the list of evidence")?;
         Ok(kept.into_iter().map(|kept| kept.digest).collect())
     }
 
-    /// Returns evidence of a clean room.
+    /// Returns the clean room evidence with the given digest.
     ///
     /// # Errors
-    /// As [`Self::application`]: 403 `NotParty`, 404 `EvidenceNotFound`.
+    /// See [`Self::application`]. Includes 403 `NotParty` and 404 `EvidenceNotFound`.
     pub async fn evidence(&self, contract: &str, digest: &str) -> Result<CleanRoomEvidence> {
         let path = format!(
             "{}/evidence/{}",

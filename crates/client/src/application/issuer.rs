@@ -12,9 +12,9 @@ use crate::{Body, Result, Service};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Issuer {
-    /// Whether the members have accepted the issuer.
+    /// Whether the members have voted to enable the token issuer.
     pub enabled: bool,
-    /// Accepted issuer URL, used by tenants without a URL of their own.
+    /// Default issuer URL approved by the members. Applies to tenants that have not set their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_url: Option<String>,
     /// Issuer URL of the caller's tenant.
@@ -22,54 +22,54 @@ pub struct Issuer {
     pub tenant_data: Option<TenantIssuer>,
 }
 
-/// A signing key of the issuer.
+/// A token signing key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct IssuerKey {
-    /// Number of the accepted key generation request.
+    /// Number of the accepted key generation request that produced this key.
     #[serde(rename = "reqId")]
     pub request_id: String,
-    /// Key id.
+    /// Key ID.
     pub kid: String,
-    /// Time from which the key signs tokens, in seconds since 1970. Until then it is only published. `None` if it
-    /// signs already.
+    /// Unix time, in seconds, at which the key starts signing tokens. Until then the key is only published. `None` if
+    /// the key is already in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signs_from: Option<i64>,
 }
 
-/// Accepted settings of tokens and their keys. The service has a default for each setting that is `None`.
+/// Token and key settings approved by the members. The service uses its default for any setting that is `None`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct IssuerSettings {
-    /// `PS256` or `RS256`, for requests that name no algorithm.
+    /// Signature algorithm (`PS256` or `RS256`) for token requests that do not specify one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_algorithm: Option<String>,
-    /// Longest lifetime of a token.
+    /// Maximum token lifetime, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token_lifetime_seconds: Option<u64>,
-    /// Time for which a new key is published before it signs.
+    /// Seconds for which a new key is published before it starts signing tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_waiting_seconds: Option<u64>,
-    /// The key that is published and does not sign yet.
+    /// The upcoming signing key, which is published but not yet in use.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_key: Option<IssuerKey>,
 }
 
 impl Service {
-    /// Returns the accepted settings of tokens and their keys, and the next signing key.
+    /// Returns the approved token and key settings, along with the upcoming signing key.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn issuer_settings(&self) -> Result<IssuerSettings> {
         self.read("/app/oidc/issuerInfo", "the issuer settings").await
     }
 
-    /// As [`Self::generate_issuer_key`]; also returns the time from which the key signs.
+    /// Like [`Self::generate_issuer_key`], but also returns the time at which the key starts signing tokens.
     ///
     /// # Errors
-    /// As [`Self::generate_issuer_key`].
+    /// See [`Self::generate_issuer_key`].
     pub async fn make_issuer_key(&self) -> Result<IssuerKey> {
         self.connection()
             .post_change("/app/oidc/generateSigningKey", Body::Empty)
@@ -77,18 +77,18 @@ impl Service {
             .json("the new key")
     }
 
-    /// Returns the configuration of the issuer.
+    /// Returns the token issuer's configuration.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn issuer(&self) -> Result<Issuer> {
         self.read("/app/oidc/issuerInfo", "the issuer").await
     }
 
-    /// Generates the signing key that the members have accepted, or returns it if it exists.
+    /// Generates the token signing key that the members approved, or returns the key if it already exists.
     ///
     /// # Errors
-    /// As [`Self::application`]: 405 `OidcIssuerNotEnabled`.
+    /// See [`Self::application`]. Includes 405 `OidcIssuerNotEnabled`.
     pub async fn generate_issuer_key(&self) -> Result<GeneratedKey> {
         self.connection()
             .post_change("/app/oidc/generateSigningKey", Body::Empty)
@@ -96,10 +96,10 @@ impl Service {
             .json("the new key")
     }
 
-    /// Sets the issuer URL of the caller's tenant.
+    /// Sets the issuer URL for the caller's tenant.
     ///
     /// # Errors
-    /// As [`Self::application`]: 400 `InvalidUrl` or `NoTenantId`.
+    /// See [`Self::application`]. Includes 400 `InvalidUrl` and `NoTenantId`.
     pub async fn set_tenant_issuer(&self, url: &str) -> Result<()> {
         self.connection()
             .post_change("/app/oidc/setIssuerUrl", Body::Json(json!({ "url": url })))
@@ -110,27 +110,27 @@ impl Service {
     /// Returns the discovery document (OpenID Connect Discovery 1.0, section 3).
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn issuer_discovery(&self) -> Result<Value> {
         self.fetch("/app/oidc/.well-known/openid-configuration", "the discovery document")
             .await
     }
 
-    /// Returns the public keys of the issuer as a JSON Web Key Set (RFC 7517).
+    /// Returns the issuer's public keys as a JSON Web Key Set (RFC 7517).
     ///
     /// # Errors
-    /// As [`Self::application`]: 405 `SigningKeyNotAvailable`.
+    /// See [`Self::application`]. Includes 405 `SigningKeyNotAvailable`.
     pub async fn issuer_keys(&self) -> Result<Value> {
         self.fetch("/app/oidc/keys", "the issuer's keys").await
     }
 }
 
-/// A key that the service has generated.
+/// A signing key generated by the service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GeneratedKey {
-    /// Number of the accepted key generation request.
+    /// Number of the accepted key generation request that produced this key.
     #[serde(rename = "reqId")]
     pub request_id: String,
-    /// Key id.
+    /// Key ID.
     pub kid: String,
 }

@@ -6,15 +6,15 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{ClientError, RefusalCause, Result, Service};
 
-/// A paginated list, oldest entries first. Each page is requested when it is needed.
+/// A paginated list, oldest entries first. Pages are fetched on demand.
 #[derive(Debug)]
 pub struct Pages<'a, T> {
     pub(super) service: &'a Service,
     what: &'static str,
-    /// Path of the next page; `None` after the last one.
+    /// Path of the next page, or `None` after the last page.
     pub(super) next: Option<String>,
-    /// Whether the range has no end. The service rejects a start after the last entry with 400, which then means an
-    /// empty page.
+    /// Whether the range is open-ended. The service responds with 400 if such a range starts after the last entry,
+    /// which is then treated as an empty page.
     has_no_end: bool,
     entries: PhantomData<fn() -> T>,
 }
@@ -38,19 +38,21 @@ impl<'a, T: DeserializeOwned> Pages<'a, T> {
         }
     }
 
-    /// Marks a range without an end: it is empty if it starts after the last entry.
+    /// Sets whether the range is open-ended. An open-ended range that starts after the last entry is empty rather than
+    /// an error.
     pub(super) fn without_end_if(self, has_no_end: bool) -> Self {
         Self { has_no_end, ..self }
     }
 
-    /// Returns the entries of the next page, which may be empty; `None` after the last page.
+    /// Fetches the entries of the next page, which may be empty. Returns `None` after the last page.
     ///
     /// # Errors
-    /// As [`Service::application`]; [`ClientError::NotYet`] while the service rebuilds its index.
+    /// [`ClientError::NotYet`] while the service rebuilds its index, and the common request errors (see
+    /// [`Service::application`]).
     pub async fn next(&mut self) -> Result<Option<Vec<T>>> {
         let Some(path) = self.next.take() else { return Ok(None) };
         let answer = match self.service.get_when_available(&path, self.what).await {
-            // Without a given end, the range starts after the last transaction.
+            // An open-ended range that starts after the last transaction is simply empty.
             Err(refusal) if self.has_no_end && refusal.cause() == Some(RefusalCause::EmptyRange) => return Ok(None),
             answer => answer?,
         };
@@ -69,10 +71,10 @@ impl<'a, T: DeserializeOwned> Pages<'a, T> {
         Ok(Some(page.value))
     }
 
-    /// Collects all remaining entries.
+    /// Fetches all remaining pages and collects their entries.
     ///
     /// # Errors
-    /// As [`Self::next`].
+    /// Any error from [`Self::next`].
     pub async fn all(mut self) -> Result<Vec<T>> {
         let mut all = Vec::new();
         while let Some(page) = self.next().await? {

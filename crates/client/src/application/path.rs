@@ -1,15 +1,16 @@
-//! Paths and queries of the application endpoints.
+//! Builds URL paths and query strings for the application endpoints.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::{ClientError, Result};
 
-/// Longest id that is sent.
+/// Maximum length of an ID in a request path.
 const MAX_ID_CHARS: usize = 256;
 /// Characters that are percent-encoded in a query: all but the unreserved ones (RFC 3986, section 2.3).
 const QUERY_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Returns the path of a contract. The service does not decode paths, so only ids that need no encoding are valid.
+/// Returns a contract's URL path. The service does not percent-decode paths, so only IDs that need no encoding are
+/// valid.
 pub(crate) fn contract(id: &str) -> Result<String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     if id.is_empty() || id.len() > 128 || id.starts_with('.') || !id.chars().all(allowed) {
@@ -21,8 +22,8 @@ pub(crate) fn contract(id: &str) -> Result<String> {
     Ok(format!("/app/contracts/{id}"))
 }
 
-/// Checks an id that is a path segment. Ids of other items may be chosen by other systems, so more characters are
-/// allowed than for contracts; nothing is encoded here either.
+/// Validates an ID for use as a path segment, without encoding it. These IDs may be chosen by other systems, so more
+/// characters are allowed than in contract IDs.
 pub(crate) fn segment<'a>(what: &'static str, id: &'a str) -> Result<&'a str> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._-~:@+,".contains(c);
     let is_relative = matches!(id, "." | "..");
@@ -35,8 +36,8 @@ pub(crate) fn segment<'a>(what: &'static str, id: &'a str) -> Result<&'a str> {
     Ok(id)
 }
 
-/// As [`contract`], for requests about consent and for deletions. These must also reach what other clients have stored under ids that
-/// this client does not create.
+/// Like [`contract`], but more lenient, for consent and deletion requests. These requests must also reach items that
+/// other clients stored under IDs that this client would not create.
 pub(crate) fn stored_contract(id: &str) -> Result<String> {
     if is_sent_unchanged(id) {
         return Ok(format!("/app/contracts/{id}"));
@@ -44,7 +45,7 @@ pub(crate) fn stored_contract(id: &str) -> Result<String> {
     contract(id)
 }
 
-/// As [`segment`], for the same requests as [`stored_contract`].
+/// Like [`segment`], but more lenient, for consent and deletion requests (see [`stored_contract`]).
 pub(crate) fn stored_segment<'a>(what: &'static str, id: &'a str) -> Result<&'a str> {
     if is_sent_unchanged(id) {
         return Ok(id);
@@ -52,18 +53,19 @@ pub(crate) fn stored_segment<'a>(what: &'static str, id: &'a str) -> Result<&'a 
     segment(what, id)
 }
 
-/// Returns whether an id reaches the service as one path segment. The HTTP client encodes some characters, and resolves `..` and `%2e`.
+/// Returns whether an ID reaches the service unchanged as a single path segment. The HTTP client percent-encodes some
+/// characters and resolves `..` and `%2e`.
 fn is_sent_unchanged(id: &str) -> bool {
     let path = format!("/{id}/end");
     let url = reqwest::Url::parse(&format!("https://service.example{path}"));
     !id.is_empty() && !id.contains('/') && url.is_ok_and(|url| url.path() == path)
 }
 
-/// Returns the query string of the parameters that have a value, with its question mark.
+/// Builds a query string, including the leading `?`, from the parameters that have a value.
 ///
 /// # Errors
-/// [`ClientError::Id`] for values with `&` or `=`: the service decodes the query before it splits it, so they cannot
-/// be escaped.
+/// [`ClientError::Id`] if a value contains `&` or `=`. The service decodes the query before splitting it, so these
+/// characters cannot be escaped.
 pub(crate) fn query(parameters: &[(&'static str, Option<&str>)]) -> Result<String> {
     let mut query = String::new();
     for (name, value) in parameters {
@@ -80,16 +82,16 @@ pub(crate) fn query(parameters: &[(&'static str, Option<&str>)]) -> Result<Strin
     Ok(query)
 }
 
-/// Inclusive range of seqnos.
+/// An inclusive range of ledger sequence numbers.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Range {
-    /// First seqno; `None` for the start of the ledger.
+    /// First sequence number, or `None` for the start of the ledger.
     pub from: Option<u64>,
-    /// Last seqno; `None` for the end of the ledger.
+    /// Last sequence number, or `None` for the end of the ledger.
     pub to: Option<u64>,
 }
 
-/// Returns the query string for a part of a list.
+/// Builds a query string that selects a range of sequence numbers, with the additional parameters in `more`.
 pub(crate) fn range_query(more: &[(&'static str, Option<&str>)], from: Option<u64>, to: Option<u64>) -> Result<String> {
     let [from, to] = [from, to].map(|seqno| seqno.map(|seqno| seqno.to_string()));
     query(&[more, &[("from_seqno", from.as_deref()), ("to_seqno", to.as_deref())]].concat())

@@ -5,30 +5,30 @@ use serde::{Deserialize, Serialize};
 use super::issuer::GeneratedKey;
 use crate::{Body, Result, Service};
 
-/// State of payload signing.
+/// Status of the service's payload signing feature.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Signing {
-    /// Whether the members have accepted payload signing.
+    /// Whether the members have voted to enable payload signing.
     pub enabled: bool,
-    /// Public key for verifying signatures (RSASSA-PSS with SHA-256, PEM); empty until it is generated.
+    /// PEM-encoded public key for verifying signatures (RSASSA-PSS with SHA-256). Empty until the key is generated.
     #[serde(default)]
     pub public_key_pem: String,
 }
 
 impl Service {
-    /// Returns the state and the public key of payload signing.
+    /// Returns whether payload signing is enabled, and its public key.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn signing(&self) -> Result<Signing> {
         self.read("/app/signing/info", "the signing key").await
     }
 
-    /// Generates the signing key that the members have accepted, or returns it if it exists.
+    /// Generates the payload signing key that the members approved, or returns the key if it already exists.
     ///
     /// # Errors
-    /// As [`Self::application`]: 405 `SigningNotEnabled`.
+    /// See [`Self::application`]. Includes 405 `SigningNotEnabled`.
     pub async fn generate_signing_key(&self) -> Result<GeneratedKey> {
         self.connection()
             .post_change("/app/signing/generateSigningKey", Body::Empty)

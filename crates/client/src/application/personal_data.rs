@@ -9,45 +9,46 @@ use serde_json::{Value, json};
 
 use crate::{API_VERSION, Action, Body, ClientError, Proposal, Result, Service, governance::proposal_path};
 
-/// Begins a digest; 64 hexadecimal digits follow.
+/// Prefix of a personal data digest, which is followed by 64 hexadecimal digits.
 const DIGEST_PREFIX: &str = "hmac-sha256:";
 
-/// The field of an identity that stays readable, since tokens are compared with it. It names an organisation, not a person.
+/// The identity field that stays in plaintext, because tokens are checked against it. The field identifies an
+/// organisation, not a person.
 const TENANT: &str = "tenantId";
 
-/// Actions of a proposal with digests in place of the personal values, and these values.
+/// Proposal actions whose personal values have been replaced by digests, together with the original values.
 ///
-/// Personal values are the claims of an invitation (`set_user_invitation_by_jwt_claims`) and the data of an identity
-/// (`set_user_identity`) except its tenant.
+/// Personal values are an invitation's claims (`set_user_invitation_by_jwt_claims`) and an identity's data
+/// (`set_user_identity`), except for its tenant.
 #[derive(Clone)]
 pub struct PrivateActions {
     actions: Vec<Action>,
     values: Vec<Opening>,
 }
 
-/// The value and the key of a digest.
+/// The plaintext value and salt from which a personal data digest was computed.
 #[derive(Clone, Serialize, Deserialize)]
 struct Opening {
     digest: String,
-    /// Hex.
+    /// Hex-encoded HMAC key.
     salt: String,
     value: String,
 }
 
-/// The value in place of which a proposal has a digest.
+/// A personal value that a proposal contains only as a digest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct PersonalValue {
-    /// The digest, as in the proposal.
+    /// The digest as it appears in the proposal.
     pub digest: String,
-    /// Kind of the record: `invitation` or `identity`.
+    /// Kind of record that the value belongs to: `invitation` or `identity`.
     pub kind: String,
-    /// Id of the record.
+    /// ID of the invitation or identity.
     pub id: String,
-    /// Field of the record, for example `preferred_username` or `identifier`.
+    /// Name of the record's field, such as `preferred_username` or `identifier`.
     pub field: String,
-    /// The value; `None` unless `state` is [`PersonalValueState::Verified`].
+    /// The plaintext value. `None` unless `state` is [`PersonalValueState::Verified`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// The result of comparing the value with the digest.
@@ -59,15 +60,16 @@ pub struct PersonalValue {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub enum PersonalValueState {
-    /// The digest is that of the value, for this field of this record.
+    /// The value matches the digest for this record and field.
     Verified,
-    /// The service has no value: it was deleted, or a recovery has not restored it yet.
+    /// The service does not have the value, because it was deleted or a recovery has not restored it yet.
     Missing,
     /// The service returned a value that the proposer did not sign.
     Forged,
 }
 
-/// The field that a value belongs to. It is part of the digest, so that a digest cannot be used elsewhere.
+/// The record and field that a personal value belongs to. Both are included in the digest, so that a digest cannot be
+/// reused elsewhere.
 struct Field<'a> {
     kind: &'static str,
     id: &'a str,
@@ -81,7 +83,7 @@ impl Field<'_> {
     }
 }
 
-/// Calls `visit` for each text in the personal fields of the actions.
+/// Calls `visit` for each string in the actions' personal data fields.
 fn visit_values(actions: &mut [Action], mut visit: impl FnMut(&Field<'_>, &mut String) -> Result<()>) -> Result<()> {
     for action in actions {
         let (kind, id, values) = match action.name.as_str() {
@@ -120,11 +122,12 @@ fn is_digest(text: &str) -> bool {
 }
 
 impl PrivateActions {
-    /// Replaces the personal values of actions with digests, each with a salt of its own. Values that are digests already are
-    /// kept, and so are the claims that an action removes from an invitation, which have to be those of the invitation.
+    /// Replaces the personal values in `actions` with individually salted digests. Values that are already digests are
+    /// left unchanged. So are claims that an action removes from an invitation, because they must match the
+    /// invitation's stored claims.
     ///
     /// # Errors
-    /// If the operating system has no randomness.
+    /// Fails if the operating system cannot provide randomness.
     pub fn new(actions: &[Action]) -> Result<Self> {
         let mut actions = actions.to_vec();
         let mut values = Vec::new();
@@ -154,7 +157,7 @@ impl PrivateActions {
         Ok(Self { actions, values })
     }
 
-    /// Returns the actions as they are signed, with digests.
+    /// Returns the actions to be signed, which contain digests instead of personal values.
     #[must_use]
     pub fn actions(&self) -> &[Action] {
         &self.actions
@@ -169,7 +172,7 @@ impl fmt::Debug for PrivateActions {
     }
 }
 
-/// Compares the values that a service returned with the digests in the actions.
+/// Verifies the personal values returned by the service against the digests in the actions.
 fn verify(actions: &[Action], openings: Vec<Opening>) -> Result<Vec<PersonalValue>> {
     let mut openings: BTreeMap<String, Opening> = openings
         .into_iter()
@@ -204,10 +207,10 @@ fn verify(actions: &[Action], openings: Vec<Opening>) -> Result<Vec<PersonalValu
 }
 
 impl Service {
-    /// Submits a proposal whose personal values stay out of the ledger.
+    /// Submits a proposal without writing its personal values to the ledger.
     ///
     /// # Errors
-    /// As [`Self::propose`]; [`ClientError::PersonalDataNotSupported`] if the service is of an earlier version.
+    /// See [`Self::propose`]. Returns [`ClientError::PersonalDataNotSupported`] if the service is too old.
     pub async fn propose_privately(&self, actions: &PrivateActions) -> Result<Proposal> {
         if actions.values.is_empty() {
             return self.propose(&actions.actions).await;
@@ -229,11 +232,11 @@ impl Service {
         }
     }
 
-    /// Returns the personal values of a proposal for a member, compared with the digests in its `actions`. Asks for nothing if
-    /// there are no digests.
+    /// Fetches a proposal's personal values as a member, and verifies them against the digests in `actions`. Sends no
+    /// request if there are no digests.
     ///
     /// # Errors
-    /// As [`Self::service_info`].
+    /// See [`Self::service_info`].
     pub async fn personal_data(&self, proposal: &str, actions: &[Action]) -> Result<Vec<PersonalValue>> {
         let without_values = verify(actions, Vec::new())?;
         if without_values.is_empty() {
@@ -317,7 +320,7 @@ mod tests {
         forged[0].value = "mallory@example.com".into();
         let shown = &verify(private.actions(), forged).unwrap()[0];
         assert_eq!((shown.state, &shown.value), (PersonalValueState::Forged, &None));
-        // The same digest in another invitation.
+        // Reuse the digest in a different invitation.
         let mut moved = private.actions().to_vec();
         moved[0].args.as_mut().unwrap()["invitationId"] = "j".into();
         assert_eq!(

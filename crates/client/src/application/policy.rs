@@ -9,74 +9,73 @@ use crate::{Body, Result, Service};
 
 // Clean room policies.
 
-/// Accepted clean room policy of a contract.
+/// A contract's accepted attestation policy.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Policy {
     /// Required claims, each with its accepted values. An empty policy admits no clean room.
     #[serde(rename = "policy", default)]
     pub claims: Map<String, Value>,
-    /// Open proposals that would change the policy.
+    /// IDs of open proposals that would change the policy.
     #[serde(default)]
     pub proposal_ids: Vec<String>,
 }
 
-/// Accepted clean room policy of a contract, and the one that replaces it.
+/// A contract's current attestation policy and its scheduled replacement.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PolicyStatus {
     /// The policy in force.
     #[serde(flatten)]
     pub present: Policy,
-    /// The policy that was accepted for later.
+    /// An accepted policy that takes effect at a later date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<NextPolicy>,
 }
 
-/// Clean room policy that replaces the present one from a date on.
+/// An attestation policy scheduled to replace the current policy.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct NextPolicy {
-    /// Time from which on it is in force, such as `2027-06-30T00:00:00Z`.
+    /// Time at which the policy takes effect, such as `2027-06-30T00:00:00Z`.
     pub from: String,
     /// Required claims, each with its accepted values.
     #[serde(rename = "policy", default)]
     pub claims: Map<String, Value>,
-    /// The proposal that was accepted.
+    /// ID of the accepted proposal that scheduled the policy.
     #[serde(default)]
     pub proposal_id: String,
 }
 
-/// A delegate: a party that may use one resource of a contract under a policy of its own, set by the clean rooms of
-/// the contract.
+/// A workload that a contract's clean rooms have authorised to use one of the contract's resources, under a separate
+/// attestation policy that they set.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Delegate {
-    /// Type of the resource: `secrets`, `oauth-federation-subjects`, `events`, `ca` or `podpolicies`.
+    /// Resource type: `secrets`, `oauth-federation-subjects`, `events`, `ca` or `podpolicies`.
     #[serde(rename = "delegateType")]
     pub kind: String,
-    /// Id of the resource.
+    /// Resource ID.
     #[serde(rename = "delegateId")]
     pub id: String,
 }
 
-/// Result of comparing attestation evidence with the policies of a contract.
+/// The result of evaluating attestation evidence against a contract's policies.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Judgement {
-    /// Whether the evidence verifies.
+    /// Whether the evidence passed verification.
     pub verified: bool,
-    /// The kind of the machine, such as `snp-caci`, if the evidence verifies.
+    /// The attested platform, such as `snp-caci`. Set only if the evidence passed verification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub platform: Option<String>,
-    /// Digest that identifies the evidence, hex; the same as in
-    /// [`Release::evidence_digest`](crate::Release::evidence_digest).
+    /// Hex-encoded digest of the evidence, as in [`Release::evidence_digest`](crate::Release::evidence_digest).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence_digest: Option<String>,
-    /// Comparison of the claims with the policies `contract` and `type/id` of each delegate.
+    /// How the claims compare with the contract's policy (`contract`) and each delegate's policy (`type/id`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<Explanation>,
-    /// The failed check, if the evidence does not verify.
+    /// The check that failed, if the evidence did not pass verification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed: Option<FailedCheck>,
 }
@@ -87,27 +86,27 @@ struct Claims {
 }
 
 impl Service {
-    /// Returns the clean room policy of a contract.
+    /// Returns a contract's attestation policy.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn policy(&self, contract: &str) -> Result<Policy> {
         self.policy_status(contract).await.map(|status| status.present)
     }
 
-    /// Returns the clean room policy of a contract, and the one that was accepted for later.
+    /// Returns a contract's current attestation policy and any scheduled replacement.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn policy_status(&self, contract: &str) -> Result<PolicyStatus> {
         let path = path::contract(contract)? + "/cleanroompolicy";
         self.read(&path, "the clean room policy").await
     }
 
-    /// Returns the sorted delegates of a contract.
+    /// Returns a contract's delegates in sorted order.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn delegates(&self, contract: &str) -> Result<Vec<Delegate>> {
         let path = path::contract(contract)? + "/cleanroompolicy/delegates";
         let mut delegates: Vec<Delegate> = self.connection().get(&path).await?.list("the list of delegates")?;
@@ -115,11 +114,11 @@ impl Service {
         Ok(delegates)
     }
 
-    /// Returns the claims that a delegate must have, each with its accepted values. Empty if the delegate does not
-    /// exist.
+    /// Returns the claims required of a delegate, each with its accepted values. The map is empty if the delegate does
+    /// not exist.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn delegate_claims(&self, contract: &str, delegate: &Delegate) -> Result<Map<String, Value>> {
         let kind = path::stored_segment("delegate", &delegate.kind)?;
         let id = path::stored_segment("delegate", &delegate.id)?;
@@ -127,11 +126,12 @@ impl Service {
         Ok(self.read::<Claims>(&path, "the delegate's policy").await?.claims)
     }
 
-    /// Compares attestation evidence with the policies of a contract. `evidence` has the members `attestation` and
-    /// `platform` of a clean room's request.
+    /// Evaluates attestation evidence against a contract's policies. `evidence` is a JSON object with the `attestation`
+    /// and `platform` fields of a clean room's request.
     ///
     /// # Errors
-    /// As [`Self::application`]. Evidence that does not verify is not an error; see [`Judgement::failed`].
+    /// See [`Self::application`]. Evidence that fails verification is not an error, and is reported in
+    /// [`Judgement::failed`].
     pub async fn explain_policy(&self, contract: &str, evidence: Value) -> Result<Judgement> {
         let path = path::contract(contract)? + "/cleanroompolicy/explain";
         self.connection()

@@ -1,4 +1,5 @@
-//! Questions: approved analyses with values, which a clean room answers. An answer is a result with the same id.
+//! Questions, which ask a clean room to run an approved analysis with specific parameter values. The answer is a result
+//! with the same ID as the question.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use http::Method;
@@ -8,63 +9,63 @@ use serde_json::{Map, Value, json, value::RawValue};
 use super::path;
 use crate::{Body, ClientError, ContractState, Result, Service};
 
-/// Type of signed questions.
+/// Message type of a signed question.
 const MESSAGE_TYPE: &str = "result_question";
 
 /// State of a question.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum QuestionState {
-    /// No clean room has begun with it.
+    /// Waiting for a clean room to start on the question.
     Asked,
-    /// A clean room has charged its budgets, and computes.
+    /// A clean room has charged the budgets and is computing the answer.
     Begun,
-    /// It has an answer: the result with its id.
+    /// The answer is available as the result with the question's ID.
     Answered,
-    /// A clean room could not begin with it, and has charged nothing.
+    /// A clean room could not start on the question. No budget was charged.
     Failed,
-    /// No clean room has begun or answered it in time.
+    /// No clean room started or answered the question in time.
     Expired,
-    /// A state of a later version.
+    /// A state introduced by a newer service version.
     #[serde(other)]
     Unknown,
 }
 
-/// An approved analysis with values, which a member has asked.
+/// A member's request to run an approved analysis with specific parameter values.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Question {
-    /// Id, unique among the questions and results of the contract.
+    /// Question ID, unique among the contract's questions and results.
     pub id: String,
-    /// State.
+    /// Current state of the question.
     pub state: QuestionState,
-    /// Member id of the asker.
+    /// ID of the member that asked the question.
     pub by: String,
-    /// Id of the document with the analysis.
+    /// ID of the document that contains the analysis.
     pub analysis: String,
-    /// SHA-256 of the data of that document, hex.
+    /// Hex-encoded SHA-256 hash of the analysis document's data.
     pub digest: String,
-    /// Values of the parameters.
+    /// Parameter values for the analysis.
     pub parameters: Map<String, Value>,
-    /// Time at which it was asked, such as `2027-06-30T00:00:00Z`.
+    /// Time at which the question was asked, such as `2027-06-30T00:00:00Z`.
     pub time: String,
-    /// Time at which a clean room has begun with it.
+    /// Time at which a clean room started on the question.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub begun: Option<String>,
-    /// Code of the reason why no clean room could begin with it, such as `DataMissing`.
+    /// Error code explaining why no clean room could start on the question, such as `DataMissing`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
 }
 
 impl Question {
-    /// Returns whether an answer can still come.
+    /// Returns whether the question may still be answered.
     #[must_use]
     pub fn is_open(&self) -> bool {
         matches!(self.state, QuestionState::Asked | QuestionState::Begun)
     }
 }
 
-/// An accepted document, with its data as the service writes them.
+/// An accepted analysis document, with its data exactly as the service serialised it.
 #[derive(Deserialize)]
 struct AcceptedAnalysis {
     id: String,
@@ -73,12 +74,14 @@ struct AcceptedAnalysis {
 }
 
 impl Service {
-    /// Asks an approved analysis: `document` is the id of its accepted document, and `id` that of the question and of its answer, which
-    /// the caller chooses. Asking the same again changes nothing. Requires a member key.
+    /// Runs an approved analysis with the given parameters. `document` is the ID of the accepted analysis document, and
+    /// `id` is a caller-chosen ID for both the question and its answer. The call is idempotent and requires a member
+    /// key.
     ///
     /// # Errors
-    /// As [`Self::application`]; [`ClientError::NoIdentity`]; 403 with the reason if the caller may not ask this, a value is not approved
-    /// or a budget is too small; 409 `QuestionAlreadyAsked` if the id is taken.
+    /// See [`Self::application`]. Includes [`ClientError::NoIdentity`]; 403 with a reason if the caller may not ask the
+    /// question, a value is not approved or a budget is insufficient; and 409 `QuestionAlreadyAsked` if the ID is
+    /// taken.
     pub async fn ask(
         &self,
         contract: &str,
@@ -107,7 +110,7 @@ impl Service {
             .json("the question")
     }
 
-    /// Returns the digest that a question about an accepted document names.
+    /// Returns the digest by which a question refers to an accepted analysis document.
     async fn analysis_digest(&self, document: &str) -> Result<String> {
         let path = format!("/app/userdocuments/{}", path::segment("document", document)?);
         let malformed = |why: String| ClientError::malformed("the document", why);
@@ -125,10 +128,10 @@ impl Service {
         Ok(hex::encode(crypto::sha256(found.data.get().as_bytes())))
     }
 
-    /// Returns the questions of a contract, in the order of their ids.
+    /// Returns a contract's questions, sorted by ID.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn questions(&self, contract: &str) -> Result<Vec<Question>> {
         let path = format!("{}/questions", path::contract(contract)?);
         self.connection().get(&path).await?.list("the list of questions")

@@ -1,4 +1,4 @@
-//! Results of clean rooms: review, approval, and the key of the encrypted file.
+//! Reviewing and approving clean room results, and obtaining the keys that decrypt them.
 
 use std::collections::BTreeMap;
 
@@ -13,64 +13,66 @@ use super::{
 };
 use crate::{Body, ClientError, Result, Service};
 
-/// Type of signed decisions.
+/// Message type of a signed review decision.
 const MESSAGE_TYPE: &str = "result_decision";
-/// Length of a reviewer's share of a key, in bytes.
+/// Length of a reviewer's key share, in bytes.
 const SHARE: usize = 44;
 
 /// State of a result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ResultState {
-    /// Reviewers have not decided yet.
+    /// The result is awaiting the reviewers' decision.
     Pending,
-    /// Enough reviewers have approved: recipients can open it.
+    /// Enough reviewers have approved the result, so recipients can decrypt it.
     Approved,
-    /// A reviewer has rejected it, and its key is deleted.
+    /// A reviewer rejected the result, and its key has been deleted.
     Rejected,
 }
 
-/// A result that a clean room has announced, as far as the caller may read it.
+/// A result announced by a clean room, limited to the fields that the caller may read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct CleanRoomResult {
-    /// Id, unique within the contract.
+    /// Result ID, unique within the contract.
     pub id: String,
-    /// State.
+    /// Review state of the result.
     pub state: ResultState,
-    /// HMAC-SHA-256 of the description, which decisions sign, hex.
+    /// Hex-encoded HMAC-SHA-256 of the result's description. Review decisions sign this value.
     pub commitment: String,
-    /// Necessary approvals.
+    /// Number of approvals required.
     pub needs: usize,
-    /// Member ids of the reviewers who have approved.
+    /// Member IDs of the reviewers that have approved the result.
     pub approvals: Vec<String>,
-    /// Member id of the reviewer who has rejected it.
+    /// Member ID of the reviewer that rejected the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rejected_by: Option<String>,
-    /// Name of the file; `None` if the caller may not read it (yet).
+    /// File name, or `None` if the caller is not (yet) allowed to read it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Description by the clean room; `None` in lists, and if the caller may not read it (yet).
+    /// The clean room's description of the result. `None` in listings, or if the caller is not (yet) allowed to read
+    /// it.
     #[serde(default, skip_deserializing, skip_serializing_if = "Option::is_none")]
     pub description: Option<ResultDescription>,
-    /// Reasons of the reviewers, by member id.
+    /// The reasons that reviewers gave for their decisions, keyed by member ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub reasons: BTreeMap<String, String>,
-    /// Whether the service has the encrypted file: it is the answer to a question ([`Service::result_content`]).
+    /// Whether the service stores the encrypted file, as it does for the answer to a question. See
+    /// [`Service::result_content`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_content: bool,
 }
 
-/// Description of a result by its clean room.
+/// A clean room's description of a result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ResultDescription {
-    /// Name of the file.
+    /// Name of the result file.
     pub name: String,
-    /// SHA-256 of the file before encryption, hex.
+    /// Hex-encoded SHA-256 hash of the plaintext file.
     pub digest: String,
-    /// Length of the file before encryption, in bytes.
+    /// Size of the plaintext file, in bytes.
     pub size: u64,
     /// Summary of the content.
     pub summary: String,
@@ -79,44 +81,45 @@ pub struct ResultDescription {
     pub location: Option<String>,
 }
 
-/// A step of a result.
+/// An entry in a result's history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ResultStep {
-    /// Seqno in the ledger.
+    /// Ledger sequence number of the step.
     pub seqno: u64,
-    /// Transaction id, for which a receipt exists.
+    /// ID of the recording transaction, which can be used to fetch a receipt.
     pub transaction_id: String,
-    /// Id of the result.
+    /// ID of the result that the step applies to.
     pub result_id: String,
-    /// `announced`, `reviewed`, `approved`, `rejected` or `opened`.
+    /// Kind of step: `announced`, `reviewed`, `approved`, `rejected` or `opened`.
     pub step: String,
-    /// The member or user; `None` for a clean room.
+    /// The member or user that performed the step, or `None` if a clean room did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<ResultReader>,
     /// State of the result after this step.
     pub state: ResultState,
 }
 
-/// A member or user in a step.
+/// The member or user that performed a step in a result's history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ResultReader {
-    /// Member or user id.
+    /// Member or user ID.
     pub id: String,
-    /// `member` or `user`.
+    /// Kind of ID: `member` or `user`.
     pub id_type: String,
 }
 
-/// Record of a reviewed result: an approval is for this announcement and content only.
+/// Local record that a result was reviewed. The commitment ties an approval to the exact announcement and content that
+/// the reviewer saw.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Reviewed {
     commitment: String,
 }
 
-/// Answer to a request for one result, with the text that the commitment is about.
+/// The response to a request for a single result, including the description and salt that open the commitment.
 #[derive(Deserialize)]
 struct Committed {
     #[serde(flatten)]
@@ -126,19 +129,19 @@ struct Committed {
 }
 
 impl Service {
-    /// Returns the results of a contract.
+    /// Returns a contract's results.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn results(&self, contract: &str) -> Result<Vec<CleanRoomResult>> {
         let path = format!("{}/results", path::contract(contract)?);
         self.connection().get(&path).await?.list("the list of results")
     }
 
-    /// Returns a result. Its description, if the caller may read it, is the one that the commitment is about.
+    /// Returns a result. If the caller may read the description, it is verified against the commitment.
     ///
     /// # Errors
-    /// As [`Self::application`]; [`ClientError::Malformed`] for another description.
+    /// See [`Self::application`]. Returns [`ClientError::Malformed`] if the description does not match the commitment.
     pub async fn result(&self, contract: &str, id: &str) -> Result<CleanRoomResult> {
         let answer = self
             .connection()
@@ -173,8 +176,8 @@ impl Service {
         })
     }
 
-    /// Records in the profile that the caller has opened the file of a result, as it is announced now. Does nothing without a
-    /// profile.
+    /// Records in the profile that the caller has opened the currently announced version of a result. Does nothing if
+    /// there is no profile.
     ///
     /// # Errors
     /// [`ClientError::File`]
@@ -200,10 +203,11 @@ impl Service {
         Ok(reviewed.is_some_and(|reviewed| reviewed.commitment == result.commitment))
     }
 
-    /// Approves a result, as it was shown to the reviewer. Requires a member key.
+    /// Approves the version of a result that was shown to the reviewer. Requires a member key.
     ///
     /// # Errors
-    /// As [`Self::application`]; [`ClientError::NoIdentity`]; [`ClientError::Refused`] if the clean room has announced it again.
+    /// See [`Self::application`]. Includes [`ClientError::NoIdentity`], and [`ClientError::Refused`] if the clean room
+    /// has since announced the result again.
     pub async fn approve_result(
         &self,
         contract: &str,
@@ -215,10 +219,11 @@ impl Service {
             .await
     }
 
-    /// Rejects a result, as it was shown to the reviewer. That is final, and deletes its key. Requires a member key.
+    /// Rejects the version of a result that was shown to the reviewer. Rejection is final and deletes the result's key.
+    /// Requires a member key.
     ///
     /// # Errors
-    /// As [`Self::approve_result`].
+    /// See [`Self::approve_result`].
     pub async fn reject_result(
         &self,
         contract: &str,
@@ -254,17 +259,17 @@ impl Service {
             .json("the result")
     }
 
-    /// Returns the key of the encrypted file of a result: to recipients and reviewers after its approval, and to reviewers
-    /// before. A reviewer who is also a recipient gets it once no approval but its own is missing.
+    /// Returns the key that decrypts a result's file. Reviewers can obtain the key before approval, and recipients only
+    /// afterwards. A reviewer that is also a recipient can obtain it once its own approval is the only one missing.
     ///
     /// # Errors
-    /// As [`Self::application`]: 403 if the caller may not open the result (yet).
+    /// See [`Self::application`]. Includes 403 if the caller is not (yet) allowed to open the result.
     pub async fn result_key(&self, contract: &str, result: &CleanRoomResult) -> Result<Zeroizing<[u8; 32]>> {
         let share = if result.state == ResultState::Pending && self.connection().identity().is_ok() {
             match self.share_of_result(contract, &result.id).await {
                 Ok((_, Some(key))) => return Ok(key),
                 Ok((share, None)) => Some(STANDARD.encode(&*share)),
-                // For a recipient the service has a better answer below.
+                // The caller is not a reviewer. The `/open` request below gives a recipient a more useful response.
                 Err(why) if why.code() == Some("NotResultReviewer") => None,
                 Err(why) => return Err(why),
             }
@@ -292,11 +297,12 @@ impl Service {
         key_of(&wrap::unwrap_with(&private, &wrapped)?)
     }
 
-    /// Returns the encrypted file of a result that answers a question, which [`Self::result_key`] opens. The service has it for reviewers,
-    /// and for recipients once it is approved.
+    /// Returns the encrypted answer to a question, which the key from [`Self::result_key`] decrypts. Reviewers can
+    /// always fetch the file, and recipients can once the result is approved.
     ///
     /// # Errors
-    /// As [`Self::application`]: 403 if the caller may not read the result (yet), 404 `ResultContentNotFound` for another result.
+    /// See [`Self::application`]. Includes 403 if the caller is not (yet) allowed to read the result, and 404
+    /// `ResultContentNotFound` if the result is not the answer to a question.
     pub async fn result_content(&self, contract: &str, id: &str) -> Result<Vec<u8>> {
         #[derive(Deserialize)]
         struct EncryptedContent {
@@ -309,7 +315,7 @@ impl Service {
             .map_err(|why| ClientError::malformed(what, why))
     }
 
-    /// Fetches the share of a reviewer, and the key of the result unless the reviewer is also a recipient.
+    /// Fetches the reviewer's key share and, unless the reviewer is also a recipient, the result key.
     async fn share_of_result(
         &self,
         contract: &str,
@@ -336,17 +342,18 @@ impl Service {
         Ok((Zeroizing::new(share.to_vec()), key))
     }
 
-    /// Returns the steps of all results of a contract, oldest first.
+    /// Returns the history of all of a contract's results, oldest step first.
     ///
     /// # Errors
-    /// [`ClientError::Name`] for an invalid contract id.
+    /// [`ClientError::Name`] if the contract ID is invalid.
     pub fn result_steps(&self, contract: &str, range: Range) -> Result<Pages<'_, ResultStep>> {
         let path = steps_path(contract, "", range.from, range.to)?;
         Ok(Pages::new(self, path, "the result history").without_end_if(range.to.is_none()))
     }
 }
 
-/// Returns the file of a profile with the record of a review. Ids of contracts and results can have any characters.
+/// Returns the name of the profile file that records a review. The IDs are hashed because they can contain any
+/// character.
 fn review_file(contract: &str, id: &str) -> String {
     let digest = hex::encode(crypto::sha256(format!("{contract} {id}").as_bytes()));
     format!("result-{}.json", digest.get(..32).unwrap_or_default())
@@ -357,7 +364,8 @@ fn key_of(bytes: &[u8]) -> Result<Zeroizing<[u8; 32]>> {
     key.map_err(|_| ClientError::malformed("the result key", "the key is not 32 bytes long".to_owned()))
 }
 
-/// Returns the purpose of an encrypted share: a label, the length of the contract id in four bytes, and both ids.
+/// Returns the domain separation context for an encrypted key share: a label, the length of the contract ID as four
+/// bytes, the contract ID and the result ID.
 fn purpose(contract: &str, id: &str) -> Vec<u8> {
     let length = u32::try_from(contract.len()).unwrap_or(u32::MAX);
     [

@@ -7,16 +7,16 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::{Reason, path};
 use crate::{Body, Result, Service};
 
-/// Codes of the reasons for which somebody has withdrawn its consent.
+/// Reason codes indicating that a party has withdrawn its consent.
 const WITHDRAWN: [&str; 2] = ["ContractDisabled", "UserDocumentRuntimeOptionDisabled"];
 
-/// State of an option.
+/// Whether a runtime option is enabled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Switch {
-    /// Enabled.
+    /// The option is on.
     Enabled,
-    /// Disabled.
+    /// The option is off.
     Disabled,
 }
 
@@ -26,36 +26,37 @@ impl fmt::Display for Switch {
     }
 }
 
-/// State of an option, and the reason for it.
+/// The state of a runtime option and the reason for that state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Status {
-    /// State.
+    /// Whether the option is enabled.
     pub status: Switch,
-    /// Reason, if a party has disabled the option.
+    /// Why the option is disabled, if a party disabled it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
-    /// Open proposals to enable the option.
+    /// IDs of open proposals to enable the option.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub proposal_ids: Vec<String>,
 }
 
-/// Consent to execute a contract or to use a document, and who has withdrawn it.
+/// The state of consent to execute a contract or use a document, including which parties have withdrawn theirs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Consent {
-    /// Whether clean rooms may use it, and the reason if not.
+    /// Whether clean rooms may use the contract or document and, if not, why.
     #[serde(flatten)]
     pub status: Status,
-    /// Ids of the members and users who have withdrawn their consent. Without any, a disabled option has another reason.
+    /// IDs of the members and users that have withdrawn consent. If this is empty and the option is disabled, the cause
+    /// is something other than a withdrawal.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disabled_by: Vec<String>,
 }
 
 impl Consent {
-    /// Adds who has withdrawn, where a service of an earlier version says so only in a sentence, such as
-    /// `Contract has been disabled by the following member(s): m[ID,ID].`
+    /// Fills in `disabled_by` for older services, which list the IDs only in the reason message, such as `Contract has
+    /// been disabled by the following member(s): m[ID,ID].`
     fn complete(mut self) -> Self {
         let reason = self.status.reason.as_ref().filter(|_| self.disabled_by.is_empty());
         let reason = reason.filter(|reason| WITHDRAWN.contains(&reason.code.as_str()));
@@ -69,70 +70,72 @@ impl Consent {
 }
 
 impl Service {
-    /// Returns whether all parties of a contract consent to its execution, and who does not.
+    /// Returns whether all parties consent to a contract's execution, and which parties have withdrawn consent.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn contract_consent(&self, contract: &str) -> Result<Consent> {
         let path = option_path(&path::stored_contract(contract)?, "execution", "status")?;
         Ok(self.switch::<Consent>(&path).await?.complete())
     }
 
-    /// Returns whether all approvers of a user document consent to its use, and who does not.
+    /// Returns whether all approvers consent to the use of a user document, and which approvers have withdrawn consent.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn document_consent(&self, contract: &str, document: &str) -> Result<Consent> {
         let path = option_path(&document_path(contract, document)?, "execution", "status")?;
         Ok(self.switch::<Consent>(&path).await?.complete())
     }
 
-    /// Returns an option of a contract: `execution` (the consent of all members), `logging` or `telemetry`.
+    /// Returns the status of a contract's runtime option: `execution` (the consent of all members), `logging` or
+    /// `telemetry`.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn contract_option(&self, contract: &str, option: &str) -> Result<Status> {
         self.switch(&option_path(&path::stored_contract(contract)?, option, "status")?)
             .await
     }
 
-    /// Withdraws the caller's consent to execute a contract, or gives it again.
+    /// Withdraws or restores the caller's consent to execute a contract.
     ///
     /// # Errors
-    /// As [`Self::application`]: 400 `ContractNotAccepted`; 412 if the caller has withdrawn its consent since the
-    /// [precondition](Self::precondition) was read.
+    /// See [`Self::application`]. Includes 400 `ContractNotAccepted`, and 412 if the caller has withdrawn consent since
+    /// the [precondition](Self::precondition) was read.
     pub async fn set_consent(&self, contract: &str, to: Switch) -> Result<()> {
         let path = option_path(&path::stored_contract(contract)?, "execution", verb(to))?;
         self.set_switch(contract, path, to).await
     }
 
-    /// Returns an accepted option of the service, for example `autoapprove-cleanroompolicy-proposal`.
+    /// Returns the status of a service-wide runtime option, such as `autoapprove-cleanroompolicy-proposal`.
     ///
     /// # Errors
-    /// As [`Self::application`]: 400 `InvalidOption`.
+    /// See [`Self::application`]. Includes 400 `InvalidOption`.
     pub async fn service_option(&self, option: &str) -> Result<Status> {
         self.switch(&option_path("/app", option, "status")?).await
     }
 
-    /// Returns an option of a user document: `execution` or `telemetry`.
+    /// Returns the status of a user document's runtime option: `execution` or `telemetry`.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn document_option(&self, contract: &str, document: &str, option: &str) -> Result<Status> {
         self.switch(&option_path(&document_path(contract, document)?, option, "status")?)
             .await
     }
 
-    /// Sets an option of a user document for the caller, who must be an approver of the document.
+    /// Sets a user document's runtime option on behalf of the caller, who must be one of the document's approvers.
     ///
     /// # Errors
-    /// As [`Self::application`]: 403 `NotUserDocumentApprover`; 412 as for [`Self::set_consent`].
+    /// See [`Self::application`]. Includes 403 `NotUserDocumentApprover`, and 412 as for [`Self::set_consent`].
     pub async fn set_document_option(&self, contract: &str, document: &str, option: &str, to: Switch) -> Result<()> {
         let path = option_path(&document_path(contract, document)?, option, verb(to))?;
         self.set_switch(contract, path, to).await
     }
 
-    /// Enabling is conditional, and disabling is not (D56). A repetition after a lost response has the same precondition.
+    /// Sets a runtime option. Enabling carries a precondition, whereas disabling is unconditional (D56). A retry after
+    /// a lost response reuses the same precondition.
     async fn set_switch(&self, contract: &str, path: String, to: Switch) -> Result<()> {
         let path = match to {
             Switch::Enabled => self.precondition(contract).await?.add_to(&path),
@@ -184,7 +187,7 @@ mod tests {
         let reason = json!({"code": "ContractDisabled", "message": text});
         let answer = json!({"status": "disabled", "reason": reason, "disabledBy": ["ab", "cd"]});
         assert_eq!(disabled_by(answer), ["ab", "cd"]);
-        // Services of earlier versions say so only in the text.
+        // Older services list the IDs only in the reason message.
         assert_eq!(
             disabled_by(json!({"status": "disabled", "reason": reason})),
             ["ab", "cd"]

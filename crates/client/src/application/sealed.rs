@@ -11,45 +11,45 @@ use crate::{Body, ClientError, Result, Service};
 
 const TEXT: &str = "the sealed text";
 
-/// The sealed text of a contract, with the proof that the members' votes are about it.
+/// A contract's sealed text, with the salt that proves that it is the text that the members voted on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SealedText {
-    /// The JSON text that the commitment is about: `{contractId, terms, data}`.
+    /// The JSON text that the commitment covers: `{contractId, terms, data}`.
     pub document: String,
-    /// Key of the commitment, hex.
+    /// The commitment's HMAC key, hex-encoded.
     pub salt: String,
 }
 
-/// Content of a verified [`SealedText`].
+/// The content of a verified [`SealedText`].
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ContractText {
-    /// Id of the contract.
+    /// The contract's ID.
     pub contract_id: String,
-    /// Its terms.
+    /// The contract's terms.
     pub terms: Value,
-    /// Its text.
+    /// The contract's text.
     pub data: Value,
 }
 
 impl SealedText {
-    /// Returns the commitment to this text, hex: HMAC-SHA-256 of the document. Draft, proposal and accepted contract have it as
-    /// `{"sealed": "…"}` in place of the text.
+    /// Computes the commitment to this text, the hex-encoded HMAC-SHA-256 of `document`. The draft, the proposal and
+    /// the accepted contract contain it as `{"sealed": "…"}` in place of the text.
     ///
     /// # Errors
-    /// [`ClientError::Malformed`] for a salt other than 32 bytes in hexadecimal digits.
+    /// [`ClientError::Malformed`] if the salt is not 32 hex-encoded bytes.
     pub fn commitment(&self) -> Result<String> {
         let salt = hex::decode(&self.salt).ok().filter(|salt| salt.len() == 32);
         let salt = salt.ok_or_else(|| ClientError::malformed(TEXT, "the salt must be 32 bytes of hex"))?;
         Ok(hex::encode(hmac_sha256(&salt, self.document.as_bytes())))
     }
 
-    /// Parses the text if `data` of the contract has the commitment to it.
+    /// Verifies the text against the commitment in the contract's `data`, and parses it.
     ///
     /// # Errors
-    /// [`ClientError::Malformed`] for another text.
+    /// [`ClientError::Malformed`] if the text does not match the commitment or the contract ID.
     pub fn open(&self, contract: &str, data: &Value) -> Result<ContractText> {
         let text: ContractText = serde_json::from_str(&self.document)
             .map_err(|_| ClientError::malformed(TEXT, "the content is not valid JSON"))?;
@@ -63,7 +63,7 @@ impl SealedText {
     }
 }
 
-/// Returns the commitment in the data of a contract whose text is sealed.
+/// Extracts the commitment from a contract's `data`, or returns `None` if the text is not sealed.
 #[must_use]
 pub fn sealed_commitment(data: &Value) -> Option<&str> {
     let object = data.as_object().filter(|object| object.len() == 1)?;
@@ -71,11 +71,11 @@ pub fn sealed_commitment(data: &Value) -> Option<&str> {
 }
 
 impl Service {
-    /// Writes the draft of a contract whose text only its parties and clean rooms read, and returns its new version. `terms` have
-    /// `sealed`. `version` is the version to replace; `None` creates the draft.
+    /// Writes a contract draft whose text only its parties and clean rooms can read, and returns its new version.
+    /// `terms` must set `sealed`. `version` is the version to replace, or `None` to create the draft.
     ///
     /// # Errors
-    /// As [`Self::put_contract`]; 400 if the service does not enforce one of the terms.
+    /// Any error from [`Self::put_contract`]; 400 if the service does not enforce one of the terms.
     pub async fn put_sealed_contract(
         &self,
         id: &str,
@@ -98,10 +98,11 @@ impl Service {
             .ok_or_else(|| ClientError::malformed("the response to the draft request", "the transaction ID is missing"))
     }
 
-    /// Returns the sealed text of a contract to one of its parties. [`SealedText::open`] verifies it.
+    /// Fetches a contract's sealed text as one of its parties. Use [`SealedText::open`] to verify it.
     ///
     /// # Errors
-    /// As [`Self::application`]: 403 for others, 404 if the text is not sealed.
+    /// 403 if the caller is not a party, 404 if the text is not sealed, and the common request errors (see
+    /// [`Self::application`]).
     pub async fn sealed_text(&self, id: &str) -> Result<SealedText> {
         self.read(&(path::contract(id)? + "/text"), TEXT).await
     }

@@ -1,5 +1,8 @@
-//! Secrets for clean rooms. The service returns a secret to no member or user, not even to its owner. The host of a node without a TEE
-//! (platform `virtual`) can read it, and so can members who together hold enough recovery shares and a copy of the ledger.
+//! Secrets for clean rooms.
+//!
+//! The service never returns a secret to a member or user, not even to its owner. However, the host of a node without a
+//! TEE (platform `virtual`) can read secrets, as can a group of members with enough recovery shares and a copy of the
+//! ledger.
 
 use std::path::Path;
 
@@ -18,32 +21,32 @@ struct SecretAnswer {
 }
 
 impl Service {
-    /// Stores a secret, replacing an earlier value, and returns the id by which clean rooms request it.
+    /// Stores a secret, replacing any previous value, and returns the ID by which clean rooms request it.
     ///
     /// # Errors
-    /// As [`Self::application`]: 400 `ValueTooLarge` beyond 25600 characters; 412 if the secret was replaced or deleted since the
-    /// [precondition](Self::precondition) was read; those of [`Self::check_secret`].
+    /// See [`Self::application`] and [`Self::check_secret`]. Includes 400 `ValueTooLarge` above 25600 characters, and
+    /// 412 if the secret was replaced or deleted since the [precondition](Self::precondition) was read.
     pub async fn put_secret(&self, contract: &str, name: &str, value: &str) -> Result<String> {
         self.check_secret(value).await?;
         self.store(contract, name, json!({ "value": value })).await
     }
 
-    /// Stores a secret unless the caller has stored another value under this name, and returns its id. The same value can be
-    /// stored again.
+    /// Stores a secret without overwriting a different value that the caller stored under this name, and returns the
+    /// secret's ID. Storing the same value again succeeds.
     ///
     /// # Errors
-    /// As [`Self::put_secret`]; 409 `SecretExists` for another value.
+    /// See [`Self::put_secret`]. Includes 409 `SecretExists` if a different value is stored.
     pub async fn put_new_secret(&self, contract: &str, name: &str, value: &str) -> Result<String> {
         self.check_secret(value).await?;
         self.put_new(contract, name, value, json!({ "valueIfAbsent": value }))
             .await
     }
 
-    /// Stores a secret whose value is base64. Pods of Confidential Containers receive the bytes, and other clean rooms the base64.
-    /// An earlier value is replaced only if `is_replacing`.
+    /// Stores a base64-encoded secret. Confidential Containers pods receive the decoded bytes, and other clean rooms
+    /// receive the base64 string. An existing value is replaced only if `is_replacing` is set.
     ///
     /// # Errors
-    /// As [`Self::put_secret`] or [`Self::put_new_secret`].
+    /// See [`Self::put_secret`] and [`Self::put_new_secret`].
     pub async fn put_encoded_secret(
         &self,
         contract: &str,
@@ -60,11 +63,11 @@ impl Service {
         self.put_new(contract, name, value, body).await
     }
 
-    /// Refuses a secret that is the private key of a member, which signs for it or opens its recovery share. Other private keys can be
-    /// meant for clean rooms.
+    /// Rejects a secret that is a member's private signing key or the key that decrypts its recovery share. Other
+    /// private keys are allowed, because clean rooms may need them.
     ///
     /// # Errors
-    /// [`ClientError::MemberKey`]; those of requests, which are only sent for a value with a private key.
+    /// [`ClientError::MemberKey`], or a request error. Requests are sent only if the value contains a private key.
     pub async fn check_secret(&self, value: &str) -> Result<()> {
         if ExposedKey::find(value.as_bytes()).is_none() {
             return Ok(());
@@ -109,9 +112,10 @@ impl Service {
 
     async fn put_new(&self, contract: &str, name: &str, value: &str, body: Value) -> Result<String> {
         match self.store(contract, name, body).await {
-            // Nodes of earlier releases do not know this member. Their refusal stores nothing.
+            // Older nodes do not support the `valueIfAbsent` field. They reject the request without storing anything.
             Err(ClientError::Refused { code, .. }) if code == "ValueMissing" && !value.is_empty() => {
-                // The id of a user with a token is unknown here: a secret of another owner may have the same end.
+                // The client does not know the ID of a token-authenticated user, so another owner's secret ID may match
+                // by suffix.
                 let owner = self
                     .connection()
                     .identity()
@@ -151,10 +155,10 @@ impl Service {
             .secret_id)
     }
 
-    /// Deletes a secret that the caller has stored under this name, and returns its id. Clean rooms no longer receive it.
+    /// Deletes the caller's secret with this name and returns its ID. Clean rooms can no longer receive the secret.
     ///
     /// # Errors
-    /// As [`Self::application`]: 404 `SecretNotFound`.
+    /// See [`Self::application`]. Includes 404 `SecretNotFound`.
     pub async fn delete_secret(&self, contract: &str, name: &str) -> Result<String> {
         let path = format!(
             "{}/secrets/{}/delete",
@@ -168,10 +172,10 @@ impl Service {
             .secret_id)
     }
 
-    /// Returns the sorted ids of the secrets of a contract.
+    /// Returns the IDs of a contract's secrets in sorted order.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn secrets(&self, contract: &str) -> Result<Vec<String>> {
         let path = path::contract(contract)? + "/secrets";
         let secrets: Vec<SecretAnswer> = self.connection().get(&path).await?.list("the list of secrets")?;

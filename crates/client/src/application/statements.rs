@@ -1,4 +1,4 @@
-//! Signed statements that the service has registered as a transparency ledger.
+//! Signed statements that the service registers in its role as a transparency ledger.
 
 use kv::TxId;
 use serde::{Deserialize, Serialize};
@@ -11,27 +11,27 @@ use crate::{Answer, Body, ClientError, Pages, Result, Service};
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct StatementEntry {
-    /// The transaction that has registered it.
+    /// ID of the transaction that registered the statement.
     pub transaction_id: String,
-    /// SHA-256 of the statement with an empty unprotected header, in hexadecimal.
+    /// Hex-encoded SHA-256 hash of the statement, computed with an empty unprotected header.
     pub digest: String,
-    /// The issuer, a did:x509.
+    /// The statement issuer's did:x509 identifier.
     pub issuer: String,
-    /// The artifact or its product line.
+    /// The artifact or product line that the statement describes.
     pub subject: String,
-    /// The security version.
+    /// The security version number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub svn: Option<u64>,
-    /// The accepted proposal that a decision is about.
+    /// For a decision statement, the ID of the accepted proposal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub proposal_id: Option<String>,
 }
 
 impl Service {
-    /// Returns the statement of the service that the members have accepted a proposal, with its receipt.
+    /// Returns the service's statement, with receipt, that the members accepted a proposal.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn decision_statement(&self, proposal: &str) -> Result<Vec<u8>> {
         let path = format!("/app/proposals/{}/statement", path::segment("proposal", proposal)?);
         let answer = self.connection().post_change(&path, Body::Empty).await?;
@@ -41,10 +41,11 @@ impl Service {
         self.registered_statement(transaction_of(&answer)?).await
     }
 
-    /// Registers a signed statement, a COSE_Sign1 message, and returns the transaction that has it. Repeatable.
+    /// Registers a signed statement (a COSE_Sign1 message) and returns the ID of the transaction that contains it. The
+    /// call is idempotent.
     ///
     /// # Errors
-    /// As [`Self::application`]: 400 with the failed check.
+    /// See [`Self::application`]. Includes 400 with the check that failed.
     pub async fn register_statement(&self, statement: Vec<u8>) -> Result<TxId> {
         let path = "/app/entries?waitForCommit=true";
         let answer = self.connection().post_change(path, Body::Cose(statement)).await?;
@@ -54,7 +55,7 @@ impl Service {
     /// Returns a registered statement with its receipt.
     ///
     /// # Errors
-    /// As [`Self::application`]; 404 if the transaction has registered none.
+    /// See [`Self::application`]. Includes 404 if the transaction did not register a statement.
     pub async fn registered_statement(&self, transaction: TxId) -> Result<Vec<u8>> {
         let path = format!("/app/entries/{transaction}/statement");
         let answer = self
@@ -63,17 +64,18 @@ impl Service {
         Ok(answer.body.to_vec())
     }
 
-    /// Returns the registered statements, the last one first; only those about `subject`, if it is given.
+    /// Returns the registered statements, newest first, optionally filtered by `subject`.
     ///
     /// # Errors
-    /// [`ClientError::Id`] for a subject with `&` or `=`. Reading a page fails as [`Self::application`].
+    /// [`ClientError::Id`] if the subject contains `&` or `=`. For errors while reading a page, see
+    /// [`Self::application`].
     pub fn statements(&self, subject: Option<&str>) -> Result<Pages<'_, StatementEntry>> {
         let path = format!("/app/entries{}", path::query(&[("subject", subject)])?);
         Ok(Pages::new(self, path, "the list of statements"))
     }
 }
 
-/// Returns the transaction that has the statement of a request.
+/// Returns the ID of the transaction that contains the statement, as reported in the response.
 fn transaction_of(answer: &Answer) -> Result<TxId> {
     let missing = || ClientError::malformed("the response", "the transaction ID is missing");
     answer.tx_id.ok_or_else(missing)

@@ -1,4 +1,4 @@
-//! Terms of contracts: what the service enforces beside the text.
+//! Contract terms: the parts of a contract that the service enforces, as opposed to its free-form text.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use time::format_description::well_known::Rfc3339;
 use super::{Budget, BudgetStatus, NextPolicy, Reason, path};
 use crate::{Action, ClientError, Deciders, Matter, Parties, Result, Service, concurrent::join_all};
 
-/// Contracts that are followed back from one that replaces them.
+/// Maximum number of predecessors to follow in a chain of replaced contracts.
 const MAX_REPLACED: usize = 100;
 
 /// Terms of a contract.
@@ -20,87 +20,89 @@ const MAX_REPLACED: usize = 100;
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Terms {
-    /// Ids of the members who decide on the contract; `None` for all members with a vote.
+    /// IDs of the members that vote on the contract. `None` means all voting members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parties: Option<Vec<String>>,
-    /// Time from which on nothing is released, such as `2027-06-30T00:00:00Z`.
+    /// Expiry time, after which no keys are released, such as `2027-06-30T00:00:00Z`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_until: Option<String>,
-    /// Budgets of releases to clean rooms.
+    /// Limits on the number of key releases to clean rooms.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub limits: Vec<Limit>,
-    /// Amounts that programs may spend.
+    /// Budgets that workloads can spend.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub budgets: Vec<Budget>,
-    /// The accepted contract that ends when this one is accepted.
+    /// ID of an accepted contract that this contract supersedes. The old contract ends when this one is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces: Option<String>,
-    /// Terms that this version of the library does not know.
+    /// Terms that this version of the library does not recognise.
     #[serde(flatten)]
     pub other: Map<String, Value>,
 }
 
-/// A budget of releases.
+/// A limit on the number of key releases.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Limit {
-    /// `secret`, `token`, `certificate` or `signature`.
+    /// Kind of item limited: `secret`, `token`, `certificate` or `signature`.
     pub kind: String,
-    /// Id of one secret; `None` for all items of the kind together.
+    /// ID of the secret that the limit applies to. If `None`, all items of the kind share the limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub item: Option<String>,
-    /// Number of releases: in all, or in each window.
+    /// Maximum number of key releases, either in total or per time window.
     pub most: u64,
-    /// Length of a window in seconds.
+    /// Length of the time window, in seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_seconds: Option<u64>,
 }
 
-/// The terms in force of an accepted contract, and what is left of them.
+/// The terms in force for an accepted contract, with the remaining limits and budgets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct TermsStatus {
-    /// Time by which the terms are judged: the later of the service's clock and the latest signed request.
+    /// The time at which the terms are evaluated: the service clock or the time of the latest signed request, whichever
+    /// is later.
     pub time: String,
-    /// Whether the terms allow releases now.
+    /// Whether the terms currently allow key releases.
     pub live: bool,
-    /// Reason, if they do not.
+    /// Why the terms do not allow key releases, if `live` is false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<Reason>,
-    /// The terms, as extended by the parties; `None` for a contract without terms.
+    /// The terms, including any extensions by the parties. `None` if the contract has no terms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub terms: Option<Terms>,
-    /// The contract that has replaced this one.
+    /// ID of the contract that replaced this contract.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<String>,
-    /// Releases that each limit still allows.
+    /// Number of key releases remaining under each limit.
     #[serde(default)]
     pub left: Vec<u64>,
-    /// The budgets, each with the amount that is left.
+    /// The budgets with their remaining amounts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub budgets: Vec<BudgetStatus>,
-    /// The policy of the clean rooms that was accepted for later.
+    /// An accepted attestation policy that takes effect at a later date.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_policy: Option<NextPolicy>,
 }
 
 impl Terms {
-    /// Returns the time from which on nothing is released, in seconds since 1970; `None` without one.
+    /// Returns the contract's expiry as Unix time in seconds, or `None` if it has no expiry.
     #[must_use]
     pub fn end(&self) -> Option<i64> {
         let end = time::OffsetDateTime::parse(self.valid_until.as_deref()?, &Rfc3339).ok()?;
         Some(end.unix_timestamp())
     }
 
-    /// Returns whether only the parties and their clean rooms read the text of the contract.
+    /// Returns whether the contract text is readable only by the parties and their clean rooms.
     #[must_use]
     pub fn is_sealed(&self) -> bool {
         self.other.get("sealed").and_then(Value::as_bool).unwrap_or_default()
     }
 
-    /// Returns who approves and receives results; `None` if the terms do not say, or in a form that this version does not know.
+    /// Returns the reviewers and recipients of results. Returns `None` if the terms do not specify them, or use a
+    /// format that this version does not recognise.
     #[must_use]
     pub fn results(&self) -> Option<ResultTerms> {
         ResultTerms::deserialize(self.other.get("results")?).ok()
@@ -114,7 +116,7 @@ impl From<&Terms> for TermsDocument {
 }
 
 impl Limit {
-    /// Creates a limit of `most` releases of a kind.
+    /// Creates a limit of `most` key releases of the given kind.
     #[must_use]
     pub fn new(kind: impl Into<String>, most: u64) -> Self {
         Self {
@@ -127,10 +129,10 @@ impl Limit {
 }
 
 impl Service {
-    /// As [`Self::put_contract`], with terms; `None` removes them.
+    /// Like [`Self::put_contract`], but also sets the terms. Passing `None` removes them.
     ///
     /// # Errors
-    /// As [`Self::put_contract`]; 400 `InvalidTerms` or `TermsNotSupported`, 403 `NotParty`.
+    /// See [`Self::put_contract`]. Includes 400 `InvalidTerms` or `TermsNotSupported`, and 403 `NotParty`.
     pub async fn put_contract_with_terms(
         &self,
         id: &str,
@@ -144,32 +146,33 @@ impl Service {
         self.put_draft(&path::contract(id)?, draft).await
     }
 
-    /// Returns the terms in force of an accepted contract.
+    /// Returns the terms in force for an accepted contract.
     ///
     /// # Errors
-    /// As [`Self::application`]: 404 `ContractNotAccepted`.
+    /// See [`Self::application`]. Includes 404 `ContractNotAccepted`.
     pub async fn contract_terms(&self, contract: &str) -> Result<TermsStatus> {
         let path = path::contract(contract)? + "/terms";
         self.fetch(&path, "the contract terms").await
     }
 
-    /// Returns the parties in force of a contract; `None` if it names none, or is not accepted.
+    /// Returns a contract's current parties, or `None` if the contract lists no parties or has not been accepted.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn parties_in_force(&self, contract: &str) -> Result<Parties> {
         match self.contract_terms(contract).await {
-            // A policy can be voted together with its contract, a draft can replace what never existed, and a service of an earlier
-            // version has no terms.
+            // Missing terms are not an error: a policy can be proposed together with its contract, a draft can replace
+            // a contract that never existed, and older services do not support terms.
             Err(ClientError::Refused { status: 404 | 405, .. } | ClientError::Name { .. }) => Ok(None),
             status => Ok(status?.terms.and_then(|terms| terms.parties)),
         }
     }
 
-    /// Returns who must agree to a proposal under the shipped constitution. The terms of each contract are requested once.
+    /// Returns the members that must approve a proposal under the built-in constitution. Each contract's terms are
+    /// fetched only once.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn deciders(&self, actions: &[Action]) -> Result<Deciders> {
         let matter = Matter::new(actions);
         let contracts = matter.contracts();
@@ -182,23 +185,23 @@ impl Service {
         Ok(matter.deciders(&in_force?))
     }
 
-    /// Returns what was spent of the budgets of all contracts that one with these terms replaces, in thousandths that are rounded up, by
-    /// their names. [`Self::spending_before`] is exact.
+    /// Returns the amount spent from each budget, by name, across all contracts that a contract with these terms
+    /// replaces. Amounts are in thousandths, rounded up. Use [`Self::spending_before`] for exact amounts.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn spent_before(&self, terms: &Terms) -> Result<Option<BTreeMap<String, u64>>> {
         let spent = self.sums_before(terms).await?;
         let rounded = |(name, sum): (String, Amount)| (name, sum.thousandths_up());
         Ok(spent.map(|spent| spent.into_iter().map(rounded).collect()))
     }
 
-    /// Returns what was spent of the budgets of all contracts that one with these terms replaces, such as `6.000`, by their names. Its
-    /// budgets of the same names go on with these sums, and others begin anew. `None` if it has no budgets, or replaces no accepted
-    /// contract.
+    /// Returns the amount spent from each budget (such as `6.000`), by name, across all contracts that a contract with
+    /// these terms replaces. Budgets with the same name carry this spending over, and other budgets start from zero.
+    /// Returns `None` if the terms have no budgets or do not replace an accepted contract.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn spending_before(&self, terms: &Terms) -> Result<Option<BTreeMap<String, String>>> {
         let spent = self.sums_before(terms).await?;
         Ok(spent.map(|spent| spent.into_iter().map(|(name, sum)| (name, sum.to_string())).collect()))
@@ -219,7 +222,8 @@ impl Service {
                 status => status?,
             };
             for budget in status.budgets {
-                // A later contract with a smaller budget shows only a part of the sum.
+                // Take the maximum, because a later contract with a smaller budget reports only part of the total
+                // spent.
                 let sum: &mut Amount = spent.entry(budget.name.clone()).or_default();
                 *sum = budget.spent().max(*sum);
             }

@@ -12,24 +12,24 @@ use crate::{Body, Result, Service};
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserIdentity {
-    /// Claim `oid` of the user's tokens.
+    /// The `oid` claim in the user's tokens.
     pub id: String,
-    /// Type of the account: `microsoft`.
+    /// Account type: `microsoft`.
     #[serde(default)]
     pub account_type: String,
-    /// Accepted invitation of the user.
+    /// ID of the invitation that the user accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub invitation_id: Option<String>,
-    /// Registered data of the user.
+    /// The user's registered tenant and display name.
     #[serde(default)]
     pub data: UserData,
 }
 
-/// Registered data of a user.
+/// The tenant and display name registered for a user.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserData {
-    /// Claim `tid` of the user's tokens.
+    /// The `tid` claim in the user's tokens.
     #[serde(default)]
     pub tenant_id: String,
     /// Display name.
@@ -37,14 +37,14 @@ pub struct UserData {
     pub identifier: Option<String>,
 }
 
-/// An invitation. Any caller whose token has the claims can accept it.
+/// An invitation to become a user. Any caller whose token contains the required claims can accept it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserInvitation {
-    /// Id of the invitation.
+    /// Invitation ID.
     #[serde(rename = "invitationId")]
     pub id: String,
-    /// Type of the account: `microsoft`.
+    /// Account type: `microsoft`.
     #[serde(default)]
     pub account_type: String,
     /// Required claims, each with its accepted values.
@@ -61,18 +61,18 @@ pub struct UserInvitation {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserInfo {
-    /// Claim `oid` of the user's token.
+    /// The `oid` claim in the user's token.
     pub user_id: String,
-    /// Tenant of the user.
+    /// The user's tenant.
     #[serde(default)]
     pub data: UserData,
 }
 
 impl Service {
-    /// Returns the users that authenticate with tokens, sorted by id.
+    /// Returns the token-authenticated users, sorted by ID.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn user_identities(&self) -> Result<Vec<UserIdentity>> {
         let answer = self.connection().get("/app/users/identities").await?;
         let mut users: Vec<UserIdentity> = answer.list("the list of users")?;
@@ -80,10 +80,11 @@ impl Service {
         Ok(users)
     }
 
-    /// Returns the invitations, sorted by id. A caller that is not a user yet gets those that its token can accept.
+    /// Returns the user invitations, sorted by ID. A caller that is not yet a user sees only the invitations that its
+    /// token can accept.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn user_invitations(&self) -> Result<Vec<UserInvitation>> {
         let answer = self.connection().get("/app/users/invitations").await?;
         let mut invitations: Vec<UserInvitation> = answer.list("the list of invitations")?;
@@ -91,19 +92,19 @@ impl Service {
         Ok(invitations)
     }
 
-    /// Returns an invitation.
+    /// Returns the user invitation with the given ID.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn user_invitation(&self, id: &str) -> Result<UserInvitation> {
         let path = format!("/app/users/invitations/{}", path::segment("invitation", id)?);
         self.read(&path, "the invitation").await
     }
 
-    /// Accepts an invitation with the caller's token.
+    /// Accepts an invitation using the caller's token.
     ///
     /// # Errors
-    /// As [`Self::application`]: 403 `TokenClaimMismatch`, 409 `InvitationNotOpen`.
+    /// See [`Self::application`]. Includes 403 `TokenClaimMismatch` and 409 `InvitationNotOpen`.
     pub async fn accept_invitation(&self, id: &str) -> Result<()> {
         let path = format!("/app/users/invitations/{}/accept", path::segment("invitation", id)?);
         self.connection().post(&path, Body::Empty).await.map(drop)

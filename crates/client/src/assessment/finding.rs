@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// Name of the finding that the launch measurement of a node may not cover cgs.
+/// Name of the finding which warns that a node's launch measurement may not cover cgs.
 pub const LAUNCH_MEASUREMENT: &str = "launch measurement";
 
 /// Name of the finding about the attestation evidence of a node.
@@ -20,7 +20,7 @@ pub const SERVICE_CERTIFICATE: &str = "service certificate";
 /// Name of the finding about the audiences that user tokens must have.
 pub const TOKEN_AUDIENCE: &str = "token audience";
 
-// Ends of the subjects of texts, for `Finding::subject`.
+// Message fragments that mark where a finding's subject ends. Used by `Finding::subject`.
 pub(super) const RENEWABLE: &str = "; the members can vote to renew it";
 
 pub(super) const FOR_ANY_AUDIENCE: &str = " are accepted for any audience";
@@ -29,26 +29,26 @@ pub(super) const FOR_ANY_AUDIENCE: &str = " are accepted for any audience";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Level {
-    /// As expected.
+    /// The check found what was expected.
     Good,
-    /// Information.
+    /// The finding is informational.
     Note,
-    /// Needs attention.
+    /// The finding needs attention.
     Warning,
-    /// Not proven by attestation evidence.
+    /// The property is not proven by attestation evidence.
     NotVerifiable,
-    /// Not as expected.
+    /// The finding contradicts the expectations.
     Failure,
 }
 
-/// Result of one check.
+/// The result of one check in an assessment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// Severity.
+    /// Severity of the finding.
     pub level: Level,
     /// Name of the check.
     pub what: &'static str,
-    /// Result.
+    /// Human-readable description of what the check found.
     pub text: String,
 }
 
@@ -61,7 +61,8 @@ impl Finding {
         }
     }
 
-    /// Returns what the text names, without the advice: when a certificate ends, whose tokens are accepted, or where private keys are.
+    /// Returns the factual part of the message without the advice: when a certificate expires, which issuers' tokens
+    /// are accepted, or where private keys were found.
     #[must_use]
     pub fn subject(&self) -> &str {
         let subject = match self.what {

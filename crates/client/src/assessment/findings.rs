@@ -1,4 +1,4 @@
-//! The checks of an assessment: each compares facts about a service with the expectations of a member.
+//! The individual checks in an assessment. Each check compares facts about a service with a member's expectations.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{API_VERSION, Body, ClientError, Connection, ExposedRecord, Invitation, Result, Resume, node_attestation};
 
-/// Evidence format of the platform `virtual`, which proves nothing.
+/// Evidence format of the `virtual` platform. This evidence provides no security guarantees.
 pub(super) const VIRTUAL: &str = "Insecure_Virtual";
 
 pub(super) fn all(
@@ -85,7 +85,7 @@ fn identity(pinned: &Certificate, facts: &Facts) -> Result<Finding> {
     })
 }
 
-/// Verifies the evidence, and compares it with the promised policy or the accepted join policy.
+/// Verifies the node's attestation evidence against the promised policy or the accepted join policy.
 fn evidence(connection: &Connection, facts: &Facts, invitation: Option<&Invitation>) -> Result<Finding> {
     let what = EVIDENCE;
     let failure = |why: String| Ok(Finding::new(Level::Failure, what, why));
@@ -125,8 +125,8 @@ fn evidence(connection: &Connection, facts: &Facts, invitation: Option<&Invitati
     })
 }
 
-/// Warns that verified evidence may say nothing about the program. Anybody can sign an endorsement, so only Microsoft's endorsement of
-/// its utility VM shows that the guest enforces the container policy in the host data.
+/// Warns that verified evidence may not identify the running program. Anyone can sign an endorsement, so only
+/// Microsoft's endorsement of its utility VM shows that the guest enforces the container policy in the host data.
 fn bare_measurement(endorsement: Option<&uvm::Endorsement>) -> Option<Finding> {
     if endorsement
         .is_some_and(|endorsement| endorsement.did == uvm::AZURE_ISSUER && endorsement.feed == uvm::AZURE_FEED)
@@ -140,7 +140,7 @@ fn bare_measurement(endorsement: Option<&uvm::Endorsement>) -> Option<Finding> {
     Some(Finding::new(Level::Warning, LAUNCH_MEASUREMENT, text))
 }
 
-/// Checks that the evidence, the node id and the TLS connection are about the same key.
+/// Checks that the evidence, the node ID and the TLS connection all refer to the same key.
 fn node_key(facts: &Facts) -> Result<Option<Finding>> {
     let what = "node key";
     if let Some(tls) = &facts.tls {
@@ -172,18 +172,19 @@ fn node_key(facts: &Facts) -> Result<Option<Finding>> {
     }))
 }
 
-/// Returns the node id in virtual evidence: base64 of a JSON document whose report data start with the digest of the
-/// node's key.
+/// Extracts the node ID from virtual evidence. The evidence is a base64-encoded JSON document whose report data starts
+/// with the digest of the node's key.
 fn bound_key(raw: &str) -> Option<String> {
     let quote: serde_json::Value = serde_json::from_slice(&BASE64_STANDARD.decode(raw).ok()?).ok()?;
     let data = BASE64_STANDARD.decode(quote.get("report_data")?.as_str()?).ok()?;
     Some(hex::encode(data.get(..32)?))
 }
 
-/// Most characters of a program that a finding shows.
+/// Maximum number of characters of a join program to show in a finding.
 const MAX_PROGRAM: usize = 4000;
 
-/// Warns that the members have left the choice of the nodes' software to those whose statements their program accepts.
+/// Warns that the members have delegated the choice of node software to any issuer whose statements their join program
+/// accepts.
 fn join_program(program: &str) -> Finding {
     let shown: String = program.chars().take(MAX_PROGRAM).collect();
     let rest = if shown.len() < program.len() {
@@ -266,8 +267,8 @@ fn certificate(what: &'static str, certificate: &Certificate, now: i64) -> Optio
     expiry(certificate, now).map(|text| Finding::new(Level::Warning, what, format!("{text}{RENEWABLE}")))
 }
 
-/// Warns about private keys in public records. `None` if the service does not have the endpoint, or the caller is not a
-/// member.
+/// Warns about private keys found in public records. Returns `None` if the service lacks the endpoint or the caller is
+/// not a member.
 pub(super) fn private_keys(exposed: Result<Vec<ExposedRecord>>) -> Result<Option<Finding>> {
     const NAMED: usize = 10;
     let what = PRIVATE_KEYS;
@@ -339,8 +340,8 @@ fn compare_invitation(
     Ok(findings)
 }
 
-/// Warns about token issuers without audiences, whose tokens for other services are accepted. `None` if there are no
-/// issuers.
+/// Warns about token issuers that have no audience restriction, because tokens that they issue for other services are
+/// accepted too. Returns `None` if there are no issuers.
 pub(super) fn audiences(voted: &BTreeMap<String, Vec<String>>) -> Option<Finding> {
     let what = TOKEN_AUDIENCE;
     let open: Vec<&str> = voted
@@ -360,7 +361,7 @@ pub(super) fn audiences(voted: &BTreeMap<String, Vec<String>>) -> Option<Finding
     Some(Finding::new(Level::Warning, what, text))
 }
 
-/// Says what those can read who reach the address of the service, and do not sign in.
+/// Reports what an unauthenticated caller who can reach the service is able to read.
 pub(super) async fn strangers(connection: &Connection) -> Finding {
     let what = "who can read";
     let path = format!("/gov/service/members?{API_VERSION}");

@@ -5,47 +5,46 @@ use serde::{Deserialize, Serialize};
 use super::Facts;
 use crate::{AppVersion, Member, Result, Service};
 
-/// The assessed state of a service, in a form that can be stored and compared.
+/// A snapshot of the assessed service state that can be stored and compared.
 ///
-/// Every change of the constitution or of the members is an accepted proposal, and accepted proposals are never
-/// removed (D5). Two equal values therefore mean that there was no decision in between, not even one that was
-/// reverted.
+/// Every change to the constitution or the membership is an accepted proposal, and accepted proposals are never removed
+/// (D5). If two snapshots are equal, no decision was made between them, not even one that was later reverted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Judged {
-    /// Last transaction that was read.
+    /// ID of the latest transaction when the state was read.
     pub transaction_id: String,
-    /// SHA-256 of the service certificate, hex.
+    /// Hex-encoded SHA-256 hash of the service certificate.
     pub service: String,
-    /// `Opening`, `Open`, …
+    /// Service status, such as `Opening` or `Open`.
     pub status: String,
-    /// SHA-256 of the constitution, hex.
+    /// Hex-encoded SHA-256 hash of the constitution.
     pub constitution_digest: String,
     /// Version and build of the application.
     pub application: AppVersion,
     /// Format of the attestation evidence, for example `Insecure_Virtual`.
     pub platform: String,
-    /// Launch measurement in the attestation evidence, hex.
+    /// Hex-encoded launch measurement from the attestation evidence.
     pub measurement: String,
-    /// Restart mode.
+    /// The service's resume mode, which determines who must confirm a restart.
     pub resume: String,
-    /// Number of recovery shares that restore the ledger secret.
+    /// Number of recovery shares needed to restore the ledger secret.
     pub recovery_threshold: u64,
-    /// Members, by id.
+    /// The members, keyed by ID.
     pub members: BTreeMap<String, JudgedMember>,
-    /// Ids of all accepted proposals.
+    /// IDs of all accepted proposals.
     pub accepted_proposals: Vec<String>,
 }
 
-/// The assessed properties of a member. Its status is not among them, so other members can activate their membership
-/// in the meantime.
+/// The assessed properties of a member. Membership status is deliberately excluded, so that other members can become
+/// active without invalidating the assessment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JudgedMember {
-    /// Name in the member data.
+    /// The member's name, taken from its member data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// SHA-256 of the member data, hex.
+    /// Hex-encoded SHA-256 hash of the member data.
     pub data_digest: String,
-    /// Role in disaster recovery.
+    /// The member's role in disaster recovery.
     pub recovery_role: String,
 }
 
@@ -85,7 +84,8 @@ impl Judged {
         })
     }
 
-    /// Lists the differences of `later`; empty if a member that has assessed `self` may acknowledge `later`.
+    /// Describes how `later` differs from `self`. If the list is empty, a member that assessed `self` can acknowledge
+    /// `later`.
     #[must_use]
     pub fn changes(&self, later: &Self) -> Vec<String> {
         let mut changes = Vec::new();

@@ -2,33 +2,35 @@ use serde::Serialize;
 
 use crate::{Member, Names};
 
-/// Actions that a party can take without the agreement of any other (D32).
+/// Actions that a party can take without any other party's agreement (D32).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Power {
-    /// Party.
+    /// Comma-separated names of the parties that hold the power.
     pub who: String,
-    /// Actions.
+    /// Semicolon-separated descriptions of the actions.
     pub what: String,
 }
 
-/// Party of a [`Power`]: who runs the machines.
+/// The [`Power`] holder label for whoever runs the host machines.
 pub const HOST_OPERATOR: &str = "the operator of the host";
-/// Party of a [`Power`]: everybody, under another constitution than the shipped one.
+/// The [`Power`] holder label used when the constitution differs from the bundled one, so that any party may hold the
+/// power.
 pub const ANY_PARTY: &str = "any party";
-/// Party of a [`Power`].
+/// The [`Power`] holder label for a power that every member holds individually.
 pub const EACH_MEMBER: &str = "each member";
-/// Party of a [`Power`].
+/// The [`Power`] holder label for all voting members but one, acting together.
 pub const ALL_BUT_ONE: &str = "all voting members but one together";
-/// Ends the actions of an operator whom no processor limits.
+/// Suffix added to the host operator's actions when no TEE restricts them.
 const UNLIMITED: &str = " (virtual platform)";
 
 impl Power {
-    /// Returns the names of the parties; one of the constants above stands for parties that have no name.
+    /// Returns the names of the parties that hold the power. Unnamed parties are represented by a label such as
+    /// [`HOST_OPERATOR`].
     pub fn parties(&self) -> impl Iterator<Item = &str> {
         self.who.split(", ")
     }
 
-    /// Returns the actions one by one.
+    /// Returns the individual actions.
     pub fn actions(&self) -> impl Iterator<Item = &str> {
         self.what.trim_end_matches(UNLIMITED).split("; ")
     }
@@ -51,7 +53,7 @@ const CGS_OPERATOR: &str = "replace the constitution, and therefore change anyth
                             autoapprove-constitution-proposal option is enabled";
 const CONTRACT_OPERATOR: &str = "set the deployment and attestation policy of accepted contracts while the \
                                  corresponding autoapprove option is enabled";
-/// Powers of members whose agreement is not required. Their rejection still counts.
+/// Powers of non-voting members. Their approval is not required, but their rejection still counts.
 const UNCOUNTED: &str =
     "reject a contract, policy or document; disable a contract's logging and telemetry; edit drafts";
 const MEMBER: &str = "reject a contract, policy or document; block any other proposal by not voting; disable a \
@@ -60,17 +62,17 @@ const MEMBER: &str = "reject a contract, policy or document; block any other pro
 const SOLE_MEMBER: &str = "make any decision, as the only active voting member";
 
 const OWN_KEYS: &str = "replace its own certificate and encryption key, using its signing key or spare key";
-/// Power of all voting members but one, together.
+/// The power that all voting members but one hold jointly.
 const ALL_OTHERS: &str = "remove a member whose key is lost, which deletes its secrets and stops its contracts (after \
                           30 days, unless that member signs any request first)";
-/// The same where they are a single member.
+/// The power to remove the other voting member when there are only two. Replaces `ALL_OTHERS` in that case.
 const OTHER_OF_TWO: &str = "remove the other voting member, which deletes its secrets and stops its contracts (after \
                             30 days, unless that member signs any request first)";
 
 const SHARE: &str = "decrypt all secrets from a copy of the ledger, because one recovery share is enough";
 
-/// Returns the powers of each single party under the shipped constitution. Under another constitution they are
-/// unknown. Parties with the same powers are merged.
+/// Returns the actions that each party can take unilaterally under the bundled constitution. Under any other
+/// constitution, the powers are reported as unknown. Parties with identical powers are merged into one entry.
 #[must_use]
 pub fn powers(members: &[Member], recovery_threshold: u64, shipped: bool, is_virtual: bool) -> Vec<Power> {
     let mut powers = vec![if is_virtual {

@@ -1,4 +1,4 @@
-//! Findings about recovery shares: how many of them restore the service, and who holds them.
+//! Findings about recovery shares: how many are needed to recover the service, and which members hold them.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::{
     recovery::{REHEARSAL_DAYS, votes_to_reopen},
 };
 
-/// Says how many recovery shares restore the service.
+/// Reports how many recovery shares are needed to recover the service.
 pub(super) fn recovery(judged: &Judged) -> Finding {
     let holds = |role: &str| {
         judged
@@ -45,7 +45,7 @@ pub(super) fn recovery(judged: &Judged) -> Finding {
     Finding::new(level, "recovery", text)
 }
 
-/// Names the members who could recover the service today: only active ones hold a share.
+/// Lists the members that could currently recover the service. Only active members hold a recovery share.
 pub(super) fn share_holders(members: &[Member], threshold: u64, constitution: &str, shipped: &str) -> Finding {
     let names = Names::new(members);
     let those_who = |hold: fn(&Member) -> bool| -> Vec<&str> {
@@ -93,7 +93,7 @@ pub(super) fn share_holders(members: &[Member], threshold: u64, constitution: &s
     )
 }
 
-/// Lists members who can each recover the service without the others.
+/// Formats a list of members, each of whom can recover the service alone.
 fn alone(names: &[&str]) -> String {
     match names {
         [name] => format!("{name} alone"),
@@ -101,7 +101,8 @@ fn alone(names: &[&str]) -> String {
     }
 }
 
-/// Says whose votes it takes as well to open a recovered service, if those who hold enough shares are too few.
+/// Describes the votes needed to open a recovered service, if the members that hold enough recovery shares cannot open
+/// it alone.
 fn votes(members: &[Member], threshold: u64, constitution: &str, shipped: &str) -> String {
     let needed = votes_to_reopen(members, threshold, constitution);
     let is_enough = u64::try_from(needed).unwrap_or(u64::MAX) <= threshold.max(1);
@@ -125,8 +126,9 @@ fn votes(members: &[Member], threshold: u64, constitution: &str, shipped: &str) 
     format!(". Opening the recovered service requires a vote from every voting member{advice}")
 }
 
-/// Says how many members have proven that their recovery shares open. `rehearsals` has the time of the last proof by member id, and `now` is
-/// in seconds since 1970 as well. Returns `None` if nobody has a share.
+/// Reports how many members have proven in a recovery drill that they can decrypt their share. `rehearsals` maps member
+/// IDs to the time of their last drill. Those times and `now` are Unix time in seconds. Returns `None` if no member
+/// holds a share.
 pub(super) fn rehearsed(members: &[Member], rehearsals: &BTreeMap<String, i64>, now: i64) -> Option<Finding> {
     let holders: Vec<&Member> = members
         .iter()

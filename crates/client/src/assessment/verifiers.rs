@@ -1,4 +1,4 @@
-//! Verifiers that the members trust besides the makers of processors: policies of clean rooms name them.
+//! Finds the third-party verifiers that clean room policies trust in addition to the CPU vendors.
 
 use std::collections::BTreeMap;
 
@@ -7,25 +7,26 @@ use text_diff::one_line;
 use super::{Finding, Level};
 use crate::{ClientError, ContractState, Result, Service, concurrent::join_all};
 
-/// Most contracts whose policies are read.
+/// Maximum number of contracts whose policies are checked.
 const MAX_CONTRACTS: usize = 200;
 
-/// Verifiers that policies of clean rooms trust besides the makers of processors.
+/// The third-party verifiers that clean room policies trust in addition to the CPU vendors.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct TrustedVerifiers {
-    /// Names them, each with the contracts. `None` if there are none, or the service does not show its contracts yet.
+    /// A finding that lists each verifier with the contracts that trust it. `None` if there are no such verifiers, or
+    /// the service does not list its contracts yet.
     pub finding: Option<Finding>,
-    /// Times from which on accepted policies take the place of others, such as `2027-06-30T00:00:00Z`. Without a decision of the
-    /// members, nothing changes before.
+    /// Times at which scheduled policies take effect, such as `2027-06-30T00:00:00Z`. Until then, the trusted verifiers
+    /// can change only through a vote.
     pub changes: Vec<String>,
 }
 
 impl TrustedVerifiers {
-    /// Reads the policies of all accepted contracts.
+    /// Reads the attestation policies of all accepted contracts.
     ///
     /// # Errors
-    /// Errors of the connection.
+    /// Fails on connection errors.
     pub async fn of(service: &Service) -> Result<Self> {
         let mut contracts = match service.contracts(Some(ContractState::Accepted)).await {
             Err(ClientError::Refused { .. }) => return Ok(Self::default()),
@@ -56,10 +57,10 @@ impl TrustedVerifiers {
     }
 }
 
-/// Returns the finding of [`TrustedVerifiers`].
+/// Returns the finding that lists the [`TrustedVerifiers`].
 ///
 /// # Errors
-/// Errors of the connection.
+/// Fails on connection errors.
 pub async fn trusted_verifiers(service: &Service) -> Result<Option<Finding>> {
     Ok(TrustedVerifiers::of(service).await?.finding)
 }

@@ -1,4 +1,4 @@
-//! The files of a copy.
+//! The on-disk layout of a ledger backup.
 
 use std::{
     collections::BTreeMap,
@@ -22,31 +22,32 @@ use super::{BackupError, Damage};
 
 pub(super) const LOCK: &str = "backup.lock";
 pub(super) const LEDGER: &str = "ledger";
-/// Files and folders that systems keep in the root of a disk or share, besides those whose names begin with one of
+/// Files and directories that operating systems create in the root of a disk or network share. See also
 /// [`SYSTEM_PREFIXES`].
 const SYSTEM_FILES: [&str; 4] = ["lost+found", "System Volume Information", "Thumbs.db", "desktop.ini"];
-/// Of hidden files (`.DS_Store`, `.Trash-1000`), and of folders of network storage (`@eaDir`, `#recycle`, `$RECYCLE.BIN`).
+/// Name prefixes of hidden files (`.DS_Store`, `.Trash-1000`) and of network storage directories (`@eaDir`, `#recycle`,
+/// `$RECYCLE.BIN`).
 const SYSTEM_PREFIXES: [char; 4] = ['.', '@', '#', '$'];
 
-/// The directory of a copy, locked for this process.
+/// A backup directory, locked for exclusive use by this process.
 #[derive(Debug)]
 pub(super) struct Directory {
     path: PathBuf,
     _lock: File,
 }
 
-/// The verified part of a copy.
+/// The part of a backup that passed verification.
 #[derive(Debug)]
 pub(super) struct VerifiedPart {
-    /// The state after the complete chunks.
+    /// Verification state after the last intact complete chunk.
     pub(super) complete: Continuation,
-    /// The last transaction, if nothing is damaged.
+    /// The last verified transaction, if no chunk is damaged.
     pub(super) last: Option<TxId>,
-    /// The next chunk, if it is missing or damaged.
+    /// The first chunk that is missing or damaged, if any.
     pub(super) damaged: Option<Damage>,
 }
 
-/// Runs work that reads files on a thread that may block.
+/// Runs blocking file I/O on Tokio's blocking thread pool.
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done,
@@ -72,7 +73,7 @@ impl Directory {
                     directory: path.to_owned(),
                 });
             }
-            // Shares of other machines often have no locks.
+            // Network file systems often do not support locking.
             Err(TryLockError::Error(why)) if has_no_locks(&why) => {
                 tracing::warn!(
                     directory = %path.display(),
@@ -108,12 +109,12 @@ impl Directory {
         self.path.join("snapshots")
     }
 
-    /// Returns the path of a file that is not verified yet.
+    /// Returns the staging path for a file that has not been verified yet.
     pub(super) fn incoming(&self, file: &str) -> PathBuf {
         self.path.join("incoming").join(file)
     }
 
-    /// Returns the path of a complete chunk or a snapshot.
+    /// Returns the final path of a complete chunk or snapshot.
     pub(super) fn path_of(&self, name: &str) -> PathBuf {
         let folder = if SnapshotName::is_snapshot(name) {
             self.snapshot_files()
@@ -123,7 +124,7 @@ impl Directory {
         folder.join(name)
     }
 
-    /// Returns the complete chunks, in order. Some may be missing between them.
+    /// Returns the complete chunks in order. The sequence may have gaps.
     pub(super) fn chunks(&self) -> Result<Vec<ChunkName>, BackupError> {
         let names = files::names(&self.ledger()).map_err(BackupError::damaged("ledger"))?;
         let chunks = names.iter().filter_map(|name| name.parse::<ChunkName>().ok());
@@ -139,8 +140,9 @@ impl Directory {
         files::snapshots(&self.snapshot_files()).map_err(BackupError::damaged("snapshots"))
     }
 
-    /// Returns where the verification of the chunks begins: after the last snapshot at the end of a chunk which `is_recorded`
-    /// together with all chunks up to it, or at the first transaction.
+    /// Returns the point from which to verify chunks. This is the latest snapshot that falls on a chunk boundary and
+    /// for which `is_recorded` confirms the snapshot and all preceding chunks. Without such a snapshot, verification
+    /// starts at the first transaction.
     pub(super) fn verified_start(
         &self,
         is_recorded: impl Fn(&SnapshotName) -> bool,
@@ -149,7 +151,7 @@ impl Directory {
         let ends_chunk = |name: &SnapshotName| chunks.iter().any(|chunk| chunk.end == Some(name.seqno));
         let usable = |name: &SnapshotName| ends_chunk(name) && is_recorded(name);
         for name in self.snapshots()?.into_iter().rev().filter(usable) {
-            // A snapshot only saves time.
+            // Snapshots only speed up verification, so an unreadable snapshot can be skipped.
             let snapshot = files::read_snapshot(&self.snapshot_files(), name);
             if let Ok(verified) = snapshot.and_then(|snapshot| Continuation::after(&snapshot)) {
                 return Ok(verified);
@@ -158,7 +160,7 @@ impl Directory {
         Ok(Continuation::default())
     }
 
-    /// Verifies the chunks from `complete` on, up to the first one that is missing or damaged.
+    /// Verifies the chunks that follow `complete`, stopping at the first missing or damaged chunk.
     pub(super) fn verify_chunks(&self, mut complete: Continuation) -> Result<VerifiedPart, BackupError> {
         let chunks: BTreeMap<u64, ChunkName> = self.chunks()?.into_iter().map(|name| (name.start, name)).collect();
         let last_start = chunks.keys().last().copied().unwrap_or_default();
@@ -190,7 +192,7 @@ impl Directory {
         Ok(verified)
     }
 
-    /// Verifies the chunk that still grows, if there is one.
+    /// Verifies the incomplete final chunk, if there is one.
     fn verify_open(&self, verified: &mut VerifiedPart) -> Result<(), BackupError> {
         let name = ChunkName::open(verified.complete.next_seqno());
         let mut all = verified.complete.clone();
@@ -209,7 +211,8 @@ impl Directory {
         Ok(())
     }
 
-    /// Returns the last transaction in the files, which are not verified; `None` if there is none that can be read.
+    /// Returns the last transaction found in the chunk files, without verifying them. Returns `None` if no transaction
+    /// is readable.
     pub(super) fn claimed_last(&self) -> Result<Option<TxId>, BackupError> {
         let complete = self.chunks()?;
         let open = complete.last().and_then(|last| last.end).map_or(1, |end| end + 1);
@@ -231,7 +234,7 @@ impl Directory {
         Ok(None)
     }
 
-    /// Keeps a damaged file apart, if it exists, so that another one can take its place.
+    /// Moves a damaged file, if it exists, to `incoming/` so that it can be replaced.
     pub(super) fn set_aside(&self, name: &str) -> Result<(), BackupError> {
         let kept = self.incoming(&format!("{name}.damaged"));
         match fs::rename(self.path_of(name), &kept) {
@@ -240,7 +243,8 @@ impl Directory {
         }
     }
 
-    /// Gives a file its name that has the digest of the damaged one.
+    /// Moves a downloaded replacement into place. The replacement must have the digest that was recorded for the
+    /// damaged file.
     pub(super) fn replace(&self, name: &str) -> Result<(), BackupError> {
         let folder = if SnapshotName::is_snapshot(name) {
             self.snapshot_files()
@@ -250,7 +254,7 @@ impl Directory {
         rename(&self.incoming(name), &folder, name)
     }
 
-    /// Computes the digest of a chunk, as in RFC 9530.
+    /// Computes a chunk's digest in RFC 9530 format.
     pub(super) async fn digest(&self, name: ChunkName) -> Result<String, BackupError> {
         let path = self.ledger().join(name.to_string());
         blocking(move || {
@@ -262,7 +266,7 @@ impl Directory {
         .await
     }
 
-    /// Removes a file that was not verified.
+    /// Deletes an unverified file from `incoming/`.
     pub(super) fn discard(&self, file: &str) -> Result<(), BackupError> {
         let path = self.incoming(file);
         match fs::remove_file(&path) {
@@ -271,7 +275,7 @@ impl Directory {
         }
     }
 
-    /// Sets a file aside that does not continue the copy.
+    /// Sets aside a downloaded file that is not a valid continuation of the backup, and returns the error to report.
     pub(super) fn refuse(&self, file: &str, why: impl ToString) -> BackupError {
         let kept = self.incoming(&format!("{file}.refused"));
         match fs::rename(self.incoming(file), &kept) {
@@ -283,7 +287,7 @@ impl Directory {
         }
     }
 
-    /// Marks a file as a chunk without position table. Its node may have completed it during the download.
+    /// Marks a downloaded chunk as having no position table. The node may have completed the chunk during the download.
     pub(super) fn mark_open(&self, file: &str) -> Result<(), BackupError> {
         let path = self.incoming(file);
         let header = [0; CHUNK_HEADER_LEN as usize];
@@ -294,7 +298,7 @@ impl Directory {
         written.map_err(BackupError::file(path))
     }
 
-    /// Verifies a fetched chunk, which must continue `before`.
+    /// Verifies a downloaded chunk as a continuation of the state `before`.
     pub(super) async fn verify_incoming(
         &self,
         file: &str,
@@ -312,7 +316,7 @@ impl Directory {
         .await
     }
 
-    /// Verifies the snapshot in a file.
+    /// Verifies the snapshot file at `path` against the given service certificates.
     pub(super) async fn verify_snapshot(
         &self,
         name: SnapshotName,
@@ -326,8 +330,8 @@ impl Directory {
         .await
     }
 
-    /// Gives a verified chunk its name. It replaces the copy of the same chunk while that was being written, which it
-    /// must contain.
+    /// Moves a verified chunk to its final name. If the backup has an incomplete copy of the same chunk, the new chunk
+    /// must extend that copy, and replaces it.
     pub(super) fn keep_chunk(&self, file: &str, name: ChunkName) -> Result<(), BackupError> {
         let incoming = self.incoming(file);
         let ledger = self.ledger();
@@ -342,7 +346,7 @@ impl Directory {
         Ok(())
     }
 
-    /// Gives a verified snapshot its name.
+    /// Moves a verified snapshot to its final name.
     pub(super) fn keep_snapshot(&self, name: SnapshotName) -> Result<(), BackupError> {
         rename(
             &self.incoming(&name.to_string()),
@@ -366,26 +370,27 @@ fn has_files(path: &Path) -> Result<bool, BackupError> {
         .any(|entry| !is_of_system(&entry.file_name().to_string_lossy())))
 }
 
-/// Returns whether a system, and no user, has made a file of this name.
+/// Returns whether a file with this name was created by an operating system or storage device rather than by a user.
 fn is_of_system(name: &str) -> bool {
     SYSTEM_FILES.contains(&name) || name.starts_with(SYSTEM_PREFIXES)
 }
 
-/// Returns whether a file system cannot lock files: it does not support that, or its server answers no such request.
+/// Returns whether an error means that file locking is unavailable, because either the file system or its server does
+/// not support it.
 fn has_no_locks(why: &std::io::Error) -> bool {
     /// Linux's `ENOLCK`.
     const NO_LOCKS: i32 = 37;
     why.kind() == ErrorKind::Unsupported || why.raw_os_error() == Some(NO_LOCKS)
 }
 
-/// Renames a synced file durably.
+/// Durably renames a file that has already been synced.
 fn rename(from: &Path, directory: &Path, name: &str) -> Result<(), BackupError> {
     let to = directory.join(name);
     let renamed = fs::rename(from, &to).and_then(|()| strict_input::text::sync_directory(directory));
     renamed.map_err(BackupError::file(to))
 }
 
-/// Returns whether a chunk begins with the transactions of an earlier copy of it.
+/// Returns whether the chunk at `later` starts with all the transactions in the previous copy at `earlier`.
 fn continues(earlier: &Path, later: &Path) -> Result<bool, BackupError> {
     let open = |path: &Path| {
         let opened = File::open(path).and_then(|mut file| {

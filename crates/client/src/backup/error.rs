@@ -4,41 +4,41 @@ use kv::TxId;
 
 use crate::ClientError;
 
-/// Why a copy of a ledger cannot be opened or updated. No verified file was changed.
+/// An error from opening or updating a ledger backup. Verified files are never changed when an error occurs.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
     /// A request failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The directory has files, and no copy began there.
+    /// The directory is not empty and is not an existing backup.
     #[error(
         "{} contains files that are not part of a backup, such as a node's data. Choose a different directory, or \
          create a new one",
         directory.display()
     )]
     NoBackup {
-        /// The directory.
+        /// The directory that was requested for the backup.
         directory: PathBuf,
     },
-    /// Another process uses the copy.
+    /// Another process is using the backup.
     #[error("another backup to {} is still running", directory.display())]
     InUse {
-        /// The directory.
+        /// The locked backup directory.
         directory: PathBuf,
     },
-    /// A file of the copy was changed or lost after it had been verified, and no node has it as it was.
+    /// A backup file was modified or lost after verification, and no node has the verified version.
     #[error(
         "the backup is damaged: {file}: {why}. The service no longer has the verified version of this file. Restore \
          it from another backup, or start a new backup in a different directory"
     )]
     Damaged {
-        /// The file.
+        /// Name of the damaged file.
         file: String,
-        /// The fault.
+        /// Description of the damage.
         why: String,
     },
-    /// A new file does not continue the copy, or is invalid.
+    /// A downloaded file is invalid or is not a continuation of the backup.
     #[error(
         "the service sent a file that is not a valid continuation of this backup: {why}. The backup is unchanged. \
          The file was saved as {} for comparison. Either the node's disk is damaged or its ledger was modified. Tell \
@@ -46,56 +46,56 @@ pub enum BackupError {
         kept.display()
     )]
     Refused {
-        /// The refused file.
+        /// Path at which the rejected file was saved.
         kept: PathBuf,
-        /// The fault.
+        /// Why the file was rejected.
         why: String,
     },
-    /// The service no longer has the last transaction of the copy.
+    /// The service's ledger no longer contains the backup's last transaction.
     #[error(
         "this backup contains transaction {last}, but the service does not ({status}). Either the service was rolled \
          back or it is a different service. The backup is unchanged. Tell the other members. Keep the backup, \
          because it may be the only copy of the missing transactions"
     )]
     Missing {
-        /// The transaction.
+        /// The backup's last transaction.
         last: TxId,
-        /// Its status at the service.
+        /// The status that the service reports for the transaction.
         status: String,
     },
-    /// The node has other content in a chunk that was fetched before.
+    /// The node's copy of a chunk differs from the copy that was downloaded previously.
     #[error(
         "the node's copy of {file} differs from the version that was previously downloaded and verified. All files \
          in the backup are intact. Either the node's ledger was modified or its disk is damaged. If the disk is \
          damaged, you can restore the file from this backup. Tell the other members"
     )]
     Changed {
-        /// The chunk.
+        /// Name of the chunk that differs.
         file: String,
     },
-    /// The chunks of the service are split at other transactions than those of the copy.
+    /// The service's chunk boundaries differ from the backup's.
     #[error(
         "the backup expects a file that starts at transaction {expected}, but the service's next file is {file}. \
          This means that its ledger was rewritten. The backup is unchanged. Tell the other members"
     )]
     Boundary {
-        /// The offered chunk.
+        /// Name of the chunk that the service offered.
         file: String,
-        /// The next transaction of the copy.
+        /// Sequence number at which the backup expects the next chunk to start.
         expected: u64,
     },
-    /// The last signature is not by the service of the connection.
+    /// The ledger's last signature is not from the service that the client is connected to.
     #[error("the last ledger file, {file}, was not signed by the service that this profile connects to")]
     OtherService {
-        /// The last chunk.
+        /// Name of the last chunk.
         file: String,
     },
     /// A file could not be read or written.
     #[error("{}: {source}", path.display())]
     File {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// The error of the file system.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
 }

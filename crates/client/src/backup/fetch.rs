@@ -1,4 +1,4 @@
-//! Downloads for a copy of the ledger: the choice of the node, resumed transfers, and files that are fetched again.
+//! Downloads for a ledger backup: selecting a node, resuming transfers and replacing damaged files.
 
 use std::{
     fs::OpenOptions,
@@ -14,25 +14,25 @@ use tokio::{task::JoinSet, time::timeout};
 use super::{Backup, BackupError, Damage, Next, Progress, Update, directory::blocking, manifest::Reading, next_file};
 use crate::{ClientError, Connection, Result, Service};
 
-/// Largest file that is fetched.
+/// Maximum size of a file to download, in bytes.
 const MAX_BYTES: u64 = 1 << 40;
 
-/// Attempts that bring nothing new before a download is given up.
+/// Maximum number of attempts without progress before a download is abandoned.
 const MAX_ATTEMPTS: u32 = 3;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// How long a node may take to answer. It waits for a primary for four seconds.
+/// Time allowed for a node to respond. The node itself may wait up to four seconds for a primary.
 const NODE_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// A complete download.
+/// A completed download.
 pub(super) struct Fetched {
     pub(super) length: u64,
-    /// Whether a part of it is from an earlier process.
+    /// Whether part of the file was downloaded by a previous run.
     pub(super) is_resumed: bool,
 }
 
-/// Fetches a file, beginning after the bytes that are there already.
+/// Downloads a file, resuming after any bytes that are already on disk.
 pub(super) async fn fetch(
     connection: &Connection,
     path: &str,
@@ -97,22 +97,23 @@ pub(super) async fn fetch(
     })
 }
 
-// The node that a copy is taken from.
+// Selecting the node to back up from.
 //
-// A node that the members have removed while its machine was suspended never learns of it, and answers with the state of
-// that day. So each known address is asked, and a node counts only if a primary with a majority confirms it.
+// A node that was removed while its machine was suspended never learns of its removal, and keeps serving stale state.
+// Every known URL is therefore queried, and a node is trusted to be current only if a primary with a quorum confirms
+// it.
 
-/// Knowledge about the node at one address.
+/// The state of a node that is a candidate for the backup's source.
 struct Source {
     url: String,
-    /// Whether a primary with a majority has confirmed that it belongs to the service.
+    /// Whether a primary with a quorum confirmed that the node is still part of the service.
     is_confirmed: bool,
-    /// Its last transaction.
+    /// The node's last committed transaction.
     last: TxId,
 }
 
-/// Has the following requests answered by the node with the newest state. Returns whether a primary confirms it: otherwise the
-/// service may have later transactions, which no known address has.
+/// Directs subsequent requests to the most up-to-date node. Returns whether a primary confirmed that node. If not, the
+/// service may have newer transactions that no known node has.
 pub(super) async fn select(service: &Service) -> Result<bool> {
     let connection = service.connection();
     let mut asked = JoinSet::new();
@@ -127,7 +128,8 @@ pub(super) async fn select(service: &Service) -> Result<bool> {
     let Some(newest) = newest else { return Ok(false) };
     connection.prefer(&newest.url);
     connection.expect(newest.last);
-    // Names a transaction, so that the profile keeps a pin and the addresses of all nodes for the next time.
+    // This response includes a transaction ID, which lets the profile save a pinned receipt and all node URLs for the
+    // next run.
     service.network().await?;
     Ok(newest.is_confirmed)
 }
@@ -135,7 +137,7 @@ pub(super) async fn select(service: &Service) -> Result<bool> {
 async fn ask(connection: Connection) -> Result<Source> {
     let service = Service::without_pin(connection);
     let is_confirmed = service.reaches_primary().await?;
-    // After the answer of the primary, this node has all transactions that were committed before.
+    // Once the primary has responded, this node has every transaction that was committed before that point.
     let last = service.commit().await?;
     Ok(Source {
         url: service.connection().url().to_owned(),
@@ -144,13 +146,13 @@ async fn ask(connection: Connection) -> Result<Source> {
     })
 }
 
-// Files of a copy that were lost or damaged, and are fetched again.
+// Replacing lost or damaged backup files.
 
 impl Backup {
-    /// Replaces the files that are missing or damaged, until the copy is whole.
+    /// Replaces missing or damaged files until the backup is intact.
     ///
     /// # Errors
-    /// [`BackupError::Damaged`] for a file that no node has as it was verified.
+    /// [`BackupError::Damaged`] if no node has the verified version of a file.
     pub(super) async fn restore(
         &mut self,
         connection: &Connection,
@@ -165,7 +167,7 @@ impl Backup {
             self.damaged.remove(0);
         }
         if self.broken.is_some() {
-            // The replaced files may complete it.
+            // The replaced files may have repaired the broken chunk sequence.
             self.verify_from(self.complete.clone()).await?;
         }
         while let Some(damage) = self.broken.clone() {
@@ -176,7 +178,7 @@ impl Backup {
         self.check_new_snapshots(connection, update).await
     }
 
-    /// Replaces a file whose digest is known: all nodes have the same bytes in it.
+    /// Replaces a file whose digest is in the manifest. The file is identical on all nodes, so any node can supply it.
     async fn replace_recorded(
         &mut self,
         connection: &Connection,
@@ -191,14 +193,14 @@ impl Backup {
             connection.use_next_node();
         }
         if SnapshotName::is_snapshot(file) {
-            // It only saves time, and the nodes have a newer one.
+            // A lost snapshot is not fatal: snapshots only save time, and the nodes have a newer one.
             self.manifest.forget(file);
             return self.directory.set_aside(file);
         }
         Err(BackupError::damaged(file)(&damage.fault))
     }
 
-    /// Fetches a file from one node. Returns whether it has the recorded digest.
+    /// Downloads a file from the current node and returns whether it matches the digest in the manifest.
     async fn fetch_recorded(
         &self,
         connection: &Connection,
@@ -217,7 +219,8 @@ impl Backup {
                 Ok(_) if self.manifest.matches(file, &incoming)? => return Ok(true),
                 Ok(fetched) => {
                     self.directory.discard(file)?;
-                    // The part from an earlier attempt may be damaged.
+                    // If the download was resumed, the previously downloaded part may be corrupt, so try again from the
+                    // start.
                     if !fetched.is_resumed {
                         return Ok(false);
                     }
@@ -228,8 +231,8 @@ impl Backup {
         }
     }
 
-    /// Replaces the next chunk after the verified ones, whose digest is not known. Returns the state from which verification
-    /// continues, and the damage with the name of the chunk.
+    /// Replaces the first chunk after the verified chunks, whose digest is unknown. Returns the state from which to
+    /// continue verification, and the damage report updated with the chunk's name.
     async fn replace_next(
         &mut self,
         connection: &Connection,
@@ -239,7 +242,7 @@ impl Backup {
         let next = self.complete.next_seqno();
         let is_last = self.directory.chunks()?.last().is_none_or(|last| last.start <= next);
         if is_last {
-            // The update fetches it like a new one.
+            // The last chunk needs no special handling, because the update downloads it as a new chunk.
             self.directory.set_aside(&damage.file)?;
             return Ok((self.complete.clone(), damage));
         }
@@ -261,7 +264,7 @@ impl Backup {
         ))
     }
 
-    /// Verifies the chunks from a state on.
+    /// Verifies the chunks that follow the verification state `complete`.
     async fn verify_from(&mut self, complete: Continuation) -> Result<(), BackupError> {
         let directory = self.directory.clone();
         let verified = blocking(move || directory.verify_chunks(complete)).await?;
@@ -269,7 +272,7 @@ impl Backup {
         Ok(())
     }
 
-    /// Verifies the snapshots that are not recorded, and keeps damaged ones apart.
+    /// Verifies the snapshots that are not in the manifest, and sets damaged snapshots aside.
     async fn check_new_snapshots(&self, connection: &Connection, update: &mut Update) -> Result<(), BackupError> {
         for name in self.directory.snapshots()? {
             let file = name.to_string();
@@ -292,7 +295,7 @@ impl Backup {
         Ok(())
     }
 
-    /// Reads all files again. Returns whether they are as they were verified.
+    /// Re-reads every file and returns whether all of them still match the manifest.
     pub(super) async fn is_whole(&mut self) -> Result<bool, BackupError> {
         let directory = self.directory.clone();
         let mut manifest = self.manifest.clone();

@@ -1,7 +1,7 @@
-//! The manifest of a copy: size and digest of each file, from when it was verified.
+//! The backup manifest, which records the size and digest of each file at the time it was verified.
 //!
-//! Each check compares names, sizes and times of all files with it. It reads a file again if one of them has changed, and
-//! also those that it has not read for the longest time, so that a disk which loses data is noticed.
+//! Each check compares the name, size and modification time of every file with the manifest, and re-reads any file for
+//! which they differ. It also re-reads the least recently read files, in order to detect silent disk corruption.
 
 use std::{
     collections::BTreeMap,
@@ -19,21 +19,20 @@ use serde::{Deserialize, Serialize};
 use super::{BackupError, Damage, directory::Directory};
 use crate::files;
 
-/// Name of the file.
 const MANIFEST: &str = "manifest.json";
-/// Bytes of seemingly unchanged files that each check reads again. A smaller copy is read completely.
+/// Minimum number of bytes of apparently unchanged files to re-read in each check. Smaller backups are re-read in full.
 const MIN_READ: u64 = 256 << 20;
-/// Part of a larger copy that each check reads again: one hundredth.
+/// Each check re-reads a large backup's total size divided by this value, that is, one hundredth.
 const PART_READ: u64 = 100;
-/// Largest manifest that is read: that of a copy with a million files.
+/// Maximum manifest size in bytes, which is enough for a backup with a million files.
 const MAX_BYTES: u64 = 256 << 20;
 
-/// Seemingly unchanged files that a check reads again.
+/// Selects which apparently unchanged files a manifest check re-reads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reading {
-    /// Files that were not read for the longest time.
+    /// Only the least recently read files.
     Share,
-    /// All.
+    /// Every file.
     All,
 }
 
@@ -41,29 +40,31 @@ pub(super) enum Reading {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Manifest {
-    /// Number of checks so far.
+    /// Number of checks performed so far.
     checks: u64,
-    /// The last transaction of the copy.
+    /// ID of the last verified transaction in the backup.
     verified: Option<String>,
-    /// Complete chunks and snapshots, by name. The chunk that still grows is verified at each run.
+    /// Complete chunks and snapshots, by file name. The incomplete final chunk is not listed, because every run
+    /// verifies it.
     files: BTreeMap<String, Record>,
 }
 
-/// A verified file.
+/// The manifest entry for a verified file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Record {
     bytes: u64,
-    /// SHA-256, hex.
+    /// Hex-encoded SHA-256 hash of the file.
     sha256: String,
-    /// Time of the last change, in nanoseconds since 1970.
+    /// Modification time, in nanoseconds since the Unix epoch.
     modified: u64,
-    /// The check that has read the file last.
+    /// Number of the check that last read the file.
     read_by: u64,
 }
 
 impl Manifest {
-    /// Reads the manifest of a copy. One that is missing or malformed is empty, so that all files are verified again.
+    /// Reads a backup's manifest. A missing or malformed manifest is treated as empty, so that all files are verified
+    /// again.
     pub(super) fn read(directory: &Path) -> Result<Self, BackupError> {
         let path = directory.join(MANIFEST);
         let mut bytes = Vec::new();
@@ -76,13 +77,13 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Replaces the stored manifest.
+    /// Replaces the manifest on disk.
     pub(super) fn write(&self, directory: &Path) -> Result<(), BackupError> {
         let text = serde_json::json!(self).to_string();
         Ok(files::replace(&directory.join(MANIFEST), text.as_bytes())?)
     }
 
-    /// Returns the last transaction of the copy.
+    /// Returns the last verified transaction in the backup.
     pub(super) fn verified(&self) -> Option<TxId> {
         self.verified.as_ref()?.parse().ok()
     }
@@ -91,23 +92,22 @@ impl Manifest {
         self.verified = last.map(|last| last.to_string());
     }
 
-    /// Returns whether a file was recorded.
     pub(super) fn has(&self, name: &str) -> bool {
         self.files.contains_key(name)
     }
 
-    /// Returns whether a file has the recorded digest.
+    /// Returns whether the file at `path` has the digest recorded for `name`.
     pub(super) fn matches(&self, name: &str, path: &Path) -> Result<bool, BackupError> {
         let digest = digest(path).map_err(BackupError::file(path))?;
         Ok(self.files.get(name).is_some_and(|record| record.sha256 == digest))
     }
 
-    /// Forgets a file that is not part of the copy any more.
+    /// Removes the entry for a file that is no longer part of the backup.
     pub(super) fn forget(&mut self, name: &str) {
         self.files.remove(name);
     }
 
-    /// Returns whether the recorded chunks reach from the first transaction to this one without a gap.
+    /// Returns whether the recorded chunks cover every transaction from the first up to `seqno`.
     pub(super) fn covers(&self, seqno: u64) -> bool {
         let chunks = self.files.keys().filter_map(|name| name.parse::<ChunkName>().ok());
         let ends: BTreeMap<u64, u64> = chunks.filter_map(|chunk| Some((chunk.start, chunk.end?))).collect();
@@ -121,7 +121,7 @@ impl Manifest {
         true
     }
 
-    /// Adds the files that were verified since the last time.
+    /// Adds entries for the verified files that are not in the manifest yet.
     pub(super) fn record_new(&mut self, directory: &Directory) -> Result<(), BackupError> {
         let chunks = directory.chunks()?.into_iter().map(|name| name.to_string());
         let snapshots = directory.snapshots()?.into_iter().map(|name| name.to_string());
@@ -147,12 +147,12 @@ impl Manifest {
         })
     }
 
-    /// Returns whether a snapshot and all chunks up to it are recorded.
+    /// Returns whether the manifest lists a snapshot and all the chunks up to it.
     pub(super) fn has_all_up_to(&self, snapshot: &SnapshotName) -> bool {
         self.has(&snapshot.to_string()) && self.covers(snapshot.seqno)
     }
 
-    /// Compares the files of the copy with the manifest, and returns those that differ.
+    /// Compares the backup's files with the manifest and returns the files that differ.
     pub(super) fn check(&mut self, directory: &Directory, reading: Reading) -> Result<Vec<Damage>, BackupError> {
         self.checks += 1;
         let total: u64 = self.files.values().map(|record| record.bytes).sum();
@@ -185,7 +185,7 @@ impl Manifest {
                         .parse::<SnapshotName>()
                         .is_ok_and(|snapshot| Some(snapshot) < newest)
                     {
-                        // Nobody needs it beside a newer one.
+                        // An old snapshot is not needed when there is a newer one, so it may be deleted.
                         deleted.push(name.clone());
                         continue;
                     }
@@ -204,18 +204,19 @@ impl Manifest {
     }
 }
 
-/// The outcome of comparing a file with its record.
+/// The outcome of comparing a file with its manifest entry.
 enum Comparison {
-    /// Size and time are the same.
+    /// The size and modification time are unchanged, so the file was not read.
     Same,
-    /// The content is the same. It was last changed at this time.
+    /// The file was read and its content is unchanged. Holds the current modification time.
     Read(u64),
-    /// The file is damaged, with the reason.
+    /// The file is damaged. Holds a description of the damage.
     Differs(String),
 }
 
 impl Record {
-    /// Compares a file with this record. Reads it if it `is_due`, or seems to have changed.
+    /// Compares a file with this manifest entry. The content is read only if `is_due` is set or the file appears to
+    /// have changed.
     fn compare(&self, path: &Path, is_due: bool) -> std::io::Result<Comparison> {
         let metadata = fs::metadata(path)?;
         let modified = modified(&metadata);
@@ -242,7 +243,7 @@ impl Record {
     }
 }
 
-/// Returns whether a name is that of a file with a record: a complete chunk or a snapshot.
+/// Returns whether a file belongs in the manifest, that is, whether it is a complete chunk or a snapshot.
 fn is_recorded(name: &str) -> bool {
     let chunk = name
         .parse::<ChunkName>()
@@ -257,7 +258,7 @@ fn digest(path: &Path) -> std::io::Result<String> {
     File::open(path).and_then(sha256_of).map(hex::encode)
 }
 
-/// Returns the time of the last change, in nanoseconds since 1970; 0 if it is unknown.
+/// Returns the modification time in nanoseconds since the Unix epoch, or 0 if it is unknown.
 fn modified(metadata: &Metadata) -> u64 {
     let since = metadata
         .modified()
@@ -343,7 +344,7 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let (directory, mut manifest) = copy(base.path());
         let last_read = |manifest: &Manifest| [FIRST, SECOND].map(|name| manifest.files[name].read_by);
-        // Sparse files: as large as the share of one check.
+        // Use sparse files, each as large as the amount that one check re-reads.
         for name in [FIRST, SECOND] {
             File::options()
                 .write(true)

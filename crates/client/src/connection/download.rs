@@ -1,4 +1,4 @@
-//! Requests for files: ledger chunks and snapshots.
+//! Requests for downloading ledger chunks and snapshots.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,19 +12,19 @@ use crate::{
     endpoint::{Endpoint, header as text_of},
 };
 
-/// Longest pause between two pieces of a file.
+/// Maximum time to wait for the next part of a download.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Size and digest of a file.
+/// The size and digest of a file on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FileInfo {
     pub(crate) length: u64,
-    /// `sha-256=:…:` (RFC 9530), if the node has computed it.
+    /// The digest as `sha-256=:…:` (RFC 9530), if the node computed it.
     pub(crate) digest: Option<String>,
 }
 
 impl Connection {
-    /// Returns the name of the file to which the service redirects a request; `None` if there is no such file.
+    /// Returns the name of the file to which the service redirects `path`, or `None` if there is no such file.
     pub(crate) async fn file_name(&self, path: &str) -> Result<Option<String>> {
         let (response, endpoint) = self.ask_for_file(Method::GET, path, &[]).await?;
         if response.status().is_redirection() {
@@ -37,7 +37,7 @@ impl Connection {
                 .ok_or_else(|| ClientError::malformed("the file redirect", "the redirect has no target"));
         }
         let refusal = endpoint.answer(response, path).await?.refusal();
-        // Other answers with status 404 come from nodes that do not serve files.
+        // Any other 404 response comes from a node that does not serve files.
         if refusal.cause() == Some(RefusalCause::FileMissing) {
             Ok(None)
         } else {
@@ -45,12 +45,12 @@ impl Connection {
         }
     }
 
-    /// Returns size and digest of a file.
+    /// Returns a file's size and, if `with_digest` is set, its digest.
     pub(crate) async fn file_info(&self, path: &str, with_digest: bool) -> Result<FileInfo> {
         let digest = with_digest.then(|| ("want-repr-digest", "sha-256=1".to_owned()));
         let (response, _) = self.ask_for_file(Method::HEAD, path, digest.as_slice()).await?;
         if !response.status().is_success() {
-            // Answers to HEAD have no body, so the reason is in that to GET.
+            // HEAD responses have no body, so repeat the request as a GET to obtain the error message.
             let (response, endpoint) = self.ask_for_file(Method::GET, path, &[]).await?;
             return Err(endpoint.answer(response, path).await?.refusal());
         }
@@ -63,7 +63,7 @@ impl Connection {
         })
     }
 
-    /// Requests the bytes of a file from an offset on.
+    /// Starts downloading a file from byte offset `from`.
     pub(crate) async fn file(&self, path: &str, from: u64) -> Result<ResponseStream> {
         let range = [("range", format!("bytes={from}-"))];
         let (response, endpoint) = self.ask_for_file(Method::GET, path, &range).await?;
@@ -92,7 +92,7 @@ impl Connection {
 }
 
 impl ResponseStream {
-    /// As [`Self::next`], with a limit on the pause between two pieces.
+    /// Like [`Self::next`], but fails if no data arrives within `PIECE_TIMEOUT`.
     pub(crate) async fn next_in_time(&mut self) -> Result<Option<bytes::Bytes>> {
         let why = || format!("no data received for {} seconds", PIECE_TIMEOUT.as_secs());
         let late = |_| ClientError::Unreachable {

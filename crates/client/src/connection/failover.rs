@@ -1,4 +1,4 @@
-//! The choice of the node that answers a request.
+//! Failover: selecting the node that handles a request.
 
 use std::{
     collections::VecDeque,
@@ -21,45 +21,47 @@ use crate::{
     error::Failures,
 };
 
-/// Timeout of a repeatable request while another node can be asked.
+/// Timeout for a retryable request while there are other nodes left to try.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Time after which other nodes are looked for while a connection is being made (RFC 8305 section 5).
+/// Time to wait for a connection before starting to probe other nodes (RFC 8305 section 5).
 const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(300);
-/// Time between the looks at two other nodes.
+/// Delay between probes of successive fallback nodes.
 const NEXT_ATTEMPT_DELAY: Duration = Duration::from_millis(100);
-/// Time without an answer after which a node is asked for a sign of life, and the time that it has for one.
+/// Time without a response after which a node gets a liveness probe. Also used as the probe's timeout.
 const SILENCE: Duration = Duration::from_millis(400);
-/// Time between two questions whether a node is alive that takes long to answer.
+/// Interval between liveness probes of a node that is slow to respond.
 const NEXT_QUESTION_DELAY: Duration = Duration::from_secs(2);
-/// Time for which redirects are followed. The nodes elect another primary within two seconds.
+/// Maximum time spent following redirects. The nodes elect a new primary within two seconds.
 const REDIRECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause before a further redirect is followed.
+/// Delay before following another redirect.
 const REDIRECT_PAUSE: Duration = Duration::from_millis(200);
 
-/// Default of [`Service::with_max_lag`](crate::Service::with_max_lag).
+/// Default value for [`Service::with_max_lag`](crate::Service::with_max_lag).
 pub(crate) const MAX_LAG: Duration = Duration::from_secs(3);
 
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 
-/// A request whose response has not begun, and the address that answers.
+/// A future that resolves to a response and the endpoint that sent it.
 type Responding<'a> = Pin<Box<dyn Future<Output = Result<(Response, Arc<Endpoint>)>> + Send + 'a>>;
 
-/// The outcome of a request at one address.
+/// The outcome of sending a request to one endpoint.
 enum Attempt {
     Done(Result<Response, Failure>),
-    /// Nothing was sent: no connection was made so far, and the address with this index accepts one.
+    /// The request was not sent, because the endpoint has not connected yet. The endpoint with this index accepted a
+    /// connection first.
     Overtaken(usize),
-    /// The node may have received the request, and is silent. The address with this index accepts connections.
+    /// The node may have received the request but is unresponsive. The endpoint with this index accepts connections.
     Silent(usize),
 }
 
 impl Connection {
-    /// Sends a request, and follows redirects to the primary. The target must prove to be a node of the service like any other
-    /// one.
+    /// Sends a request and follows redirects to the primary. A redirect target must authenticate as a node of the
+    /// service, like any other node.
     ///
-    /// The type of the future is erased: programs nest it in their own futures, and the compiler limits the depth.
+    /// The future is boxed because callers nest it in their own futures, and the compiler limits the nesting depth of
+    /// types.
     pub(super) fn respond<'a, 'r: 'a>(&'a self, request: &'a mut NodeRequest<'r>, repeat: Repeat) -> Responding<'a> {
         Box::pin(self.follow(request, repeat))
     }
@@ -85,7 +87,7 @@ impl Connection {
                         if !may_repeat || !is_unanswered || Instant::now() >= deadline {
                             return Err(failure.error);
                         }
-                        // There may be another primary by now.
+                        // A new primary may have been elected in the meantime.
                         sleep(REDIRECT_PAUSE).await;
                         continue;
                     }
@@ -111,7 +113,8 @@ impl Connection {
         }
     }
 
-    /// Returns the endpoint of an address that only redirects have named. It keeps its connections for the next one.
+    /// Returns the endpoint for a URL that is known only from a redirect. The endpoint is cached, so that the next
+    /// redirect reuses its connections.
     fn endpoint_of_redirect(&self, url: &str) -> Result<Arc<Endpoint>> {
         let mut last = self.redirected.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(endpoint) = last.as_ref().filter(|endpoint| endpoint.url() == url) {
@@ -120,7 +123,7 @@ impl Connection {
         Ok(last.insert(self.endpoint_among_others(url)?).clone())
     }
 
-    /// Sends a request to the current node, or to the next one that answers.
+    /// Sends a request to the current node, failing over to the next node that responds.
     async fn ask(&self, request: &mut NodeRequest<'_>, repeat: Repeat) -> Result<(Response, Arc<Endpoint>)> {
         let timeout = request.timeout;
         let mut failures = Failures::default();
@@ -130,7 +133,7 @@ impl Connection {
             let endpoint = self.endpoint(index);
             let can_fail_over = repeat != Repeat::IfNotSent && !turns.is_empty();
             request.timeout = timeout.or(can_fail_over.then_some(FAILOVER_TIMEOUT));
-            // An address that was overtaken is the last resort.
+            // An endpoint that was skipped for connecting too slowly is retried only as a last resort.
             let is_last_resort = overtaken.contains(&index);
             let others = turns
                 .iter()
@@ -179,8 +182,8 @@ impl Connection {
         Err(failures.into_error())
     }
 
-    /// Sends a request to one address, unless no connection is made in time and one of the `others` accepts one. A request that can
-    /// be repeated is not left to a silent node.
+    /// Sends a request to one endpoint. Gives up if the endpoint does not connect in time and one of the `others` does.
+    /// A retryable request is also abandoned if the node becomes unresponsive.
     async fn attempt(
         &self,
         endpoint: &Endpoint,
@@ -194,7 +197,8 @@ impl Connection {
             return Attempt::Done(endpoint.send(request).await);
         }
         if endpoint.is_slow() {
-            // A handshake that waits for a person cannot be told from silence, and is not begun twice.
+            // A handshake that is waiting for user interaction looks like an unresponsive node, and must not be started
+            // twice.
             return tokio::select! {
                 biased;
                 _ = endpoint.knock() => Attempt::Done(endpoint.send(request).await),
@@ -209,8 +213,8 @@ impl Connection {
         }
     }
 
-    /// Returns the first of several addresses that accepts a connection, if there is none to `endpoint` by then. Otherwise never
-    /// returns, so that a request is not abandoned once it may have been sent.
+    /// Returns the index of the first of `others` to accept a connection, provided that `endpoint` has still not
+    /// connected. Otherwise never completes, so that a request is not abandoned once it may have been sent.
     async fn overtake(&self, endpoint: &Endpoint, others: Vec<usize>) -> usize {
         sleep(CONNECTION_ATTEMPT_DELAY).await;
         match self.first_to_accept(others).await {
@@ -219,8 +223,9 @@ impl Connection {
         }
     }
 
-    /// Returns the first of several addresses that accepts a connection, once the connected node at `endpoint` shows no life. Never
-    /// returns while it does: a request can take long, and more of them would not help a busy service.
+    /// Waits until the connected node at `endpoint` fails a liveness probe, then returns the index of the first of
+    /// `others` to accept a connection. Never completes while the node is alive, because a request can legitimately be
+    /// slow and retries would only add load to a busy service.
     async fn outlive(&self, endpoint: &Endpoint, others: Vec<usize>) -> usize {
         sleep(SILENCE).await;
         while !endpoint.contact().is_made() || endpoint.shows_life(SILENCE).await {
@@ -232,7 +237,7 @@ impl Connection {
         }
     }
 
-    /// Returns the first of several addresses that accepts a connection.
+    /// Returns the index of the first of the given endpoints to accept a connection.
     async fn first_to_accept(&self, addresses: Vec<usize>) -> Option<usize> {
         let mut looks = JoinSet::new();
         let mut delay = Duration::ZERO;
@@ -252,7 +257,8 @@ impl Connection {
         None
     }
 
-    /// Moves on to another node if the present one has become silent. A request that must not be repeated would be lost there.
+    /// Switches to another node if the current node has become unresponsive, since a non-retryable request sent to it
+    /// would be lost.
     pub(super) async fn leave_silent_node(&self) {
         let endpoint = self.endpoint(self.current_index());
         let is_open = endpoint.contact().is_made() && !endpoint.is_slow();
@@ -266,9 +272,10 @@ impl Connection {
     }
 }
 
-// Waiting for a node that lags.
+// Waiting for a lagging node.
 
-/// Wait for a node that does not know a transaction yet: it is asked again, and then the next one.
+/// Backoff state for waiting on a node that does not have a transaction yet. The node is retried before the next node
+/// is tried.
 #[derive(Debug)]
 pub(crate) struct Lag {
     since: Instant,
@@ -278,7 +285,7 @@ pub(crate) struct Lag {
 }
 
 impl Lag {
-    /// Starts to wait for `max` at most.
+    /// Starts a wait that lasts at most `max`.
     pub(crate) fn new(max: Duration) -> Self {
         Self {
             since: Instant::now(),
@@ -288,8 +295,8 @@ impl Lag {
         }
     }
 
-    /// Selects the next node after one that refused a request because it is behind. Such a node has waited for a while
-    /// itself. Returns false if all nodes have been asked and the time is over.
+    /// Switches to the next node after a node rejected a request because it is lagging. That node has already waited to
+    /// catch up. Returns false once all nodes have been tried and the time limit has passed.
     pub(crate) async fn use_next_node(&mut self, connection: &Connection) -> bool {
         self.attempts += 1;
         let nodes = connection.urls().count();
@@ -304,8 +311,8 @@ impl Lag {
         true
     }
 
-    /// Waits before the next attempt, which may go to another node. Returns false if all nodes have been asked and the
-    /// time is over.
+    /// Sleeps before the next attempt, which may go to another node. Returns false once all nodes have been tried and
+    /// the time limit has passed.
     pub(crate) async fn wait(&mut self, connection: &Connection) -> bool {
         self.attempts += 1;
         if self.since.elapsed() >= self.max && self.attempts >= 2 * connection.urls().count() {

@@ -1,7 +1,8 @@
-//! The addresses of the nodes, and the order in which they are asked.
+//! Node URLs and the order in which they are tried.
 //!
-//! A connection begins with the addresses that its caller gives. While it is in use, it learns those that the service publishes,
-//! so that it outlives all nodes that it began with. An address never says whom to trust: every node proves the same.
+//! A connection starts with the URLs that its caller supplies. It then learns the URLs that the service publishes, so
+//! that it keeps working after all the original nodes have been replaced. A URL never confers trust: every node must
+//! pass the same verification.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::Ordering::Relaxed};
 
@@ -11,21 +12,22 @@ use crate::{
     endpoint::{Endpoint, base_url},
 };
 
-/// Most addresses that a connection learns. Nodes that are replaced at the same address need no further one.
+/// Maximum number of URLs that a connection can learn. A replacement node at the same URL does not use another slot.
 const MAX_LEARNED: usize = 128;
 
-/// Index of the first learned address. Smaller ones are those of given addresses.
+/// Index of the first learned endpoint. Lower indices belong to the URLs that the caller supplied.
 const FIRST_LEARNED: usize = MAX_ADDRESSES;
 
-/// The addresses that a service has published. Connections that [continue](Connection::continuing) each other share them.
+/// The node URLs that the service has published. Shared between connections that are linked by
+/// [`Connection::continuing`].
 #[derive(Debug, Default)]
 pub(super) struct Published(Mutex<NodeAddresses>);
 
 #[derive(Debug, Default, Clone)]
 struct NodeAddresses {
-    /// Addresses of the present nodes.
+    /// URLs of the current nodes.
     present: Vec<String>,
-    /// Addresses of nodes that have left.
+    /// URLs of nodes that have left the cluster.
     left: Vec<String>,
 }
 
@@ -44,7 +46,8 @@ impl NodeAddresses {
     }
 }
 
-/// Endpoints of published addresses that the caller has not given. They keep their positions, also after the node has left.
+/// Endpoints for published URLs that the caller did not supply. Each endpoint keeps its slot, even after its node has
+/// left the cluster.
 #[derive(Debug)]
 pub(super) struct Learned(Box<[OnceLock<Arc<Endpoint>>]>);
 
@@ -59,8 +62,8 @@ impl Learned {
         self.0.get(position)?.get()
     }
 
-    /// Returns the position of an address, which gets an endpoint if it has none. `None` if there is no place left, or no way to
-    /// the address.
+    /// Returns the slot for a URL, creating an endpoint if necessary. Returns `None` if all slots are taken or the URL
+    /// is unusable.
     fn position(&self, url: &str, create: impl Fn() -> Result<Arc<Endpoint>>) -> Option<usize> {
         for (position, place) in self.0.iter().enumerate() {
             let endpoint = match place.get() {
@@ -69,7 +72,7 @@ impl Learned {
                     let created = create()
                         .inspect_err(|why| tracing::debug!(url, %why, "ignoring an unusable address"))
                         .ok()?;
-                    // Another request may have taken this place for another address.
+                    // A concurrent request may have filled this slot with a different URL.
                     place.get_or_init(|| created)
                 }
             };
@@ -86,32 +89,32 @@ impl Learned {
 }
 
 impl Connection {
-    /// Returns the address of the node that is asked, without a trailing slash.
+    /// Returns the current node's URL, without a trailing slash.
     #[must_use]
     pub fn url(&self) -> &str {
         self.endpoint(self.current_index()).url()
     }
 
-    /// Returns all addresses: the one given to [`Self::new`], the other given ones, and those that the service has published
-    /// since.
+    /// Returns all node URLs: the URL passed to [`Self::new`], the other supplied URLs, and any that the service has
+    /// published since.
     pub fn urls(&self) -> impl Iterator<Item = &str> {
         self.indices().into_iter().map(|index| self.endpoint(index).url())
     }
 
-    /// Returns the addresses of the present nodes, as the service has published them last; none if that is not known.
+    /// Returns the node URLs that the service most recently published, or an empty list if they are unknown.
     #[must_use]
     pub fn published(&self) -> Vec<String> {
         self.published.lock().present.clone()
     }
 
-    /// Takes addresses that an earlier connection has [learned](Self::published). They need not be valid any more.
+    /// Adds node URLs that a previous connection [learned](Self::published). The URLs may be out of date.
     #[must_use]
     pub fn with_published<T: AsRef<str>>(self, addresses: impl IntoIterator<Item = T>) -> Self {
         self.learn(addresses);
         self
     }
 
-    /// Takes the addresses of the present nodes. Requests go to nodes that have left only if no other one answers.
+    /// Updates the set of current node URLs. Nodes that have left the cluster are tried only if no other node responds.
     pub(crate) fn learn<T: AsRef<str>>(&self, addresses: impl IntoIterator<Item = T>) {
         let addresses = addresses.into_iter().filter_map(|url| base_url(url.as_ref()).ok());
         let has_left = {
@@ -124,12 +127,12 @@ impl Connection {
         }
     }
 
-    /// Returns whether this connection cannot learn further addresses. A new one can.
+    /// Returns whether this connection has run out of slots for learned URLs. A new connection starts with empty slots.
     pub(crate) fn is_full(&self) -> bool {
         self.learned.get(MAX_LEARNED - 1).is_some()
     }
 
-    /// Returns the indices of the addresses in use.
+    /// Returns the indices of the endpoints in use.
     fn indices(&self) -> Vec<usize> {
         let given = 0..=self.others.len();
         let is_given = |url: &String| given.clone().any(|index| self.endpoint(index).url() == url);
@@ -160,7 +163,7 @@ impl Connection {
         self.current.load(Relaxed)
     }
 
-    /// Sends later requests to the node at this address first, if it is a known one.
+    /// Sends subsequent requests to the node at `url` first, provided that the URL is known.
     pub(crate) fn prefer(&self, url: &str) {
         if let Some(index) = self.index_of(url) {
             self.note_answer(index);
@@ -172,13 +175,13 @@ impl Connection {
         self.answered.store(index, Relaxed);
     }
 
-    /// Returns the address of the node that has answered last, unless it is the one given to [`Self::new`].
+    /// Returns the URL of the node that responded most recently, unless it is the URL passed to [`Self::new`].
     pub(crate) fn preferred(&self) -> Option<&str> {
         Some(self.endpoint(self.answered.load(Relaxed)).url()).filter(|url| *url != self.first.url())
     }
 
-    /// Sends later requests to the next node, if there is another one. Those that have just failed are skipped while others are
-    /// left.
+    /// Sends subsequent requests to the next node, if there is one. Nodes that failed recently are skipped as long as
+    /// others remain.
     pub(crate) fn use_next_node(&self) {
         let current = self.current_index();
         if let Some(next) = self.turns().into_iter().find(|index| *index != current) {
@@ -186,7 +189,7 @@ impl Connection {
         }
     }
 
-    /// Returns the order in which the addresses are asked: the current one first, those that have just failed last.
+    /// Returns the endpoint indices in the order to try them: the current node first, and recently failed nodes last.
     pub(super) fn turns(&self) -> Vec<usize> {
         let current = self.current_index();
         let mut turns = self.indices();

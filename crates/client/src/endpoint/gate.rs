@@ -1,4 +1,4 @@
-//! The attestation of the node at an address, before anything is sent to it.
+//! Attests the node behind a URL before any request is sent to it.
 
 use std::sync::Arc;
 
@@ -11,11 +11,11 @@ use crate::{
     node_attestation::{AttestedKeys, verify},
 };
 
-/// Attests the node at an address.
+/// Holds back requests to a URL until the node behind it has passed attestation.
 #[derive(Debug)]
 pub(crate) struct Gate {
     pub(crate) policy: NodePolicy,
-    /// The address without a client certificate, for requesting the evidence.
+    /// An endpoint for the same URL without a client certificate, used to fetch the evidence.
     anonymous: Box<Endpoint>,
     proven: Arc<AttestedKeys>,
 }
@@ -29,20 +29,20 @@ impl Gate {
         }
     }
 
-    /// Returns the set of keys that the gate has attested, for the verification of TLS certificates.
+    /// Returns the set of attested keys, which the TLS certificate verifier consults.
     pub(crate) fn proven(&self) -> Arc<AttestedKeys> {
         self.proven.clone()
     }
 
-    /// Returns the record of connections for requesting the evidence.
+    /// Returns the connected flag of the anonymous endpoint that fetches the evidence.
     pub(crate) fn contact(&self) -> Contact {
         self.anonymous.contact().clone()
     }
 
-    /// Attests the node, unless one is attested already.
+    /// Attests the node, unless a node at this URL has already been attested.
     ///
     /// # Errors
-    /// As [`Self::prove`].
+    /// See [`Self::prove`].
     pub(crate) async fn open(&self) -> Result<()> {
         if self.proven.is_empty() {
             self.prove().await
@@ -51,10 +51,11 @@ impl Gate {
         }
     }
 
-    /// Requests the evidence of the node that answers now, and accepts its key if the evidence meets the policy.
+    /// Fetches evidence from the node that currently serves the URL, and trusts the node's key if the evidence
+    /// satisfies the policy.
     ///
     /// # Errors
-    /// [`ClientError::NotProven`](crate::ClientError::NotProven), and connection errors.
+    /// [`ClientError::NotProven`](crate::ClientError::NotProven), or a connection error.
     pub(crate) async fn prove(&self) -> Result<()> {
         let (proven, key) = prove(&self.anonymous).await?;
         self.policy
@@ -65,7 +66,8 @@ impl Gate {
     }
 }
 
-/// Returns the verified evidence of the node that answers, and the bound public key, at which the TLS connection ends.
+/// Fetches and verifies a node's evidence. Returns the evidence and the public key that it binds, which is the key that
+/// terminates the TLS connection.
 async fn prove(endpoint: &Endpoint) -> Result<(Proven, PublicKey)> {
     let path = "/node/quotes/self";
     let (answer, peer) = endpoint.get_unattested(path).await?;

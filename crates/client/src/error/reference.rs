@@ -1,80 +1,81 @@
-//! Texts of the service that programs read, because its error code leaves something open.
+//! Classifies service errors by their message when the error code alone is ambiguous.
 //!
-//! The reference (CCF, Azure CGS) fixes most of them. No other file compares texts of a service: callers ask
-//! [`ClientError::cause`] or [`RefusalCause::of`].
+//! Most of these messages are dictated by CCF or Azure CGS. No other module matches on service error messages. Callers
+//! use [`ClientError::cause`] or [`RefusalCause::of`] instead.
 
 use super::ClientError;
 
-/// Cause of a refusal that its error code leaves open.
+/// The specific cause of an error response whose error code is ambiguous.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RefusalCause {
-    /// The constitution does not define an action of the proposal.
+    /// The proposal contains an action that the constitution does not define.
     UnknownAction,
-    /// The contract has no policy for clean rooms.
+    /// The contract has no attestation policy.
     PolicyMissing,
-    /// The start of a range of transactions is after its end.
+    /// The requested transaction range starts after it ends.
     EmptyRange,
-    /// An ID token would be valid for longer than the service allows.
+    /// The requested ID token lifetime exceeds the service's maximum.
     LifetimeTooLong,
-    /// The node serves files, and does not have this one.
+    /// The node serves files, but does not have the requested file.
     FileMissing,
-    /// The node is stopping, so the outcome of the request is open.
+    /// The node is shutting down, so the outcome of the request is unknown.
     NodeStopping,
-    /// The token of the caller has expired.
+    /// The caller's token has expired.
     TokenExpired,
-    /// The request has no token, and no certificate would do.
+    /// The request has no token, and the route does not accept certificates.
     TokenMissing,
-    /// The request has neither certificate nor token.
+    /// The request has neither a certificate nor a token.
     CallerMissing,
-    /// The service does not know the certificate.
+    /// The service does not recognise the caller's certificate.
     CallerUnknown,
-    /// The signer has not activated the membership.
+    /// The signer has not activated its membership.
     MemberNotActive,
-    /// The member has replaced the certificate.
+    /// The member has replaced the certificate used for the request.
     CertificateReplaced,
-    /// The certificate cannot be used for a reason that the text names.
+    /// The certificate cannot be used, for the reason given in the error message.
     CertificateRefused,
-    /// Nobody may approve results under the terms of the contract.
+    /// The contract's terms do not allow anyone to approve results.
     NobodyReviews,
-    /// The clock of the machine that signs is wrong, as the text says.
+    /// The signer's clock is wrong. The error message has the details.
     ClockAhead,
 }
 
 use RefusalCause as Cause;
 
-/// Code of refusals of the caller's credentials.
+/// Error code for rejected credentials.
 const CREDENTIALS: &str = "InvalidAuthenticationInfo";
 
-/// Error codes, parts of their texts, and the cause that these name. The first match counts.
+/// Maps an error code and a message fragment to a cause. The first match wins.
 const TEXTS: [(&str, &str, Cause); 17] = [
-    // CCF, validate.js of the default constitution.
+    // From `validate.js` in CCF's default constitution.
     ("ProposalFailedToValidate", "no such action", Cause::UnknownAction),
-    // Azure CGS, `verifyAttestation`.
+    // From `verifyAttestation` in Azure CGS.
     (
         "VerifySnpAttestationFailed",
         "clean room policy is missing",
         Cause::PolicyMissing,
     ),
-    // CCF, historical range queries of the sample application, which CGS has for its events.
+    // From the historical range queries in CCF's sample application, which Azure CGS uses for its events.
     (
         "InvalidQueryParameterValue",
         "to_seqno must be >= from_seqno",
         Cause::EmptyRange,
     ),
-    // Azure CGS, `oauth/token`.
+    // From `oauth/token` in Azure CGS.
     ("InvalidInput", "Value for exp", Cause::LifetimeTooLong),
-    // CCF, file_serving_handlers.h.
+    // From `file_serving_handlers.h` in CCF.
     ("ResourceNotFound", "This node has no ", Cause::FileMissing),
-    // CCF, frontend.h.
+    // From `frontend.h` in CCF.
     (
         "TransactionReplicationFailed",
         "failed to replicate",
         Cause::NodeStopping,
     ),
-    // CCF, the policies of jwt_auth.cpp, cert_auth.cpp and cose_auth.cpp. A route with several gives the text of each.
+    // From CCF's authentication policies in `jwt_auth.cpp`, `cert_auth.cpp` and `cose_auth.cpp`. A route with several
+    // policies returns the message from each.
     (CREDENTIALS, "Expiration Time", Cause::TokenExpired),
-    // This service, `node::api::authn`.
+    // From `node::api::authn` in cgs.
     (CREDENTIALS, "has replaced this certificate", Cause::CertificateReplaced),
     (CREDENTIALS, "not an ACTIVE member", Cause::MemberNotActive),
     (CREDENTIALS, "not a known member", Cause::CallerUnknown),
@@ -82,14 +83,15 @@ const TEXTS: [(&str, &str, Cause); 17] = [
     (CREDENTIALS, "No caller", Cause::CallerMissing),
     (CREDENTIALS, "certificate", Cause::CertificateRefused),
     (CREDENTIALS, "Missing authorization header", Cause::TokenMissing),
-    // This service, `application::results::review` and `node::execute::signed`.
+    // From `application::results::review` and `node::execute::signed` in cgs.
     ("ResultNotApproved", "firstReviewers", Cause::NobodyReviews),
     ("InvalidCreatedAt", "Correct the clock", Cause::ClockAhead),
     ("ProposalCreatedTooLongAgo", "Correct the clock", Cause::ClockAhead),
 ];
 
 impl RefusalCause {
-    /// Returns the cause of a refusal with this error code and text; `None` if the code leaves nothing open.
+    /// Returns the cause of an error response with the given code and message, or `None` if the code needs no
+    /// disambiguation.
     #[must_use]
     pub fn of(code: &str, message: &str) -> Option<Self> {
         TEXTS
@@ -100,7 +102,7 @@ impl RefusalCause {
 }
 
 impl ClientError {
-    /// Returns the cause of [`Self::Refused`], where its error code leaves one open.
+    /// Returns the specific cause of a [`Self::Refused`] error whose error code is ambiguous.
     #[must_use]
     pub fn cause(&self) -> Option<RefusalCause> {
         match self {
@@ -110,24 +112,24 @@ impl ClientError {
     }
 }
 
-// Refusals by the constitution, whose texts have the trace of its script.
+// Rejections by the constitution, whose messages include a JavaScript stack trace.
 
-/// Beginning of a line in the trace of a script.
+/// Prefix of each line in a JavaScript stack trace.
 const TRACE: &str = "    at ";
 
-/// Returns the text of a refusal by the constitution if it has the trace of the script, which authors of a constitution need.
+/// Returns a constitution's error message if it contains a stack trace, which is useful to constitution authors.
 #[must_use]
 pub fn script_trace(text: &str) -> Option<&str> {
     text.lines().skip(1).any(|line| line.starts_with(TRACE)).then_some(text)
 }
 
-/// Returns the reason in the text of a refusal by the constitution: without the trace of the script, which only authors of a
-/// constitution need, and without the words of the service around it. Other texts stay as they are.
+/// Extracts the reason from a constitution's error message. Removes the stack trace, which only constitution authors
+/// need, and the service's boilerplate. Other messages are returned unchanged.
 #[must_use]
 pub fn plain_reason(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     for line in text.lines().filter(|line| !line.starts_with(TRACE)) {
-        // The next fault of a list follows the trace of the one before.
+        // In a list of errors, a line starting with ", " continues the list after the previous error's stack trace.
         if !plain.is_empty() && !line.starts_with(", ") {
             plain.push('\n');
         }
@@ -141,7 +143,8 @@ pub fn plain_reason(text: &str) -> String {
     without_positions(&plain)
 }
 
-/// Shortens `set_contract at position 0 failed validation: Error: …` to `set_contract: …`. Positions other than the first stay.
+/// Shortens `set_contract at position 0 failed validation: Error: …` to `set_contract: …`. The position is kept for any
+/// action other than the first.
 fn without_positions(text: &str) -> String {
     const POSITION: &str = " at position ";
     const FAILED: &str = " failed validation: ";

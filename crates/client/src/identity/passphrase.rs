@@ -15,35 +15,36 @@ use crypto::Zeroizing;
 use super::{PASSPHRASE, PASSPHRASE_FILE};
 use crate::Result;
 
-/// Longest passphrase file, in bytes.
+/// Maximum size of a passphrase file, in bytes.
 const MAX_PASSPHRASE_FILE_BYTES: u64 = 1 << 16;
 
-/// Passphrases that the program itself knows, by their files.
+/// Passphrases registered with [`keep_passphrase`], by key file path.
 static KEPT: Mutex<BTreeMap<PathBuf, Zeroizing<String>>> = Mutex::new(BTreeMap::new());
 
-/// Prompts for the passphrase of a file. The error says why no prompt is possible.
+/// A callback that prompts for a key file's passphrase. An error explains why prompting is not possible.
 pub type Prompt = fn(&Path) -> Result<Zeroizing<String>, String>;
 
 static PROMPT: OnceLock<Prompt> = OnceLock::new();
 
-/// Sets the prompt for passphrases that are not in the environment, for the rest of the process. Without a prompt, an
-/// encrypted key is an error that names the environment variables. Only the first call has an effect.
+/// Installs a process-wide prompt for passphrases that are not in the environment. Without a prompt, reading an
+/// encrypted key fails with an error that mentions the environment variables. Only the first call has an effect.
 pub fn ask_passphrases_with(prompt: Prompt) {
     let _ = PROMPT.set(prompt);
 }
 
-/// Sets the passphrase of a key file for the rest of the process. It is used before any other.
+/// Caches a key file's passphrase for the lifetime of the process. The cached passphrase takes precedence over all
+/// other sources.
 pub fn keep_passphrase(file: &Path, passphrase: Zeroizing<String>) {
     KEPT.lock()
         .unwrap_or_else(PoisonError::into_inner)
         .insert(file.to_path_buf(), passphrase);
 }
 
-/// Returns the passphrase of a key file: from [`keep_passphrase`], from the file named by [`PASSPHRASE_FILE`], from
-/// [`PASSPHRASE`], or from the prompt.
+/// Returns a key file's passphrase. The sources are tried in this order: [`keep_passphrase`], the file specified by
+/// [`PASSPHRASE_FILE`], [`PASSPHRASE`], and the prompt.
 ///
 /// # Errors
-/// The reason why there is no passphrase, and how to provide one.
+/// A message explaining why no passphrase is available and how to provide one.
 pub fn passphrase_for(file: &Path) -> Result<Zeroizing<String>, String> {
     if let Some(kept) = KEPT.lock().unwrap_or_else(PoisonError::into_inner).get(file) {
         return Ok(kept.clone());
@@ -64,7 +65,7 @@ pub fn passphrase_for(file: &Path) -> Result<Zeroizing<String>, String> {
     }
 }
 
-/// Reads the first line of a text file. Encodings such as the UTF-16 of PowerShell are supported.
+/// Reads the first line of a text file. Supports encodings such as the UTF-16 that PowerShell writes.
 fn read_first_line(file: &Path) -> io::Result<Zeroizing<String>> {
     let text = File::open(file)
         .and_then(|file| strict_input::text::read(file, MAX_PASSPHRASE_FILE_BYTES))

@@ -6,8 +6,8 @@ use crypto::Zeroizing;
 
 use crate::{ClientError, Result, files};
 
-/// A user token: a JSON Web Token of an issuer that the service trusts. It is a bearer token, so `Debug` does not
-/// print it.
+/// A user's JSON Web Token from an issuer that the service trusts. Because it is a bearer token, `Debug` does not print
+/// it.
 #[derive(Clone)]
 pub struct Token(Zeroizing<String>);
 
@@ -26,7 +26,7 @@ impl Token {
         Self::parse(&text).map_err(malformed)
     }
 
-    /// Parses a token.
+    /// Parses a JSON Web Token from a string.
     ///
     /// # Errors
     /// [`ClientError::Malformed`]

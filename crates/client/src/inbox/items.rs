@@ -1,4 +1,4 @@
-//! Requests for the inbox.
+//! Fetches and assembles the inbox.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,38 +12,38 @@ use crate::{
     assessment::expiry, now, profile::short,
 };
 
-/// An item as the service describes it (`GET /app/inbox`).
+/// An inbox item as returned by the service (`GET /app/inbox`).
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct InboxEntry {
-    /// Kinds of later versions are left out.
+    /// Held as raw JSON so that kinds introduced by newer versions can be skipped.
     kind: Value,
     id: String,
     contract_id: Option<String>,
     by: Option<String>,
-    /// Name of a result.
+    /// The result's name, for result items.
     name: Option<String>,
-    /// Member that is removed.
+    /// ID of the member being removed.
     member_id: Option<String>,
-    /// End of a waiting time, in seconds since 1970.
+    /// End of a waiting period, as Unix time in seconds.
     until: Option<i64>,
-    /// Begin of a state, in seconds since 1970.
+    /// Time at which the reported condition began, as Unix time in seconds.
     since: Option<i64>,
-    /// Spent share of a budget, in percent.
+    /// Percentage of the budget that has been spent.
     share: Option<u64>,
-    /// What a limit counts.
+    /// The kind of item that a key release limit counts.
     released: Option<String>,
-    /// Releases that a limit allows.
+    /// Maximum number of key releases under the limit.
     most: Option<u64>,
-    /// Releases that it still allows.
+    /// Number of key releases remaining under the limit.
     left: Option<u64>,
-    /// Length of its windows, in seconds.
+    /// Length of the limit's time window, in seconds.
     per_seconds: Option<u64>,
-    /// Version of software.
+    /// Software version number.
     version: Option<u64>,
-    /// Digest of software.
+    /// Software digest.
     digest: Option<String>,
-    /// The first actions of a proposal.
+    /// The first few actions of a proposal.
     #[serde(default)]
     actions: Vec<Action>,
     #[serde(default)]
@@ -51,12 +51,12 @@ struct InboxEntry {
 }
 
 impl Service {
-    /// Returns what awaits the caller: its membership, a restart to [confirm](crate::resume), proposals that need its vote under the shipped constitution, documents that
-    /// it approves, and results of clean rooms. For the owner of a token who is no user yet, these are the invitations that the
-    /// token can accept.
+    /// Returns the items that await the caller: membership activation, a restart to [confirm](crate::resume), proposals
+    /// that need its vote under the bundled constitution, documents to approve, and clean room results. For a token
+    /// holder that is not yet a user, returns the invitations that the token can accept.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn inbox(&self) -> Result<Inbox> {
         let (answer, members, issuers) = tokio::join!(
             self.connection().get("/app/inbox"),
@@ -75,7 +75,7 @@ impl Service {
         }
         let mut items = match answer {
             Ok(answer) => self.describe(answer.list("the inbox")?, &members?).await?,
-            // A service that is not open yet, or of an earlier version.
+            // The service is not open yet, or is too old to provide an inbox.
             Err(ClientError::Refused { status: 404 | 405, .. }) => self.awaiting_proposals(&members?).await?,
             Err(ClientError::Refused { status: 403, .. }) if self.connection().identity().is_err() => {
                 self.open_invitations().await?
@@ -83,7 +83,8 @@ impl Service {
             Err(other) => return Err(other),
         };
         self.date(&mut items).await?;
-        // The caller's own removal comes first. Clean rooms get nothing until a restart is confirmed, so that is next.
+        // List the caller's own removal first. A restart comes next, because clean rooms receive nothing until it is
+        // confirmed.
         let rank = |kind| {
             [InboxKind::OwnRemoval, InboxKind::Resume]
                 .iter()
@@ -95,7 +96,8 @@ impl Service {
         Ok(Inbox { items })
     }
 
-    /// Returns whether a new certificate of the service is in the vote, which is an item of its own.
+    /// Returns whether there is an open proposal to renew the service certificate. Such a proposal appears as a
+    /// separate inbox item.
     async fn is_renewal_proposed(&self) -> Result<bool> {
         let open = self
             .proposals()
@@ -113,7 +115,7 @@ impl Service {
         Ok(actions.any(|action| action.name == "set_service_certificate_validity"))
     }
 
-    /// Returns an item for each certificate that the caller has to renew.
+    /// Returns an item for each expiring certificate that the caller needs to renew.
     fn ending_certificates(&self, members: &[Member]) -> Vec<InboxItem> {
         let Some(me) = members.iter().find(|member| self.is_caller(&member.id)) else {
             return Vec::new();
@@ -156,7 +158,8 @@ impl Service {
         Ok(items.iter().filter(|item| !is_opened(item)).cloned().collect())
     }
 
-    /// Returns the results of a contract that the caller has opened; none while the service rebuilds its index.
+    /// Returns the IDs of the contract's results that the caller has opened. The set is empty while the service is
+    /// rebuilding its index.
     async fn opened_results(&self, contract: &str) -> Result<(String, BTreeSet<String>)> {
         let steps = match self.result_steps(contract, Range::default())?.all().await {
             Err(ClientError::NotYet { .. }) => Vec::new(),
@@ -167,7 +170,7 @@ impl Service {
         Ok((contract.to_owned(), opened.map(|step| step.result_id).collect()))
     }
 
-    /// Adds the time of the last change to each item, with one request for each kind of item.
+    /// Sets each item's timestamp to the time of its last change, using one request per kind of item.
     async fn date(&self, items: &mut [InboxItem]) -> Result<()> {
         let mut kinds: Vec<ChangeKind> = Vec::new();
         for kind in items.iter().filter_map(change_kind) {
@@ -191,7 +194,8 @@ impl Service {
     }
 }
 
-/// Returns an item for each bundle that recognises an issuer, and of which no certificate lasts.
+/// Returns an item for each CA bundle that a token issuer uses and whose certificates have all expired or will expire
+/// soon.
 fn ending_bundles(issuers: &TokenIssuers) -> Vec<InboxItem> {
     let used = |name: &String| {
         issuers
@@ -216,7 +220,7 @@ fn ending_bundles(issuers: &TokenIssuers) -> Vec<InboxItem> {
     bundles.filter_map(item).collect()
 }
 
-/// Returns an item for a certificate that ends soon, or has ended.
+/// Returns an item if the certificate has expired or will expire soon.
 fn ending(kind: InboxKind, what: &str, certificate: &Certificate) -> Option<InboxItem> {
     let ends = expiry(certificate, now())?;
     let since = Some(certificate.expiry_warning_from());
@@ -226,7 +230,7 @@ fn ending(kind: InboxKind, what: &str, certificate: &Certificate) -> Option<Inbo
     })
 }
 
-/// Returns the changes that date an item.
+/// Returns the kind of change record that provides an item's timestamp.
 fn change_kind(item: &InboxItem) -> Option<ChangeKind> {
     match item.kind {
         InboxKind::Membership => Some(ChangeKind::Members),
@@ -264,7 +268,7 @@ impl InboxEntry {
             InboxKind::Removal | InboxKind::OwnRemoval => {
                 let member = self.member_id.as_deref().map(|id| names.of(id)).unwrap_or_default();
                 let until = self.until.unwrap_or_default();
-                // The member's own signature ends its removal.
+                // The caller's own removal is never shown as due, because its next signature cancels the removal.
                 removal(member, until, kind == InboxKind::Removal && until <= now())
             }
             InboxKind::SpareKey => format!(
@@ -278,7 +282,7 @@ impl InboxEntry {
             ),
             InboxKind::Limit => self.limit(names),
             InboxKind::Software => {
-                // A maker can sign two programs as one version.
+                // Include the digest, because a publisher can sign two builds with the same version number.
                 let digest = self.digest.as_deref().map(|digest| format!(" ({})", short(digest)));
                 let version = self.version.unwrap_or_default();
                 format!("version {version} of {}{}", self.id, digest.unwrap_or_default())
@@ -316,7 +320,7 @@ impl InboxEntry {
                  them)"
                     .to_owned()
             }
-            // Only clients know of these.
+            // These kinds are generated by the client, never by the service.
             InboxKind::Invitation | InboxKind::Certificate | InboxKind::ServiceCertificate | InboxKind::CaBundle => {
                 return None;
             }
@@ -332,11 +336,11 @@ impl InboxEntry {
 }
 
 impl InboxEntry {
-    /// Describes a limit of releases: `limit of secret key of ada, 2 of 10 releases left`.
+    /// Describes a key release limit, such as `limit of secret key of ada, 2 of 10 releases left`.
     fn limit(&self, names: &Names) -> String {
         let released = self.released.as_deref().unwrap_or("release");
         let counted = match self.id.split_once('_') {
-            // The id of a secret is that of its owner, an underscore, and its name.
+            // A secret ID consists of the owner's ID, an underscore and the secret's name.
             Some((owner, name)) if self.id != released => format!("{released} {name} of {}", names.of(owner)),
             _ => format!("{released}s"),
         };
@@ -351,7 +355,8 @@ impl InboxEntry {
     }
 }
 
-/// Describes the removal of a member without its vote. It goes by the latest date that members have signed, so it can be due for long.
+/// Describes the removal of a member without its vote. The waiting period is measured against the latest date that a
+/// member has signed, so a removal can remain overdue for a long time.
 fn removal(member: &str, until: i64, is_due: bool) -> String {
     let date = day(until);
     if is_due {
@@ -364,7 +369,7 @@ fn removal(member: &str, until: i64, is_due: bool) -> String {
     }
 }
 
-/// Formats a time as a date, in UTC.
+/// Formats a Unix timestamp as a UTC date.
 fn day(seconds: i64) -> String {
     let time = time::OffsetDateTime::from_unix_timestamp(seconds);
     time.map_or_else(|_| seconds.to_string(), |time| time.date().to_string())

@@ -9,12 +9,12 @@ use crate::{
     node_attestation::JoinPolicy,
 };
 
-/// Returns the policy for the nodes of a service that this client contacts for the first time: the join policy that
-/// the service publishes, which its node is checked against. `None` on the platform `virtual`, which has no evidence.
+/// Establishes the node policy on first contact with a service. Fetches the join policy that the service publishes and
+/// checks the responding node against it. Returns `None` on the `virtual` platform, which has no attestation evidence.
 ///
 /// # Errors
-/// [`ClientError::NotProven`](crate::ClientError::NotProven) if the evidence of the node does not meet the policy, and
-/// connection errors.
+/// [`ClientError::NotProven`](crate::ClientError::NotProven) if the node's evidence does not satisfy the policy, or a
+/// connection error.
 pub async fn trust_on_first_use(url: &str, service: &Certificate) -> Result<Option<NodePolicy>> {
     let connection = Connection::new(url, service.clone(), None)?;
     let path = "/node/quotes/self";
@@ -30,12 +30,12 @@ pub async fn trust_on_first_use(url: &str, service: &Certificate) -> Result<Opti
     Ok(Some(gate.policy))
 }
 
-/// Returns the policy for nodes that follows from the accepted join policy of the service.
+/// Derives a node policy from the service's accepted join policy.
 pub(super) async fn voted_policy(connection: &Connection) -> Result<NodePolicy> {
     join_policy(connection).await.map(NodePolicy::from_join_policy)
 }
 
-/// Returns the accepted join policy of the service.
+/// Fetches the service's accepted join policy.
 pub(crate) async fn join_policy(connection: &Connection) -> Result<JoinPolicy> {
     #[derive(Deserialize)]
     struct JoinPolicyAnswer {

@@ -1,4 +1,5 @@
-//! Follows the nodes of an open service, so that its program outlives all nodes that it began with.
+//! Tracks a service's nodes in the background, so that a program keeps working after all the original nodes have been
+//! replaced.
 
 use std::{
     sync::{
@@ -12,14 +13,14 @@ use tokio::time::sleep;
 
 use crate::{Result, Service};
 
-/// Time from the opening of a service until its nodes are looked for. Most commands end sooner.
+/// Delay between opening a service and the first node discovery. Most commands finish sooner.
 const FIRST_LOOK: Duration = Duration::from_secs(1);
 
-/// Interval at which an open [`LiveService`](crate::LiveService) looks for new nodes. A client is lost if all nodes that it knows are
-/// replaced within this time.
+/// Interval at which an open [`LiveService`](crate::LiveService) checks for new nodes. A client loses the service if
+/// all the nodes that it knows are replaced within one interval.
 pub const NODES_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Learns the addresses of the nodes at an interval, until the service is closed. A service that `is_refused` is not asked.
+/// Periodically refreshes the node URLs until the service is dropped. Skips the refresh while `is_refused` is set.
 pub(super) async fn follow(service: Weak<Service>, is_refused: Arc<AtomicBool>) {
     let mut anonymous = None;
     let mut pause = FIRST_LOOK;
@@ -36,7 +37,8 @@ pub(super) async fn follow(service: Weak<Service>, is_refused: Arc<AtomicBool>) 
     }
 }
 
-/// Looks for nodes. Where each connection with the key of the caller may need a person, this has a connection of its own.
+/// Refreshes the node URLs. Uses a separate anonymous connection if connecting with the caller's key may require user
+/// interaction.
 async fn look(service: &Service, anonymous: &mut Option<Service>) -> Result<()> {
     let connection = service.connection();
     if !connection.may_need_person() {

@@ -16,7 +16,7 @@ fn silence() -> ClientError {
     }
 }
 
-/// Runs ten concurrent callers; returns their results and the number of attempts.
+/// Runs ten concurrent callers, and returns their results and the number of attempts made.
 async fn ten(outcome: impl Fn() -> Result<u8> + 'static) -> (Vec<Result<u8>>, u32) {
     let turn = SingleFlight::default();
     let ready = RefCell::new(None);
@@ -91,7 +91,7 @@ async fn a_later_caller_makes_a_new_attempt() {
     assert_eq!(turn.run(|| Ok(None), answered).await.unwrap(), 1);
 }
 
-/// A service that shows another certificate when it is checked.
+/// A mock source whose service reports a changed certificate on every check.
 struct Changing;
 
 impl ServiceSource for Changing {

@@ -4,31 +4,31 @@ use std::collections::BTreeMap;
 
 use crate::Member;
 
-/// Characters of an abbreviated id.
+/// Length of an abbreviated ID.
 const SHORT_ID_CHARS: usize = 12;
 
-/// Longest displayed name, in characters.
+/// Maximum length of a display name, in characters.
 const MAX_SHOWN_NAME_CHARS: usize = 60;
 
-/// Display names of the members of a service.
+/// Display names for a service's members.
 ///
-/// Members choose their own names. A name is shown with the beginning of the member id if another member has the same
-/// one, if it contains characters other than printable ASCII (many of which look alike), or if it could be taken for
-/// an id or a list. Control characters are escaped.
+/// Members choose their own names, so a name can be misleading. A name is followed by an abbreviated member ID if
+/// another member has the same name, if it contains characters other than printable ASCII (many of which look alike),
+/// or if it could be mistaken for an ID or a list. Control characters are escaped.
 #[derive(Debug, Clone, Default)]
 pub struct Names {
     names: BTreeMap<String, String>,
 }
 
 impl Names {
-    /// Takes display names by member id, for a program that shows more than printable ASCII. They are shown as they are, so each must
-    /// be distinct from the others for its readers.
+    /// Uses the given display names, keyed by member ID, for programs that can show more than printable ASCII. The
+    /// names are shown unchanged, so the caller must ensure that readers can tell them apart.
     #[must_use]
     pub fn chosen(names: BTreeMap<String, String>) -> Self {
         Self { names }
     }
 
-    /// Creates the display names of `members`.
+    /// Derives display names for `members`.
     #[must_use]
     pub fn new(members: &[Member]) -> Self {
         let bearers = |name: &str| members.iter().filter(|member| member.name() == Some(name)).count();
@@ -42,13 +42,13 @@ impl Names {
         }
     }
 
-    /// Returns the display name of a member; for an unknown id, its beginning.
+    /// Returns a member's display name, or the abbreviated ID if the member is unknown.
     #[must_use]
     pub fn of<'a>(&'a self, id: &'a str) -> &'a str {
         self.get(id).unwrap_or_else(|| short(id))
     }
 
-    /// Returns the display name of a member; `None` for an unknown id.
+    /// Returns a member's display name, or `None` if the member is unknown.
     #[must_use]
     pub fn get(&self, id: &str) -> Option<&str> {
         self.names.get(id).map(String::as_str)
@@ -59,7 +59,8 @@ pub(crate) fn short(id: &str) -> &str {
     id.get(..SHORT_ID_CHARS).unwrap_or(id)
 }
 
-/// Returns whether a name can be shown alone: it looks like neither an id nor a list nor another name.
+/// Returns whether a name is safe to show without an ID, because it cannot be mistaken for an ID, a list or another
+/// name.
 fn is_plain(name: &str) -> bool {
     let is_odd = |c: char| !matches!(c, ' '..='~') || "(),".contains(c);
     let looks_like_id = name.len() >= 4 && name.chars().all(|c| c.is_ascii_hexdigit());
@@ -70,7 +71,7 @@ fn is_plain(name: &str) -> bool {
 fn printable(name: &str) -> String {
     let mut shown = String::new();
     for c in name.chars().take(MAX_SHOWN_NAME_CHARS) {
-        // Quotation marks deceive nobody.
+        // Quotation marks are harmless, so leave them unescaped.
         if matches!(c, '"' | '\'') {
             shown.push(c)
         } else {

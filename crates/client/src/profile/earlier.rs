@@ -1,29 +1,30 @@
-//! The services that a profile knew before it followed recoveries, and the way back to one of them.
+//! The service identities that a profile trusted before it followed disaster recoveries, and how to revert to one of
+//! them.
 
 use serde::{Deserialize, Serialize};
 
 use super::{PIN, PROFILE, Profile, Profiles};
 use crate::{Result, known_service::KnownService};
 
-/// What a profile knew before it followed recoveries.
+/// Name of the file that lists a profile's pre-recovery service identities.
 const EARLIER: &str = "earlier.json";
 
-/// Most recoveries whose earlier services are remembered.
+/// Maximum number of pre-recovery service identities to retain.
 const MAX_EARLIER: usize = 4;
 
-/// A service before its recovery, as a profile has known it.
+/// A service identity that a profile trusted before a disaster recovery.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct EarlierService {
-    /// Its certificate, PEM.
+    /// PEM-encoded certificate of the previous service.
     pub service_certificate: String,
-    /// The pin of the profile.
+    /// The profile's pinned receipt for the previous service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pin: Option<serde_json::Value>,
 }
 
 impl Profiles {
-    /// Replaces the service certificate of a profile by that of the service that continues it. The pin is kept.
+    /// Switches a profile to the certificate of the service's recovered successor. The pinned receipt is retained.
     pub(crate) fn move_to(&self, name: &str, profile: &Profile, known: &KnownService) -> Result<()> {
         let before = EarlierService {
             service_certificate: self.load(name)?.service_certificate,
@@ -33,24 +34,26 @@ impl Profiles {
         earlier.insert(0, before);
         earlier.truncate(MAX_EARLIER);
         self.remember(name, EARLIER, &earlier)?;
-        // In this order: data about the new service are of no use to a profile for the earlier one.
+        // Write the profile first, because cached information about the new service is useless to a profile that still
+        // trusts the old one.
         self.remember(name, PROFILE, profile)?;
         self.keep_known_service(name, known)
     }
 
-    /// Returns the services that a profile knew before it followed recoveries, the latest first. One of them is the real service if the
-    /// recovery was a rehearsal with a copy.
+    /// Returns the service identities that a profile trusted before it followed recoveries, newest first. If a recovery
+    /// was only a drill on a copy, one of these is the real service.
     ///
     /// # Errors
-    /// As [`Self::recall`].
+    /// See [`Self::recall`].
     pub fn earlier_services(&self, name: &str) -> Result<Vec<EarlierService>> {
         Ok(self.recall(name, EARLIER)?.unwrap_or_default())
     }
 
-    /// Has a profile trust an earlier service again, from the transaction on that it has seen of it. `profile` has the new address.
+    /// Reverts a profile to a previous service identity, restoring the receipt that was pinned for that service.
+    /// `profile` supplies the new URL.
     ///
     /// # Errors
-    /// As [`Self::save`].
+    /// See [`Self::save`].
     pub fn return_to(&self, name: &str, profile: &Profile, earlier: &EarlierService) -> Result<Profile> {
         let service_certificate = earlier.service_certificate.clone();
         let profile = Profile {

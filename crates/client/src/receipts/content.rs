@@ -1,4 +1,4 @@
-//! The public writes of a transaction, as text.
+//! Renders a transaction's public writes in human-readable form.
 
 use std::collections::BTreeMap;
 
@@ -11,28 +11,29 @@ use serde_json::{Map, Value, json};
 use text_diff::one_line;
 
 const USER_PROPOSALS: &str = "public:user_proposals_info";
-/// Tables for internal use: signed requests as received, and indexes.
+/// Prefixes of internal tables, which hold raw signed requests and indexes.
 const MACHINERY: [&str; 3] = [
     "public:ccf.internal.",
     "public:ccf.gov.cose_",
     "public:cgs.open_user_proposals",
 ];
-/// The key of tables with a single value.
+/// The key used by single-value tables.
 const ONLY: &str = "0x0000000000000000";
-/// Most characters of a value, except for contracts and documents.
+/// Maximum number of characters shown for a value. Contracts and documents are never truncated.
 const MAX_VALUE: usize = 4000;
-/// Characters before and after a difference between two texts.
+/// Number of context characters shown on each side of a difference between two strings.
 const DIFFERENCE_CONTEXT: usize = 20;
 
-/// A part of the content in words.
+/// A labelled, human-readable part of a receipt's content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Fact {
-    /// Name of the part: `contract`, `its text`, `yes`, `wrote`, …
+    /// The label, such as `contract`, `its text`, `yes` or `wrote`.
     pub name: &'static str,
-    /// One or more lines. They can be text of members: escape them for a terminal or a page.
+    /// One or more lines of text. Members may have written them, so escape them before showing them in a terminal or
+    /// web page.
     pub text: String,
-    /// Length of the whole text in bytes, if this is only its beginning.
+    /// Length of the full text in bytes, if `text` was truncated.
     pub cut: Option<usize>,
 }
 
@@ -49,14 +50,15 @@ impl Fact {
 /// The public writes of a transaction.
 #[derive(Debug)]
 pub struct Content {
-    /// Table to key to value.
+    /// The written values, by table name and then by key.
     writes: Map<String, Value>,
-    /// Member ids, and the subjects of their certificates.
+    /// The certificate subject for each member ID.
     members: BTreeMap<String, String>,
 }
 
 impl Content {
-    /// Reads the public writes of a ledger entry. `members` are certificates of members that it may name.
+    /// Reads the public writes from a ledger entry. `members` holds the certificates of members that the entry may
+    /// refer to.
     pub(crate) fn new(entry: &Entry<'_>, members: &[Certificate]) -> Self {
         let text = |bytes: &[u8]| Shown::from(bytes).to_string();
         // Values that parse as JSON are shown as JSON. `null` is a removed record.
@@ -77,12 +79,12 @@ impl Content {
         }
     }
 
-    /// Table to key to value.
+    /// Returns the written values as JSON, by table name and then by key.
     pub(crate) fn writes(&self) -> Value {
         Value::Object(self.writes.clone())
     }
 
-    /// Describes the first difference from the writes that a file shows.
+    /// Describes the first difference between these writes and the writes that a receipt file claims.
     pub(crate) fn difference(&self, said: &Value) -> Option<String> {
         match said {
             Value::Object(said) => member_difference("writes", said, &self.writes),
@@ -93,13 +95,13 @@ impl Content {
         }
     }
 
-    /// Returns writes and members as JSON.
+    /// Returns the writes and members as JSON.
     #[must_use]
     pub fn value(&self) -> Value {
         json!({ "writes": self.writes, "members": self.members })
     }
 
-    /// The ids of the members who voted on a proposal.
+    /// Returns the IDs of the members that voted on a proposal in this transaction.
     pub(crate) fn voters(&self) -> Vec<&str> {
         self.proposals()
             .flat_map(|(_, record)| votes(record))
@@ -162,7 +164,8 @@ fn bytes<T: AsRef<[u8]>>(bytes: &T) -> &[u8] {
     bytes.as_ref()
 }
 
-/// Describes a record. Contracts and documents are not truncated, since they are what the receipt should prove.
+/// Describes a written record. Contracts and documents are never truncated, since they are what the receipt is meant to
+/// prove.
 fn record(name: &str, key: &str, value: &Value) -> Vec<Fact> {
     let noun = match name {
         CONTRACTS => "contract",
@@ -195,7 +198,7 @@ fn record(name: &str, key: &str, value: &Value) -> Vec<Fact> {
     }]
 }
 
-/// The votes on a proposal: `yes`, `no`, or `voted` while it is undecided.
+/// Returns each member's vote on a proposal: `yes`, `no`, or `voted` while the proposal is undecided.
 fn votes(proposal: &Value) -> Vec<(&str, &'static str)> {
     let decided = proposal.get("final_votes").and_then(Value::as_object);
     let says = |yes: bool| if yes { "yes" } else { "no" };
@@ -267,7 +270,7 @@ fn brief(value: &Value) -> String {
     if begin.len() < text.len() { begin + "…" } else { begin }
 }
 
-/// The error for a file that does not have what its receipt proves.
+/// Builds the error for a receipt file whose content does not match what the receipt proves.
 pub(super) fn changed(what: impl Into<String>) -> ReceiptError {
     ReceiptError::Content(format!("the content was modified: {}", what.into()))
 }

@@ -1,4 +1,4 @@
-//! The file forms of a proof, and their verification.
+//! Receipt file formats (JSON and COSE) and their verification.
 
 use std::fmt::Display;
 
@@ -16,15 +16,15 @@ use crate::receipts::{
     statement::{self, ProvenStatement},
 };
 
-/// Headers of a COSE receipt.
+/// Labels of the extra headers in a COSE receipt.
 const COSE_ENTRY: &str = "cgs.entry";
 
 const COSE_MEMBERS: &str = "cgs.members";
 
-/// First byte of a COSE receipt: tag 18.
+/// First byte of a COSE receipt, which encodes CBOR tag 18.
 const COSE_TAG: u8 = 0xd2;
 
-/// A receipt with the writes of its transaction.
+/// A receipt together with its transaction's writes.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Proof {
@@ -32,14 +32,14 @@ pub struct Proof {
     pub receipt: Receipt,
     /// The ledger entry, verified against the receipt.
     pub entry: Option<Vec<u8>>,
-    /// Certificates of the members who voted in the transaction.
+    /// Certificates of the members that voted in the transaction.
     pub members: Vec<Certificate>,
-    /// The reason for a missing entry.
+    /// Why the ledger entry is unavailable, if `entry` is `None`.
     pub missing: Option<String>,
 }
 
 impl Proof {
-    /// Returns the public writes of the transaction; `None` without its entry.
+    /// Returns the transaction's public writes, or `None` if the ledger entry is unavailable.
     #[must_use]
     pub fn content(&self) -> Option<Content> {
         let components = self.receipt.components().ok().flatten()?;
@@ -49,7 +49,7 @@ impl Proof {
         ))
     }
 
-    /// Returns the receipt as CCF nodes return it, with the additional members.
+    /// Returns the receipt in CCF's JSON format, extended with the `writes`, `members` and `entry` fields.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let receipt = json!(self.receipt);
@@ -73,10 +73,10 @@ impl Proof {
         file.into()
     }
 
-    /// Adds the entry and the certificates to a COSE receipt.
+    /// Attaches the ledger entry and the member certificates to a COSE receipt.
     ///
     /// # Errors
-    /// `receipt` is no COSE receipt.
+    /// Fails if `receipt` is not a COSE receipt.
     pub fn to_cose(&self, receipt: &[u8]) -> Result<Vec<u8>, LedgerError> {
         let Some(entry) = &self.entry else {
             return Ok(receipt.to_vec());
@@ -87,40 +87,41 @@ impl Proof {
     }
 }
 
-/// The verified content of a file.
+/// The verified content of a receipt file.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Proven {
-    /// The transaction; `None` for one that signs others.
+    /// The transaction ID, or `None` for a signature transaction.
     pub tx_id: Option<TxId>,
-    /// The signed root.
+    /// The signed Merkle root.
     pub root: Digest,
     /// Digest of the application's claims.
     pub claims_digest: Option<Digest>,
-    /// The node that signed the root; a COSE receipt is signed by the service itself.
+    /// ID of the node that signed the root. `None` for a COSE receipt, which the service itself signs.
     pub node_id: Option<String>,
-    /// The public writes of the transaction, if the file has them.
+    /// The transaction's public writes, if the file includes them.
     pub content: Option<Content>,
-    /// The registered statement, if the file is a transparent one.
+    /// The registered statement, if the file is a transparent statement.
     pub statement: Option<ProvenStatement>,
 }
 
-/// Failure to verify a file.
+/// An error from verifying a receipt file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum VerifyError {
-    /// The file has another format.
+    /// The file is not in a supported receipt format.
     #[error("the file is not a receipt: {0}")]
     Other(String),
-    /// It is a receipt that does not verify.
+    /// The file is a receipt, but it failed verification.
     #[error(transparent)]
     Receipt(#[from] ReceiptError),
-    /// The given certificate is that of a member or a node, which the file names. This is no verdict on the receipt.
+    /// The supplied certificate belongs to a member or node mentioned in the file, not to the service. This says
+    /// nothing about the receipt's validity.
     #[error("the certificate belongs to {0}, not to the service")]
     Certificate(&'static str),
 }
 
-/// Verifies a file in either format.
+/// Verifies a JSON receipt, COSE receipt or transparent statement against the service certificate.
 ///
 /// # Errors
 /// [`VerifyError`]
@@ -132,7 +133,7 @@ pub fn verify(file: Vec<u8>, service: &Certificate) -> Result<Proven, VerifyErro
     }
     let other = |why: &dyn Display| VerifyError::Other(why.to_string());
     let text = strict_input::text::decode(file).map_err(|why| other(&why))?;
-    // Duplicate members could show other writes than those that are compared.
+    // Reject duplicate JSON keys, which could display different writes from the writes that are verified.
     let file = strict_input::json::from_unique_json(text.as_bytes()).map_err(|why| other(&why))?;
     drop(text);
     let receipt: Receipt = serde::Deserialize::deserialize(&file).map_err(|why: serde_json::Error| other(&why))?;
@@ -142,7 +143,8 @@ pub fn verify(file: Vec<u8>, service: &Certificate) -> Result<Proven, VerifyErro
     })
 }
 
-/// Returns whom a certificate belongs to that a receipt names.
+/// Returns whether `certificate` belongs to a node or a member mentioned in the receipt, as a description for the error
+/// message.
 fn owner(receipt: &Receipt, file: &Value, certificate: &Certificate) -> Option<&'static str> {
     let is_node = Certificate::from_pem(&receipt.cert).is_ok_and(|node| node.spki_der() == certificate.spki_der());
     let is_member = file
@@ -238,7 +240,7 @@ fn open(of: &Components, entry: &[u8], members: &[Certificate]) -> Result<Conten
     Ok(Content::new(&entry, members))
 }
 
-/// Reads the certificates, whose member names must be their ids.
+/// Parses the member certificates in a JSON receipt, checking that each is keyed by its own member ID.
 fn members_of_json(members: Option<&Value>) -> Result<Vec<Certificate>, ReceiptError> {
     let read = |(id, pem): (&String, &Value)| {
         let certificate = Certificate::from_pem(pem.as_str().unwrap_or_default());
@@ -259,10 +261,10 @@ fn members_of_json(members: Option<&Value>) -> Result<Vec<Certificate>, ReceiptE
         .collect()
 }
 
-/// Fetches and verifies the receipt of a transaction, with its writes if the service returns them.
+/// Fetches and verifies a transaction's receipt, along with its writes if the service provides them.
 ///
 /// # Errors
-/// As [`Service::receipt`].
+/// See [`Service::receipt`].
 pub async fn fetch(service: &Service, tx_id: TxId) -> crate::Result<Proof> {
     let malformed = |why| ClientError::Receipt {
         tx_id,
@@ -294,7 +296,7 @@ pub async fn fetch(service: &Service, tx_id: TxId) -> crate::Result<Proof> {
     })
 }
 
-/// The reason why the service does not return an entry, unless it is an error.
+/// Explains an expected refusal by the service to return a ledger entry. Returns `None` if the refusal is a real error.
 fn reason(refused: &ClientError) -> Option<&'static str> {
     let ClientError::Refused { status, code, .. } = refused else {
         return None;
@@ -307,14 +309,14 @@ fn reason(refused: &ClientError) -> Option<&'static str> {
     }
 }
 
-/// Fetches the certificates of the members who voted in a transaction, whose ids are the digests of these.
+/// Fetches the certificates of the members that voted in a transaction. A member's ID is the digest of its certificate.
 async fn members(service: &Service, voters: &[&str]) -> crate::Result<Vec<Certificate>> {
     if voters.is_empty() {
         return Ok(Vec::new());
     }
     let members = service.members().await?;
     let voted = members.iter().filter(|member| voters.contains(&member.id.as_str()));
-    // A member that was admitted with a key alone has none.
+    // A member that was admitted with only a public key has no certificate.
     let certificates = voted.filter(|member| !member.certificate.is_empty());
     let certificates = certificates.map(|member| Certificate::from_pem(&member.certificate));
     Ok(certificates.collect::<Result<_, _>>()?)

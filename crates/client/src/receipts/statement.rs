@@ -1,4 +1,4 @@
-//! Transparent statements: verified with the certificate of the service whose ledger has registered them.
+//! Verifies transparent statements against the certificate of the service that registered them.
 
 use attestation::statement::Statement;
 use crypto::{Certificate, Digest, PublicKey, cose::Sign1, sha256};
@@ -8,32 +8,32 @@ use text_diff::one_line;
 
 use crate::receipts::content::{Fact, changed};
 
-/// Most receipts of a statement that are looked at.
+/// Maximum number of receipts to examine in one statement.
 const MAX_RECEIPTS: usize = 16;
 
-/// A statement whose signature, issuer and registration are verified.
+/// A statement whose signature, issuer and registration have been verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ProvenStatement {
-    /// The issuer, a did:x509.
+    /// The issuer's did:x509 identifier.
     pub issuer: String,
-    /// The artifact or its product line.
+    /// The artifact or product line that the statement describes.
     pub subject: String,
-    /// The security version.
+    /// The security version number.
     pub svn: Option<u64>,
-    /// Time of the registration, in seconds since 1970.
+    /// Unix time of the registration, in seconds.
     pub registered_at: i64,
     /// The signed payload.
     pub payload: Vec<u8>,
-    /// Whether the service itself is the issuer, which states what its members have accepted.
+    /// Whether the service itself issued the statement, to record a proposal that its members accepted.
     pub is_decision: bool,
-    /// SHA-256 of the key of the service that has signed the receipt, in hexadecimal. After a recovery, the given certificate can be
-    /// that of a later identity.
+    /// Hex-encoded SHA-256 hash of the service key that signed the receipt. After a recovery, the certificate used for
+    /// verification may belong to a later service identity.
     pub signed_by: String,
 }
 
 impl ProvenStatement {
-    /// Returns the statement as JSON. A payload that is no JSON is in hexadecimal.
+    /// Returns the statement as JSON. A payload that is not JSON is hex-encoded.
     #[must_use]
     pub fn value(&self) -> Value {
         let payload = strict_input::json::from_unique_json(&self.payload);
@@ -48,7 +48,7 @@ impl ProvenStatement {
         })
     }
 
-    /// Describes the statement.
+    /// Describes the statement in human-readable form.
     #[must_use]
     pub fn facts(&self) -> Vec<Fact> {
         let mut facts = vec![
@@ -65,7 +65,7 @@ impl ProvenStatement {
     }
 }
 
-/// Describes what the members have accepted.
+/// Describes a proposal that the members accepted, and their votes.
 fn facts_of_decision(decision: &Value) -> Vec<Fact> {
     let text = |value: &Value, name: &str| value.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
     let proposal = text(decision, "proposalId");
@@ -97,12 +97,12 @@ fn facts_of_decision(decision: &Value) -> Vec<Fact> {
     facts
 }
 
-/// Returns whether a COSE_Sign1 message is a statement: receipts have no payload.
+/// Returns whether a COSE_Sign1 message is a statement. Statements have a payload, whereas receipts do not.
 pub(super) fn is_statement(message: &[u8]) -> bool {
     Sign1::from_bytes(message).is_ok_and(|message| message.payload().is_some())
 }
 
-/// Verifies a statement and its receipt of this service. Receipts of others are skipped.
+/// Verifies a statement and its receipt from this service. Receipts from other ledgers are skipped.
 pub(super) fn verify(file: &[u8], service: &Certificate) -> Result<(CoseReceipt, ProvenStatement), ReceiptError> {
     let message = Sign1::from_bytes(file).map_err(|why| changed(why.to_string()))?;
     let registered = message.registered().map_err(|why| changed(why.to_string()))?;
@@ -112,7 +112,8 @@ pub(super) fn verify(file: &[u8], service: &Certificate) -> Result<(CoseReceipt,
     let is_decision = authority(&message).is_some_and(|key| key.id() == signed_by);
     let rejected = |why: attestation::Rejection| ReceiptError::Content(format!("invalid statement: {why}"));
     let statement = Statement::from_bytes(file).map_err(rejected)?;
-    // A service goes on past the end of its certificate, and its key is proven by the receipt.
+    // Skip the validity period for the service's own statements. A service keeps running after its certificate expires,
+    // and the receipt already proves its key.
     let time = (!is_decision).then_some(registered_at);
     statement.check_issued(time).map_err(rejected)?;
     let statement = ProvenStatement {
@@ -127,14 +128,14 @@ pub(super) fn verify(file: &[u8], service: &Certificate) -> Result<(CoseReceipt,
     Ok((verified, statement))
 }
 
-/// Returns the key of the last certificate in a statement, which names the issuer.
+/// Returns the public key of the last certificate in a statement's chain, which identifies the issuer.
 fn authority(statement: &Sign1) -> Option<PublicKey> {
     let chain = statement.x5chain()?;
     let authority = Certificate::from_der(chain.last()?).ok()?;
     authority.public_key().ok()
 }
 
-/// Returns the receipt with which the service has registered a statement.
+/// Finds and verifies the receipt with which this service registered a statement.
 fn own_receipt(
     message: &Sign1,
     registered: Digest,

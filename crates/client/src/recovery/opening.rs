@@ -1,12 +1,13 @@
-//! Who opens a service again that has lost all of its nodes.
+//! The votes and confirmations needed to reopen a service that has lost all its nodes.
 
 use crate::{InboxItem, InboxKind, Member, Result, Service};
 
-/// The table in which newer rules keep the members who were away. They do not wait for these.
+/// The table in which newer constitutions record the members that were absent from a recovery. A constitution that
+/// mentions this table does not wait for absent members.
 const ABSENT_MEMBERS: &str = "members.unconfirmed_recovery";
 
-/// Returns how many members have to vote for opening a recovered service, unless an operator does it alone. By the rules of earlier
-/// releases, and unknown ones, these are all who have a vote.
+/// Returns how many members must vote to open a recovered service, unless an operator opens it alone. Under older or
+/// unrecognised constitutions, all voting members are required.
 #[must_use]
 pub fn votes_to_reopen(members: &[Member], recovery_threshold: u64, constitution: &str) -> usize {
     let voters = members.iter().filter(|member| member.decides());
@@ -19,12 +20,15 @@ pub fn votes_to_reopen(members: &[Member], recovery_threshold: u64, constitution
 }
 
 impl Service {
-    /// Signs the state of a recovered service if it was opened without the caller, and releases nothing that belongs to it before.
-    /// Returns whether that was so. This service has the last transaction that the profile has seen, or it would not be open. A caller
-    /// that has accepted a rollback instead must use [`Self::confirm_permissions`]: this method then returns `false`.
+    /// Acknowledges the state of a recovered service that was opened without the caller. Until then, the service
+    /// releases nothing that belongs to the caller. Returns whether an acknowledgement was needed.
+    ///
+    /// Signing is safe because a `Service` can be opened only if it has the last transaction that the profile has seen.
+    /// A caller that accepted a rollback must use [`Self::confirm_permissions`] instead, and this method then returns
+    /// `false`.
     ///
     /// # Errors
-    /// As [`Self::inbox`].
+    /// See [`Self::inbox`].
     pub async fn confirm_recovery(&self) -> Result<bool> {
         self.report_rollback().await?;
         let is_asked = |item: &InboxItem| item.kind == InboxKind::Recovery && item.contract.is_none();

@@ -1,8 +1,8 @@
-//! The service that a recovery replaces.
+//! Checks that the service being replaced by a recovery has really stopped.
 //!
-//! A copy that is recovered beside a living service is a second one: consent that is withdrawn at the first one would go on
-//! counting there. So members help no recovery, and no profile moves, while the earlier service answers with a majority of its
-//! nodes. From outside, one that is cut off cannot be told from a lost one.
+//! Recovering a copy while the original is still running creates a second service, on which consent withdrawn at the
+//! original would remain in force. Members therefore take no part in a recovery, and profiles do not switch, while the
+//! original service responds with a quorum. A client cannot distinguish an unreachable service from a lost one.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -22,29 +22,29 @@ use crate::{
     endpoint::{Endpoint, NodeRequest},
 };
 
-/// Timeout of the question to all addresses.
+/// Overall timeout for probing all the original service's URLs.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for which the nodes may elect a primary.
+/// Time allowed for the nodes to elect a primary.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
-/// Pause before a node without a primary is asked again.
+/// Delay before probing a node again while it has no primary.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Time for which the outcome counts. A member's command asks before each step.
+/// How long a check's result is cached. A member's command repeats the check before each step.
 const VALIDITY: Duration = Duration::from_secs(10);
-/// A transaction that no service has. A node that is asked for a state with it has the primary confirm that there is none, and the
-/// primary a majority that it still leads.
+/// A transaction ID that no service can have. Requiring it makes a node ask the primary whether the transaction exists,
+/// and makes the primary confirm with a quorum that it is still the primary.
 const BEYOND_ALL: TxId = TxId::new(u64::MAX, u64::MAX);
 
-/// The service before a recovery, as the profiles of a person know it. Clones share the outcome of the last question.
+/// The pre-recovery service, as known to a user's profiles. Clones share the cached result of the last check.
 #[derive(Debug, Clone)]
 pub(crate) struct Predecessor {
     service: Certificate,
     urls: Vec<String>,
-    /// When it was last found to have ended.
+    /// When the service was last confirmed to have stopped.
     ended: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Predecessor {
-    /// Returns the service with this certificate, at all addresses that the profiles of a directory know.
+    /// Creates the predecessor for a service certificate, using every URL that any of the profiles has for it.
     pub(crate) fn known_to(profiles: &Profiles, service: Certificate) -> Result<Self> {
         Ok(Self {
             urls: profiles.addresses_of(&service)?,
@@ -63,10 +63,10 @@ impl Predecessor {
         Self::known_to(profiles, earlier).map(Some)
     }
 
-    /// Checks that the service has ended, as far as this client can see.
+    /// Checks that the original service has stopped, as far as this client can determine.
     ///
     /// # Errors
-    /// As [`check_ended`].
+    /// See [`check_ended`].
     pub(crate) async fn check_ended(&self) -> Result<()> {
         let ended = *self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         if ended.is_some_and(|at| at.elapsed() < VALIDITY) {
@@ -78,11 +78,11 @@ impl Predecessor {
     }
 }
 
-/// Checks that no node at these addresses answers for a service with a majority of its nodes, before a client follows a recovered
-/// one. All are asked at once, for five seconds at most. Nothing is sent that tells who asks.
+/// Checks that the original service no longer responds with a quorum at any of these URLs. Call this before switching
+/// to a recovered service. All URLs are probed concurrently and anonymously, for at most five seconds.
 ///
 /// # Errors
-/// [`ClientError::ServiceLives`] with the address; [`ClientError::Url`] for a malformed one.
+/// [`ClientError::ServiceLives`] with the URL that responded, or [`ClientError::Url`] if a URL is malformed.
 pub async fn check_ended<T: AsRef<str>>(service: &Certificate, urls: &[T]) -> Result<()> {
     let mut questions = JoinSet::new();
     for url in urls {
@@ -103,12 +103,12 @@ pub async fn check_ended<T: AsRef<str>>(service: &Certificate, urls: &[T]) -> Re
     }
 }
 
-/// Checks, before a profile gets another address, that no recovered copy answers there while the service of the profile has not
-/// [ended](check_ended).
+/// Checks a profile's new URL before it is changed. The URL must not lead to a recovered copy of the profile's service
+/// unless the original has [stopped](check_ended).
 ///
 /// # Errors
-/// [`ClientError::ServiceLives`], and errors of the profile. Neither an address that does not answer nor that of any other service is an
-/// error here.
+/// [`ClientError::ServiceLives`], or an error from reading the profile. An unreachable URL, or the URL of an unrelated
+/// service, is not an error here.
 pub async fn check_address(profiles: &Profiles, name: &str, url: &str) -> Result<()> {
     let profile = profiles.load(name)?;
     let service = profile.service()?;
@@ -122,7 +122,7 @@ pub async fn check_address(profiles: &Profiles, name: &str, url: &str) -> Result
     Ok(())
 }
 
-/// Returns whether a node of the service answers, and a majority confirms its state now.
+/// Returns whether a node of the service responds, and a quorum currently confirms its state.
 async fn has_majority(endpoint: &Endpoint) -> bool {
     let begin = Instant::now();
     loop {

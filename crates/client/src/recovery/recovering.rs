@@ -16,10 +16,11 @@ use crate::{
     rollback_file::RollbackFile,
 };
 
-/// A service that its members are recovering, for a member with a profile.
+/// A member's connection to a service that is being recovered.
 ///
-/// Its new identity is not proven: that takes the members' signatures. The member can still check that the recovered
-/// ledger continues its pin, and gives its recovery share to no other one.
+/// The new service identity is not yet verified, since that requires the members' signatures. The member can still
+/// check that the recovered ledger extends its pinned receipt, and by default submits its recovery share only to a
+/// ledger that does.
 #[derive(Debug)]
 pub struct Recovering {
     service: Service,
@@ -29,37 +30,37 @@ pub struct Recovering {
     rollback_file: RollbackFile,
 }
 
-/// Answer to a submitted recovery share.
+/// The service's response to a submitted recovery share.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct ShareReceipt {
-    /// Text of the service.
+    /// The service's status message.
     pub message: String,
-    /// Number of submitted shares.
+    /// Number of shares submitted so far.
     #[serde(default)]
     pub submitted_count: u64,
-    /// Number of shares that are needed.
+    /// Number of shares required.
     #[serde(default)]
     pub recovery_threshold: u64,
-    /// Whether the share was the whole key.
+    /// Whether the submitted share was the full recovery key.
     #[serde(default)]
     pub full_key_submitted: bool,
 }
 
 impl Recovering {
-    /// Connects to the service at the addresses of a profile, with the member's key. The node is attested first where
-    /// the profile demands it. Also succeeds if the service is open; see [`Service::network`].
+    /// Connects to the profile's URLs with the member's key, first attesting the node if the profile requires it. This
+    /// also succeeds if the service is already open (see [`Service::network`]).
     ///
     /// # Errors
-    /// Errors of the profile, [`ClientError::NotProven`], and connection errors; [`ClientError::ServiceLives`] if this is a copy of
-    /// the service in the profile, and that one still answers with a majority of its nodes.
+    /// Profile errors, connection errors or [`ClientError::NotProven`]. Returns [`ClientError::ServiceLives`] if this
+    /// is a copy of the profile's service and the original still responds with a quorum.
     pub async fn connect(profiles: &Profiles, name: &str) -> Result<Self> {
         let predecessor = Predecessor::known_to(profiles, profiles.load(name)?.service()?)?;
         Self::connect_after(profiles, name, &predecessor).await
     }
 
-    /// As [`Self::connect`]. `known` is the service of the profile.
+    /// Like [`Self::connect`], with the profile's original service already given as `known`.
     pub(crate) async fn connect_after(profiles: &Profiles, name: &str, known: &Predecessor) -> Result<Self> {
         let profile = profiles.load(name)?;
         let service = profiles.known_service(name, &profile)?;
@@ -71,10 +72,11 @@ impl Recovering {
         Self::find(profiles, name, &profile, urls, known).await
     }
 
-    /// As [`Self::connect`], at another address, which the profile keeps. After an error the profile is as before.
+    /// Like [`Self::connect`], but connects to a new URL and saves it in the profile. The profile is unchanged if an
+    /// error occurs.
     ///
     /// # Errors
-    /// As [`Self::connect`]; [`ClientError::Url`].
+    /// See [`Self::connect`]. Can also return [`ClientError::Url`].
     pub async fn connect_at(profiles: &Profiles, name: &str, url: &str) -> Result<Self> {
         let profile = profiles.load(name)?;
         let known = Predecessor::known_to(profiles, profile.service()?)?;
@@ -83,7 +85,7 @@ impl Recovering {
         Ok(found)
     }
 
-    /// Connects to the first of several addresses that answers.
+    /// Connects to the first of `urls` that responds.
     async fn find(
         profiles: &Profiles,
         name: &str,
@@ -129,30 +131,32 @@ impl Recovering {
         Err(failures.into_error())
     }
 
-    /// Returns the service under its new identity, for requests to the governance API.
+    /// Returns the service under its new identity, for governance API requests.
     #[must_use]
     pub fn service(&self) -> &Service {
         &self.service
     }
 
-    /// Returns the certificate in the profile: that of the earlier service, unless the profile has moved already.
+    /// Returns the service certificate stored in the profile. This is the pre-recovery certificate unless the profile
+    /// has already switched.
     #[must_use]
     pub fn earlier(&self) -> &Certificate {
         &self.earlier
     }
 
-    /// Returns the recoveries of the service; the last one is in progress.
+    /// Returns the service's recoveries, the last of which is in progress.
     ///
     /// # Errors
-    /// Errors of the request.
+    /// Fails if the request fails.
     pub async fn recoveries(&self) -> Result<Recoveries> {
         recoveries(self.service.connection()).await
     }
 
-    /// Checks that the recovered ledger contains the pinned transaction, and returns its id; `None` without a pin.
+    /// Checks that the recovered ledger contains the pinned transaction, and returns its ID. Returns `None` if the
+    /// profile has no pinned receipt.
     ///
     /// # Errors
-    /// [`ClientError::Forked`] with the transaction if it does not.
+    /// [`ClientError::Forked`] if the ledger does not contain the transaction.
     pub async fn check_pin(&self) -> Result<Option<TxId>> {
         let Some(pin) = &self.pin else { return Ok(None) };
         let tx_id = pin.tx_id().unwrap_or_default();
@@ -180,18 +184,18 @@ impl Recovering {
         Ok(Some(tx_id))
     }
 
-    /// Tells the service that the caller accepts the loss of transactions. Call it before voting to open the service without a
-    /// [check of the pin](Self::check_pin).
+    /// Reports to the service that the caller accepts the loss of transactions. Call this before voting to open the
+    /// service without [checking the pinned receipt](Self::check_pin).
     ///
     /// # Errors
-    /// As [`Service::report_rollback`].
+    /// See [`Service::report_rollback`].
     pub async fn accept_rollback(&self) -> Result<RollbackReport> {
         self.rollback_file.note_in_recovery()?;
         self.service.report_rollback().await
     }
 
-    /// Removes the stored pin, because the caller has accepted that the recovered ledger lacks its transaction. Otherwise the
-    /// profile would not follow the service after it was opened.
+    /// Removes the pinned receipt, once the caller has accepted that the recovered ledger lacks that transaction.
+    /// Otherwise the profile would reject the service after it opens.
     ///
     /// # Errors
     /// [`ClientError::File`].
@@ -200,20 +204,21 @@ impl Recovering {
         self.stored.forget()
     }
 
-    /// Returns the caller's recovery share, encrypted to its key: base64.
+    /// Returns the caller's recovery share, encrypted to its key and base64-encoded.
     ///
     /// # Errors
-    /// [`ClientError::NoIdentity`]; [`ClientError::Refused`] if the member has no share.
+    /// [`ClientError::NoIdentity`], or [`ClientError::Refused`] if the member has no share.
     pub async fn encrypted_share(&self) -> Result<String> {
         self.service.encrypted_recovery_share().await
     }
 
-    /// Submits the caller's decrypted recovery share. With [`PinPolicy::Enforce`], it is sent only if the ledger
-    /// continues the pin: enough shares open the private data of any copy of the ledger, also of an older one.
+    /// Submits the caller's decrypted recovery share. With [`PinPolicy::Enforce`], the share is sent only if the ledger
+    /// extends the pinned receipt. This matters because enough shares decrypt the private data in any copy of the
+    /// ledger, including an older one.
     ///
     /// # Errors
-    /// As [`Self::check_pin`]; [`ClientError::ServiceLives`] if the earlier service answers again; [`ClientError::Refused`] for a
-    /// wrong share, or if the service does not wait for any.
+    /// See [`Self::check_pin`]. Returns [`ClientError::ServiceLives`] if the original service is responding again, or
+    /// [`ClientError::Refused`] if the share is wrong or the service is not waiting for shares.
     pub async fn submit_share(&self, share: &[u8], policy: PinPolicy) -> Result<ShareReceipt> {
         self.service.check_predecessor().await?;
         if policy == PinPolicy::Enforce {

@@ -1,4 +1,4 @@
-//! The part of a member in the rehearsal of a recovery.
+//! A member's side of a recovery drill.
 
 use base64::prelude::*;
 use ledger::shares::Share;
@@ -8,14 +8,15 @@ use super::Recoveries;
 use super::successor::recoveries;
 use crate::{API_VERSION, Body, ClientError, Result, Service};
 
-/// Attempts to prove a share. Each rehearsal of another member renews all shares.
+/// Maximum number of attempts to prove possession of a share. Retries are needed because every other member's drill
+/// reissues all shares.
 const ATTEMPTS: usize = 10;
 
 impl Service {
-    /// Returns the caller's recovery share, encrypted to its key: base64.
+    /// Returns the caller's recovery share, encrypted to its key and base64-encoded.
     ///
     /// # Errors
-    /// [`ClientError::NoIdentity`]; [`ClientError::Refused`] if the member has no share.
+    /// [`ClientError::NoIdentity`], or [`ClientError::Refused`] if the member has no share.
     pub async fn encrypted_recovery_share(&self) -> Result<String> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
@@ -28,20 +29,21 @@ impl Service {
         Ok(answer.encrypted_share)
     }
 
-    /// Returns the recoveries of the service, and who has rehearsed one.
+    /// Returns the service's recoveries and each member's last recovery drill.
     ///
     /// # Errors
-    /// Errors of the request.
+    /// Fails if the request fails.
     pub async fn recoveries(&self) -> Result<Recoveries> {
         recoveries(self.connection()).await
     }
 
-    /// Proves to the service that the caller can open its recovery share. `open` decrypts it; the share stays here, and only a digest of it
-    /// is sent. The service then issues new shares to all.
+    /// Runs a recovery drill, proving to the service that the caller can decrypt its recovery share. `open` performs
+    /// the decryption. The share never leaves the client, which sends only a digest of it. The service then issues new
+    /// shares to all holders.
     ///
     /// # Errors
-    /// Those of `open`, and as [`Self::encrypted_recovery_share`]; [`ClientError::Refused`] with `SharesRenewed` if others have the shares
-    /// renewed all the time.
+    /// Any error from `open` or [`Self::encrypted_recovery_share`]. Returns [`ClientError::Refused`] with
+    /// `SharesRenewed` if other members keep causing the shares to be reissued.
     pub async fn rehearse_recovery<E: From<ClientError>>(
         &self,
         open: impl Fn(&[u8]) -> Result<Share, E>,
@@ -70,7 +72,8 @@ impl Service {
         }
     }
 
-    /// Sends the proof of a share; false if the service has only renewed the shares, which an earlier release had issued.
+    /// Submits the proof of possession for a share. Returns false if the service only reissued the shares, because an
+    /// older version had issued them.
     async fn prove(&self, share: &Share) -> Result<bool> {
         #[derive(Deserialize)]
         struct Rehearsed {

@@ -1,4 +1,4 @@
-//! The consents and secrets that a member reviews after it has accepted a rollback (D57).
+//! The consents and secrets that a member must review after accepting a rollback (D57).
 
 use std::collections::BTreeSet;
 
@@ -7,26 +7,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClientError, Result, Service};
 
-/// Something by which a member lets clean rooms use its data. A rollback can restore it after the member has withdrawn or deleted it.
+/// A consent or secret through which a member lets clean rooms use its data. A rollback can restore a permission that
+/// the member had withdrawn or deleted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Permission {
-    /// Id of the contract.
+    /// ID of the contract that the permission applies to.
     #[serde(alias = "contractId")]
     pub contract: String,
-    /// Kind of the permission.
+    /// Whether the permission is a contract consent, a document consent or a secret.
     pub kind: PermissionKind,
-    /// Id of the contract or user document, or name of the secret. Other members choose ids: escape them for a terminal or a page.
+    /// The contract ID, user document ID or secret name. Other members choose the IDs, so escape them before showing
+    /// them in a terminal or web page.
     pub name: String,
 }
 
-/// Kind of a [`Permission`].
+/// The kind of a [`Permission`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum PermissionKind {
-    /// Consent to the execution of a contract.
+    /// Consent to execute a contract.
     Contract,
-    /// Consent to the use of a user document, such as an analysis or a table description.
+    /// Consent to use a user document, such as an analysis or a table description.
     Document,
     /// A stored secret, such as a data key.
     Secret,
@@ -41,10 +43,10 @@ struct PermissionList {
 }
 
 impl Service {
-    /// Returns the caller's consents that are in force, and its stored secrets.
+    /// Returns the caller's current consents and stored secrets.
     ///
     /// # Errors
-    /// As [`Self::application`]: 404 from a node of an earlier version.
+    /// See [`Self::application`]. Older nodes respond with 404.
     pub async fn permissions(&self) -> Result<BTreeSet<Permission>> {
         let unsupported = || ClientError::Refused {
             status: 404,
@@ -57,20 +59,21 @@ impl Service {
         Ok(self.permission_list().await?.ok_or_else(unsupported)?.value)
     }
 
-    /// Returns whether the service holds back the caller's data until the caller confirms its consents.
+    /// Returns whether the service is withholding the caller's data until the caller confirms its consents.
     ///
     /// # Errors
-    /// As [`Self::application`].
+    /// See [`Self::application`].
     pub async fn awaits_consent_review(&self) -> Result<bool> {
         let list = self.permission_list().await?;
         Ok(list.is_some_and(|list| list.awaits_confirmation))
     }
 
-    /// Confirms the caller's consents after a rollback, so that its data is released again. Signs only if the caller has `reviewed`
-    /// every permission that is in force, and returns these permissions.
+    /// Confirms the caller's consents after a rollback, so that its data is released again. Signs only if `reviewed`
+    /// includes every current permission, and returns the confirmed permissions.
     ///
     /// # Errors
-    /// As [`Self::permissions`] and [`Self::keep_pin`]; [`ClientError::NotYet`] while the service shows no receipt. The inner error lists the permissions that were not reviewed.
+    /// See [`Self::permissions`] and [`Self::keep_pin`]. Returns [`ClientError::NotYet`] while no receipt is available.
+    /// The inner error lists the permissions that were not reviewed.
     pub async fn confirm_permissions(
         &self,
         reviewed: &BTreeSet<Permission>,
@@ -80,7 +83,8 @@ impl Service {
         if !current.is_subset(reviewed) {
             return Ok(Err(current.difference(reviewed).cloned().collect()));
         }
-        // Once the note is removed, only the pin stops the host from returning to a ledger without the hold.
+        // Once the rollback note is removed, only the pinned receipt stops the host from reverting to a ledger without
+        // the hold on the member's data.
         self.pin_hold().await?;
         self.sign_state(AckStatement::ConsentsConfirmed).await?;
         if let Some(file) = self.rollback_file() {
@@ -89,7 +93,7 @@ impl Service {
         Ok(Ok(current))
     }
 
-    /// Returns `None` if the node is of an earlier version, which holds back nothing.
+    /// Fetches the caller's permissions. Returns `None` from an older node, which never withholds data.
     async fn permission_list(&self) -> Result<Option<PermissionList>> {
         match self.connection().get("/app/permissions").await {
             Err(ClientError::Refused { status: 404, .. }) => Ok(None),

@@ -1,11 +1,13 @@
-//! Tells the service that a member has accepted a rollback (D57).
+//! Reports to the service that a member has accepted a rollback (D57).
 //!
-//! A profile that discards its pin can no longer vouch that nothing is missing. It stores a note, and reports the rollback before it
-//! signs anything that would count as a confirmation. The service then releases none of the member's data until the member has
-//! [reviewed](Service::permissions) its consents and [confirmed](Service::confirm_permissions) them.
+//! A profile that discards its pinned receipt can no longer vouch that no transactions are missing. It stores a
+//! rollback note, and reports the rollback before signing anything that would count as a confirmation. The service then
+//! places a hold on the member's data, releasing none of it until the member has [reviewed](Service::permissions) and
+//! [confirmed](Service::confirm_permissions) its consents.
 //!
-//! The host could return to a ledger from before the report. So the note stays until the member has confirmed, and the rollback is
-//! reported again to a service that shows no hold. As soon as an open service shows the hold, the profile also pins it.
+//! The host could revert to a ledger from before the report. The note is therefore retained until the member has
+//! confirmed, and the rollback is reported again if the service shows no hold. As soon as an open service shows the
+//! hold, the profile also pins a receipt that covers it.
 
 use protocol::AckStatement;
 
@@ -15,29 +17,31 @@ use crate::{
     witnesses::key_id,
 };
 
-/// Attempts to sign a state digest, which the member's agent can replace at the same moment.
+/// Maximum number of attempts to sign a state digest, which the member agent may be replacing concurrently.
 const MAX_ATTEMPTS: usize = 3;
 
 /// The result of [`Service::report_rollback`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RollbackReport {
-    /// The profile has no rollback to report, or has reported it already.
+    /// The profile has no rollback to report, or has already reported it.
     Nothing,
-    /// The service holds back the member's data until the member confirms its consents.
+    /// The service is withholding the member's data until the member confirms its consents.
     Held,
-    /// Nothing is held back: the service was not waiting for this member, or the member has no vote.
+    /// No data is withheld, because the service was not waiting for this member or it is not a voting member.
     NotHeld,
-    /// Nothing is held back: the node is of an earlier version, which counts the member's vote or signature as a confirmation.
+    /// No data is withheld, because the node runs an older version that treats the member's vote or signature as a
+    /// confirmation.
     Unsupported,
 }
 
 impl Service {
-    /// Reports a rollback that the profile has accepted, if the service was recovered or waits for the member's confirmation. Proposals,
-    /// ballots, acknowledgements, restart confirmations and recovery shares do this first. Without a rollback, nothing is sent.
+    /// Reports a rollback that the profile has accepted, if the service was recovered or is waiting for the member's
+    /// confirmation. This runs automatically before proposals, ballots, acknowledgements, restart confirmations and
+    /// recovery shares. Sends nothing if there was no rollback.
     ///
     /// # Errors
-    /// [`ClientError::File`], and errors of the requests. The rollback is then still to be reported.
+    /// [`ClientError::File`], or a request error. The rollback then remains unreported.
     pub async fn report_rollback(&self) -> Result<RollbackReport> {
         let (Some(file), Ok(identity)) = (self.rollback_file(), self.connection().identity()) else {
             return Ok(RollbackReport::Nothing);
@@ -45,7 +49,7 @@ impl Service {
         let Some(note) = file.read()? else {
             return Ok(RollbackReport::Nothing);
         };
-        // Boxed, since every signed request contains this future and few need the rest of it.
+        // Box the rest of the work, since every signed request embeds this future and few of them get this far.
         let report: std::pin::Pin<Box<dyn Future<Output = Result<RollbackReport>> + Send + '_>> =
             Box::pin(self.report_note(file, note, identity.id()));
         report.await
@@ -61,7 +65,7 @@ impl Service {
         }
         let members = self.members().await?;
         let Some(member) = members.iter().find(|member| member.id == me) else {
-            // The profile may get the member's key later.
+            // Keep the note, because the profile may be given the member's key later.
             return Ok(RollbackReport::Nothing);
         };
         let is_held = !is_recovering && self.awaits_consent_review().await?;
@@ -91,13 +95,14 @@ impl Service {
             hold: None,
         })?;
         if !is_recovering && let Err(why) = self.pin_hold().await {
-            // The note protects the member meanwhile, and the next report tries again.
+            // The rollback note protects the member in the meantime, and the next report will retry the pinning.
             tracing::debug!(%why, "the hold has not been pinned yet");
         }
         Ok(report)
     }
 
-    /// Stores a pin that covers the hold, in the profile and in the note. Call it only after the open service has shown the hold.
+    /// Pins a receipt that covers the hold on the member's data, in both the profile and the rollback note. Call this
+    /// only after the open service has reported the hold.
     pub(super) async fn pin_hold(&self) -> Result<()> {
         let Some(file) = self.rollback_file().filter(|_| self.profile().is_some()) else {
             return Ok(());
@@ -111,7 +116,8 @@ impl Service {
         let pin = pin.ok_or_else(|| ClientError::NotYet {
             what: "the receipt for the accepted rollback".into(),
         })?;
-        // Another process may have confirmed, or discarded the pin again, in the meantime.
+        // Re-read the note, because another process may have confirmed the consents or discarded the pinned receipt in
+        // the meantime.
         match file.read()? {
             Some(note) if !note.is_new => file.write(&RollbackNote {
                 hold: Some(pin),

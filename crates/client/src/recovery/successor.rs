@@ -1,4 +1,4 @@
-//! The identity of a recovered service, and the proof that it continues the one that a client knows.
+//! Verifies that a recovered service with a new identity is the successor to the service that a client knows.
 
 use std::collections::BTreeSet;
 
@@ -21,19 +21,19 @@ const NOT_KEPT: &str = "the service has a new key, and this client cannot verify
 
 const OPEN: &str = "transition_service_to_open";
 
-/// A service that continues an earlier one under a new identity, as the members of the earlier one have signed.
+/// A recovered service whose new identity the previous service's members have vouched for with their signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Successor {
-    /// Certificate of the service.
+    /// The recovered service's certificate.
     pub certificate: Certificate,
-    /// The recoveries between the two identities, the earliest first.
+    /// The recoveries that lead from the known identity to the new identity, oldest first.
     pub recoveries: Vec<Recovered>,
-    /// The known members, now as those of this service.
+    /// The known members, now associated with the new service identity.
     pub witnesses: Witnesses,
 }
 
-/// A service whose identity is not proven.
+/// A service whose identity has not been verified yet.
 #[derive(Debug)]
 pub(super) struct Candidate {
     pub(super) url: String,
@@ -42,8 +42,7 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
-    /// Requests the certificate of the service at an address. With a policy, the node is attested before anything is
-    /// requested from it.
+    /// Fetches the certificate of the service at `url`. If `policy` is set, the node is attested first.
     pub(super) async fn at(url: &str, policy: Option<&NodePolicy>) -> Result<Self> {
         let mut endpoint = Endpoint::of_unknown_service(url, None)?;
         if let Some(policy) = policy {
@@ -71,7 +70,7 @@ impl Candidate {
         Connection::new(&self.url, self.certificate.clone(), None)?.requiring_if_given(policy)
     }
 
-    /// Returns whether this service says that it was recovered from the ledger of another one.
+    /// Returns whether this service claims to have been recovered from the ledger of the service `earlier`.
     pub(super) async fn replaces(&self, earlier: &Certificate, policy: Option<&NodePolicy>) -> Result<bool> {
         let key = key_id(earlier)?;
         let recoveries = recoveries(&self.connection(policy)?).await?.recoveries;
@@ -80,7 +79,7 @@ impl Candidate {
             .any(|recovery| has_key(&recovery.previous_service_identity, &key)))
     }
 
-    /// Requests and verifies the proof that this service continues the one that `witnesses` are members of.
+    /// Fetches and verifies the proof that this service is the successor to the service that `witnesses` belong to.
     async fn prove(self, policy: Option<&NodePolicy>, witnesses: Option<&Witnesses>) -> Result<Successor> {
         if self.network.is_recovering() {
             return Err(ClientError::Recovering {
@@ -100,21 +99,23 @@ impl Candidate {
     }
 }
 
-/// Finds the service that continues an earlier one, at the address where it proves itself first.
+/// Finds the recovered successor to a known service, using the first of `urls` that provides a valid proof.
 ///
-/// For each recovery between the key of `witnesses` and that of the service, a known operator, as many known members as
-/// recovery shares are needed, or all with a vote must have signed a proposal that names both identities. Check the pin before you rely
-/// on the result: the members do not vouch for how much of the ledger was recovered.
+/// For each recovery between the key in `witnesses` and the current service key, a proposal specifying both identities
+/// must have been signed by a known operator, by as many known members as the recovery threshold, or by all voting
+/// members. Check the pinned receipt before relying on the result, because the members do not vouch for how much of the
+/// ledger was recovered.
 ///
 /// # Errors
-/// [`ClientError::ServiceChanged`] with the missing part of the proof, [`ClientError::Recovering`] for a service that is
-/// not open yet, [`ClientError::NotProven`] for a node that does not meet the policy, and connection errors.
+/// [`ClientError::ServiceChanged`] describing the missing part of the proof, [`ClientError::Recovering`] if the service
+/// is not open yet, [`ClientError::NotProven`] if a node does not satisfy the policy, or a connection error.
 pub async fn successor<T: AsRef<str> + Sync>(
     urls: &[T],
     policy: Option<&NodePolicy>,
     witnesses: Option<&Witnesses>,
 ) -> Result<Successor> {
-    // A lost node may be silent, and all of them together would take longer than callers wait.
+    // Try all URLs concurrently. Lost nodes may never respond, and waiting for each in turn would exceed callers'
+    // timeouts.
     let attempts = urls.iter().map(|url| async move {
         let candidate = Candidate::at(url.as_ref(), policy).await?;
         candidate.prove(policy, witnesses).await
@@ -126,7 +127,7 @@ pub async fn successor<T: AsRef<str> + Sync>(
     })
 }
 
-/// Returns the recoveries that a service has recorded; none if its version keeps no such records.
+/// Returns the recoveries that a service has recorded. The list is empty if the service is too old to record them.
 pub(super) async fn recoveries(connection: &Connection) -> Result<Recoveries> {
     let path = "/node/service/recoveries";
     match connection.get(path).await {
@@ -135,10 +136,10 @@ pub(super) async fn recoveries(connection: &Connection) -> Result<Recoveries> {
     }
 }
 
-/// Follows the recoveries from the service of the witnesses to the current one.
+/// Verifies the chain of recoveries from the service that `witnesses` belong to up to the `current` service.
 ///
 /// # Errors
-/// The missing part of the proof.
+/// A description of the missing part of the proof.
 fn follow(recoveries: &Recoveries, current: &Certificate, witnesses: &Witnesses) -> Result<Vec<Recovered>, String> {
     let current = key_id(current).map_err(|why| why.to_string())?;
     let mut key = witnesses.service_key.clone();
@@ -183,17 +184,17 @@ impl Recovered {
     }
 }
 
-// The members who opened the recovered service, and their signatures.
+// Verifying the signatures of the members that opened the recovered service.
 
-/// Returns the known members who opened a recovered service: an operator, as many others as recovery shares are needed,
-/// or all whose votes count.
+/// Returns the known members that opened a recovered service. They must include an operator, as many other members as
+/// the recovery threshold, or all voting members.
 ///
 /// # Errors
-/// The missing part.
+/// A description of the missing part of the proof.
 fn openers<'a>(recovery: &Recovery, witnesses: &'a Witnesses) -> Result<Vec<&'a Witness>, String> {
     let mut why = "it did not provide a member's signed proposal to open it".to_owned();
     let of_kind = |kind: &'static str| recovery.requests.iter().filter(move |request| request.kind == kind);
-    // Each signature is verified once, however many requests the service shows.
+    // Verify each signature only once, however many requests the service returns.
     let votes = of_kind("ballot").filter_map(|ballot| Some((&ballot.proposal_id, supporter(ballot, witnesses)?)));
     let votes: Vec<_> = votes.collect();
     for proposal in of_kind("proposal") {
@@ -227,7 +228,7 @@ fn supporters<'a>(
         .filter(|witness| ids.contains(witness.id.as_str()))
         .collect();
     let needed = witnesses.recovery_threshold.max(1);
-    // Some holders of recovery shares have no vote, so there may be fewer voters than shares.
+    // Some recovery share holders cannot vote, so there may be fewer voters than the threshold.
     let mut voters = witnesses.members.iter().filter(|witness| witness.is_counted).peekable();
     let is_unanimous = voters.peek().is_some() && voters.all(|voter| ids.contains(voter.id.as_str()));
     if supporters.len() as u64 >= needed || is_unanimous {
@@ -240,7 +241,7 @@ fn supporters<'a>(
     ))
 }
 
-/// Returns the known member, no operator, who votes yes with this ballot.
+/// Returns the ballot's signer if the ballot is a valid yes vote from a known member that is not an operator.
 fn supporter<'a>(ballot: &SignedRequest, witnesses: &'a Witnesses) -> Option<&'a Witness> {
     #[derive(Deserialize)]
     struct Payload {
@@ -252,7 +253,7 @@ fn supporter<'a>(ballot: &SignedRequest, witnesses: &'a Witnesses) -> Option<&'a
     (is_for_proposal && Ballot::Accept.is_script(&payload.ballot) && !witness.is_operator).then_some(witness)
 }
 
-/// Verifies the signature of a known member.
+/// Verifies that a request was signed by a known member.
 fn verified<'a>(request: &SignedRequest, witnesses: &'a Witnesses) -> Result<(&'a Witness, Sign1), String> {
     let kind = &request.kind;
     let member = &request.member_id;
@@ -273,7 +274,7 @@ fn verified<'a>(request: &SignedRequest, witnesses: &'a Witnesses) -> Result<(&'
     }
 }
 
-/// Checks that a proposal opens the service of this recovery, as the successor of the earlier one.
+/// Checks that a proposal opens the service and specifies this recovery's previous and next identities.
 fn check_identities(payload: &[u8], recovery: &Recovery) -> Result<(), String> {
     let proposal: Value =
         serde_json::from_slice(payload).map_err(|why| format!("the proposal is not valid JSON: {why}"))?;
@@ -301,8 +302,8 @@ fn key_of(certificate: &str) -> Option<String> {
     key_id(&Certificate::from_pem(certificate).ok()?).ok()
 }
 
-/// Returns whether a proposal has the id that is given for it, so that ballots with this id are for this proposal.
-/// CCF makes the id from the Merkle root before the proposal and from its signature.
+/// Returns whether a proposal's claimed ID is genuine, which ties ballots with that ID to this proposal. CCF derives
+/// the ID from the Merkle root before the proposal and from the proposal's signature.
 fn is_id_of(proposal: &SignedRequest, message: &Sign1) -> bool {
     let root = proposal
         .root

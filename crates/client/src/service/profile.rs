@@ -1,4 +1,4 @@
-//! The service of a profile: how it is opened, also after a recovery or with a renewed certificate, and how its pin is kept.
+//! Opens a profile's service, following recoveries and certificate renewals, and maintains its pinned receipt.
 
 use crypto::Certificate;
 
@@ -12,13 +12,14 @@ use crate::{
 };
 
 impl Service {
-    /// Opens the service of a profile and checks that it continues the pinned history. If the service was recovered and
-    /// has a new identity, the profile moves to it, provided that it [proves](crate::recovery) to continue the old one.
+    /// Opens a profile's service and checks that its ledger extends the pinned history. If the service was recovered
+    /// and has a new identity, the profile switches to that identity, provided that the service
+    /// [proves](crate::recovery) that it is the successor.
     ///
     /// # Errors
-    /// [`ClientError::Forked`] or [`ClientError::ServiceChanged`] if it does not; [`ClientError::Recovering`] while the
-    /// members recover it; [`ClientError::ServiceLives`] if there is a recovered copy beside the service of the profile; errors of
-    /// the profile and of the requests.
+    /// [`ClientError::Forked`] or [`ClientError::ServiceChanged`] if these checks fail, [`ClientError::Recovering`]
+    /// while the members are recovering the service, or [`ClientError::ServiceLives`] if a recovered copy is running
+    /// alongside the original. Also returns profile and request errors.
     pub async fn open(profiles: &Profiles, name: &str, policy: PinPolicy) -> Result<Self> {
         let profile = profiles.load(name)?;
         let known = profiles.known_service(name, &profile)?;
@@ -32,14 +33,14 @@ impl Service {
         if current.service_certificate == profile.service_certificate {
             return follow(profiles, name, &profile, known, policy).await;
         }
-        // Another process has moved the profile in the meantime.
+        // Another process has switched the profile to a new certificate in the meantime.
         let known = profiles.known_service(name, &current)?;
         let service = Self::of_profile(profiles, name, &current, &known)?;
         service.apply(policy).await.map(|()| service)
     }
 
-    /// Has the profile follow a vote that has renewed the certificate of the service, once the known one ends soon. The key is the
-    /// same, so nothing changes in what the profile trusts.
+    /// Updates the profile with a renewed service certificate once the known certificate is close to expiry. The key
+    /// must be the same, so the profile's trust anchor does not change.
     async fn with_renewed_certificate(self, profile: Profile) -> Result<Self> {
         let known = self.connection.service();
         let Some(stored) = self.stored.as_ref().filter(|_| now() >= known.expiry_warning_from()) else {
@@ -47,7 +48,7 @@ impl Service {
         };
         let shown = match self.service_info().await {
             Ok(info) => Certificate::from_pem(&info.certificate)?,
-            // The known one still proves the service.
+            // The known certificate still authenticates the service, so the renewal can wait.
             Err(_) => return Ok(self),
         };
         if shown.spki_der() != known.spki_der() || shown.not_after() <= known.not_after() {
@@ -61,10 +62,10 @@ impl Service {
         Self::of_profile(&stored.profiles, &stored.name, &profile, &stored.known)
     }
 
-    /// Opens the service of a profile for somebody without its key, who can read what is public. The profile stays as it is.
+    /// Opens a profile's service anonymously, for reading public data. The profile is not modified.
     ///
     /// # Errors
-    /// As [`Self::open`]; [`ClientError::ServiceChanged`] also if the service was recovered.
+    /// See [`Self::open`]. Also returns [`ClientError::ServiceChanged`] if the service was recovered.
     pub async fn open_without_identity(profiles: &Profiles, name: &str, policy: PinPolicy) -> Result<Self> {
         let profile = Profile {
             member_certificate_file: None,
@@ -76,7 +77,7 @@ impl Service {
         service.apply(policy).await.map(|()| service)
     }
 
-    /// Creates the service of a profile without sending anything.
+    /// Creates the service client for a profile without sending any request.
     pub(crate) fn of_profile(profiles: &Profiles, name: &str, profile: &Profile, known: &KnownService) -> Result<Self> {
         let stored = StoredProfile {
             profiles: profiles.clone(),
@@ -96,7 +97,8 @@ impl Service {
     async fn apply(&self, policy: PinPolicy) -> Result<()> {
         let Some(stored) = &self.stored else { return Ok(()) };
         if policy == PinPolicy::Forget {
-            // Keep the pin until the service answers: if it does not, the pin still protects the next call.
+            // Discard the pinned receipt only after the service has responded, so that it still protects the next call
+            // if the service is unreachable.
             self.network().await?;
             stored.profiles.rollback_file(&stored.name)?.note(false)?;
             return stored.pin.forget();
@@ -104,19 +106,19 @@ impl Service {
         match stored.pin.read()? {
             Some(pin) => self.check_pin(&pin).await,
             None if stored.known.witnesses.is_none() => Ok(()),
-            // Shows whether the service has a new identity, which the known members may have signed.
+            // Without a pinned receipt, still send a request to find out whether the service has a new identity.
             None => self.network().await.map(drop),
         }
     }
 
-    /// Stores the highest transaction in the responses and its receipt as the new pin. Call it after the last request.
+    /// Pins the receipt for the highest transaction seen in any response. Call this after the last request.
     ///
     /// # Errors
-    /// As [`Self::check_pin`] and [`Self::check_seen`], and [`ClientError::File`].
+    /// Any error from [`Self::check_pin`] or [`Self::check_seen`], or [`ClientError::File`].
     pub async fn keep_pin(&self) -> Result<()> {
         let Some(stored) = &self.stored else { return Ok(()) };
         match self.advance(stored).await {
-            // The old pin remains valid.
+            // The new receipt is not available yet, and the old pinned receipt remains valid.
             Err(ClientError::NotYet { .. }) => Ok(()),
             done => done,
         }
@@ -124,7 +126,8 @@ impl Service {
 
     async fn advance(&self, stored: &StoredProfile) -> Result<()> {
         if self.connection.is_doubtful() {
-            // The new pin would replace the evidence of a loss.
+            // Check for a rollback first, because the new pinned receipt would overwrite the evidence of lost
+            // transactions.
             self.check_seen().await?;
             self.check_stored_pin().await?;
         }
@@ -157,17 +160,17 @@ impl Service {
         stored.profiles.keep_known_service(&stored.name, &known)
     }
 
-    /// Reads the data about this service, whose pin must be checked.
+    /// Refreshes the cached node URLs and members. The pinned receipt must already have been checked.
     async fn refreshed(&self, known: KnownService) -> KnownService {
         let (addresses, witnesses) = tokio::join!(self.addresses(), Witnesses::of(self));
         known.refreshed(addresses, witnesses, self.connection.preferred())
     }
 }
 
-/// Opens the recovered service of a profile, and moves the profile to its certificate.
+/// Opens a profile's recovered service and switches the profile to its certificate.
 ///
 /// # Errors
-/// As [`successor()`]; [`ClientError::ServiceLives`] if the earlier service still answers with a majority of its nodes;
+/// See [`successor()`]. Returns [`ClientError::ServiceLives`] if the original service still responds with a quorum, or
 /// [`ClientError::Forked`] if the recovered ledger does not contain the pinned transaction.
 async fn follow(
     profiles: &Profiles,
@@ -185,13 +188,13 @@ async fn follow(
         predecessor.check_ended(),
         successor(&urls, profile.nodes.as_ref(), known.witnesses.as_ref())
     );
-    // A service that does not continue this one is refused as such, whether or not this one lives.
+    // If the new service is not a successor, report that, whether or not the original is still running.
     if matches!(found, Ok(_) | Err(ClientError::Recovering { .. })) {
         ended?;
     }
     let found = match found {
         Err(recovering @ ClientError::Recovering { .. }) if policy == PinPolicy::Enforce => {
-            // An older ledger is reported before the members open it.
+            // Report a rolled-back ledger now, before the members open the recovered service.
             let checked = Recovering::connect_after(profiles, name, &predecessor)
                 .await?
                 .check_pin()

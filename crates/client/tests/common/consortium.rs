@@ -1,4 +1,4 @@
-//! A consortium that recovers its service.
+//! A mock consortium for testing disaster recovery.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use client::{Identity, Receipt, SignedWitnesses};
@@ -19,7 +19,7 @@ pub(crate) fn member(name: &str) -> Identity {
     Identity::new(self_signed(&key, name, &[], validity()).unwrap(), key).unwrap()
 }
 
-/// A consortium with two members and an operator. Its ledger needs two recovery shares.
+/// A consortium with two members and an operator, and a recovery threshold of two.
 pub(crate) struct Consortium {
     pub(crate) ada: Identity,
     pub(crate) grace: Identity,
@@ -49,7 +49,7 @@ impl Consortium {
         ] })
     }
 
-    /// The members, signed by the node of a service.
+    /// Returns the member list, signed by the node in `keys`.
     pub(crate) fn signed_by(&self, keys: &Keys) -> SignedWitnesses {
         let describe = |member: &Identity, is_operator: bool| json!({ "id": member.id(), "certificate": member.certificate().to_pem(), "isOperator": is_operator });
         let members = [
@@ -72,7 +72,7 @@ impl Consortium {
         serde_json::from_value(signed).unwrap()
     }
 
-    /// Responses of an open service with this pinned receipt.
+    /// Returns canned responses for an open service that serves the given pinned receipt.
     pub(crate) fn answers(&self, service: &Certificate, pinned: &Receipt) -> Answers {
         let ok = |body: Value| ("200 OK", "", body.to_string());
         let network = json!({ "service_status": "Open", "service_certificate": service.to_pem() });
@@ -90,7 +90,7 @@ impl Consortium {
     }
 }
 
-/// A signed proposal to open a service, and the ballots on it.
+/// A signed proposal to open a service, with its ballots.
 pub(crate) struct Opening {
     pub(crate) id: String,
     pub(crate) requests: Vec<Value>,
@@ -155,7 +155,7 @@ pub(crate) fn recoveries(all: &[Value]) -> (String, (&'static str, &'static str,
     )
 }
 
-/// The receipt with the certificate by which a new service endorses the earlier one.
+/// Adds the endorsements that link the previous service identities to the current one.
 pub(crate) fn endorsed(receipt: &Receipt, earlier: &[&Keys], current: &Keys) -> Receipt {
     let mut receipt = receipt.clone();
     for (position, keys) in earlier.iter().enumerate() {

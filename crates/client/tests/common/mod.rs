@@ -1,4 +1,4 @@
-//! A TLS server with canned responses and its own certificates.
+//! A mock TLS server with canned responses and self-generated certificates.
 
 #![allow(
     clippy::unwrap_used,
@@ -32,7 +32,7 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-/// Keys and certificates of a service with one node.
+/// The keys and certificates of a single-node service.
 pub(crate) struct Keys {
     pub(crate) service: Certificate,
     pub(crate) service_key: SigningKey,
@@ -47,7 +47,7 @@ impl Keys {
         Self::of(service, service_key, SigningKey::generate(Curve::P384).unwrap())
     }
 
-    /// Returns the same service with another node key.
+    /// Returns keys for the same service with a different node key.
     pub(crate) fn with_node(&self, node_key: SigningKey) -> Self {
         let service_key = SigningKey::from_pkcs8_der(&self.service_key.to_pkcs8_der().unwrap()).unwrap();
         Self::of(self.service.clone(), service_key, node_key)
@@ -73,7 +73,7 @@ impl Keys {
     }
 }
 
-/// The receipt of a signature transaction over this root.
+/// Creates the receipt for a signature transaction whose root consists of the byte `root`, repeated.
 pub(crate) fn receipt(keys: &Keys, root: u8) -> Receipt {
     let root = [root; 32];
     Receipt {
@@ -109,13 +109,13 @@ pub(crate) fn profiles(directory: &Path, url: &str, service: &Certificate) -> Pr
     profiles
 }
 
-/// Canned responses: path to status line, headers and body.
+/// Canned responses, mapping each path to a status line, headers and body.
 pub(crate) type Answers = HashMap<String, (&'static str, &'static str, String)>;
 
-/// Status line of a request that is not answered.
+/// A sentinel status line that makes the server leave the request unanswered.
 pub(crate) const SILENCE: &str = "";
 
-/// A server that records the requested paths.
+/// A mock server that records the paths requested from it.
 pub(crate) struct Server {
     pub(crate) url: String,
     asked: Arc<Mutex<Vec<String>>>,
@@ -124,12 +124,11 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts the server.
     pub(crate) async fn start(keys: &Keys, answers: Answers) -> Self {
         Self::accepting(acceptor(keys, None), answers).await
     }
 
-    /// Starts a server that admits clients with this certificate only.
+    /// Starts a server that accepts only clients with the given member certificate.
     pub(crate) async fn for_member(keys: &Keys, answers: Answers, member: &Certificate) -> Self {
         Self::accepting(acceptor(keys, Some(member)), answers).await
     }
@@ -156,7 +155,7 @@ impl Server {
         server
     }
 
-    /// Has its address refuse connections from now on.
+    /// Stops listening, and waits until connections are refused.
     pub(crate) async fn stop(&self) {
         self.listening.as_ref().unwrap().abort();
         let address = self.url.trim_start_matches("https://");
@@ -165,7 +164,7 @@ impl Server {
         }
     }
 
-    /// Replaces the node, starting with the next connection.
+    /// Swaps the server's keys and responses, starting with the next connection.
     pub(crate) fn become_node(&self, keys: &Keys, answers: Answers) {
         *self.node.lock().unwrap() = (acceptor(keys, None), answers);
     }

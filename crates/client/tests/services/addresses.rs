@@ -1,4 +1,4 @@
-//! A service with several nodes: one that does not answer or lags is followed by the next.
+//! Tests failover between the nodes of a service when a node is unresponsive or lagging.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ fn answers() -> Answers {
     ])
 }
 
-/// An address that refuses connections.
+/// Returns a URL at which connections are refused.
 fn closed() -> String {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -119,7 +119,8 @@ async fn the_error_of_a_change_tells_whether_a_node_may_have_received_it() {
     }
 }
 
-/// Another node would refuse the repetition, which looks as if the member still had its earlier key.
+/// Another node would reject a retried key change, which would wrongly suggest that the member still has its previous
+/// key.
 #[tokio::test]
 async fn a_change_of_keys_without_an_answer_is_not_repeated() {
     let keys = Keys::generate();
@@ -231,7 +232,7 @@ async fn an_address_that_accepts_and_says_nothing_is_given_up() {
     assert_eq!(server.asked(), [DRAFT]);
 }
 
-/// An address that drops packets: a listener whose queue is full.
+/// A listener with a full accept queue, which simulates a host that drops packets.
 struct Silent {
     url: String,
     _queue: (TcpListener, Vec<TcpStream>),
@@ -268,7 +269,7 @@ async fn a_silent_address_costs_less_than_a_second() {
         .await
         .unwrap();
     let first = started.elapsed();
-    // A connection is given up after several seconds.
+    // The request must finish well before the connect timeouts, which add up to several seconds.
     assert!(first < Duration::from_secs(3), "{first:?}");
     assert_eq!(connection.url(), server.url);
     let started = Instant::now();
@@ -280,7 +281,7 @@ async fn a_silent_address_costs_less_than_a_second() {
     assert_eq!(server.asked(), [DRAFT, LIST]);
 }
 
-/// A node whose process is stopped: its machine still accepts connections and data.
+/// A proxy that simulates a suspended node process, whose kernel still accepts connections and data.
 struct Stoppable {
     url: String,
     is_stopped: watch::Sender<bool>,
@@ -401,7 +402,7 @@ async fn a_profile_remembers_the_node_that_answered_last() {
     );
 }
 
-/// Returns responses of a node of a service that has nodes at these addresses.
+/// Returns the responses of a node that publishes `urls` as the cluster's node URLs.
 fn node_among(urls: &[&String]) -> Answers {
     let node = |url: &&String| {
         let address = url.trim_start_matches("https://");
@@ -425,7 +426,7 @@ async fn a_connection_outlives_all_nodes_that_it_began_with() {
 
     first.become_node(&keys, node_among(&[&first.url, &intercepted.url, &second.url]));
     assert_eq!(service.addresses().await.unwrap().len(), 3);
-    // Somebody else has the address now.
+    // A different service has taken over the first node's address.
     first.become_node(&other, answers());
     second.become_node(&keys, node_among(&[&second.url, &third.url]));
     assert_eq!(

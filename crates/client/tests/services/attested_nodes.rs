@@ -1,4 +1,4 @@
-//! No request is sent to a node that fails attestation. The evidence is genuine, with the key that it binds.
+//! Tests that no request is sent to a node that fails attestation, using real evidence and the key that it binds.
 
 use client::{ClientError, Connection, NodePolicy, trust_on_first_use};
 use crypto::{Curve, SigningKey};
@@ -10,7 +10,7 @@ const QUOTE: &str = "/node/quotes/self";
 const HOST_DATA: &str = "73973b78d70cc68353426de188db5dfc57e5b766e399935fb73a61127ea26d20";
 const JOIN_POLICY: &str = "/gov/service/join-policy?api-version=2024-07-01";
 
-/// The canned evidence in the format of a node, and the key that it binds.
+/// Returns the recorded evidence, formatted as a node's response, and the key that it binds.
 fn canned() -> (String, SigningKey) {
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),
@@ -73,7 +73,7 @@ async fn no_request_is_sent_to_a_node_that_fails_attestation() {
     let unprotected = json!({"format": "Insecure_Virtual", "node_id": "", "raw": ""}).to_string();
     let changed = quote.replacen("AwAAAAIAAAAf", "AwAAAAMAAAAf", 1);
     assert_ne!(changed, quote);
-    // The host can launch a machine of its own with any host data.
+    // Evidence without a UVM endorsement must fail, because the host can launch its own VM with any host data.
     let mut unendorsed: Value = serde_json::from_str(&quote).unwrap();
     unendorsed["uvm_endorsements"] = Value::Null;
     let unendorsed = unendorsed.to_string();
@@ -110,7 +110,7 @@ async fn a_replacement_node_is_attested_too() {
     let connection = expecting(&server, &keys, HOST_DATA);
     connection.get("/node/network").await.unwrap();
     server.asked();
-    // It has a certificate of the service, and old evidence of another node.
+    // The replacement node has a valid service-issued certificate, but replays another node's evidence.
     server.become_node(&other, answers(&quote));
     assert!(
         refusal(&connection)

@@ -1,4 +1,4 @@
-//! Members whose key signs elsewhere, slowly.
+//! Tests for members whose signing key is in a slow external device.
 
 use std::{
     sync::Arc,
@@ -14,7 +14,7 @@ use crate::common::{Answers, Keys, Server, validity};
 
 const DELAY: Duration = Duration::from_millis(400);
 
-/// Signs after a delay, or fails after it.
+/// A mock external key that signs after a delay, or fails after the delay if `broken` is set.
 #[derive(Debug)]
 struct SlowKey {
     key: SigningKey,
@@ -49,7 +49,7 @@ fn answers() -> Answers {
     [("/x".into(), ("200 OK", "", "{}".into()))].into()
 }
 
-/// Runs `work`, and returns how often a timer on the same thread fired in the meantime.
+/// Runs `work` and counts how often a timer on the same thread fires in the meantime.
 async fn ticks<T>(work: impl Future<Output = T>) -> (T, u32) {
     let mut count = 0;
     let mut work = std::pin::pin!(work);
@@ -66,7 +66,7 @@ async fn a_slow_key_authenticates_connections_without_blocking_the_runtime() {
     let keys = Keys::generate();
     for curve in [Curve::P256, Curve::P384, Curve::P521] {
         let (certificate, identity) = member(curve, false);
-        // Server and client share the thread, so a handshake that blocked it would never end.
+        // The server and client share one thread, so a handshake that blocked the thread would never complete.
         let server = Server::for_member(&keys, answers(), &certificate).await;
         let connection = Connection::new(&server.url, keys.service.clone(), Some(identity)).unwrap();
         let (answer, ticks) = ticks(connection.get("/x")).await;

@@ -1,4 +1,4 @@
-//! Following a list resumes after a lost connection only if the service still has the received entries.
+//! Tests that a live stream resumes after a lost connection only if the service still has the entries already received.
 
 use client::{ClientError, Connection, Event, Events, Follow, Service, Update};
 
@@ -6,12 +6,13 @@ use crate::common::{Answers, Keys, Server};
 
 const AT_7: &str = "/app/contracts/c/events?from_seqno=7&to_seqno=7";
 
-/// The event at a seqno.
+/// Returns the JSON for an audit event at `seqno`.
 fn event(seqno: u64, data: &str) -> String {
     format!(r#"{{"scope":"","id":"c","seqno":{seqno},"timestampIso":"2026-01-01T00:00:00.000Z","data":"{data}"}}"#)
 }
 
-/// Responses of a service at transaction `committed`. Its stream from seqno `from` has one event and ends.
+/// Returns the responses of a service whose last commit is `committed`. Its stream from sequence number `from` delivers
+/// one event and then closes.
 fn answers(committed: &str, from: u64, told: &str) -> Answers {
     let stream = format!("id: {from}\ndata: {told}\n\n");
     Answers::from([
@@ -33,7 +34,7 @@ async fn told(events: &mut Follow<'_, Event>) -> u64 {
     }
 }
 
-/// Follows a service that sends event 7, disconnects, and then has these responses.
+/// Streams from a service that sends event 7, disconnects, and then serves the responses in `comes_back`.
 async fn after_coming_back(comes_back: Answers) -> Result<u64, ClientError> {
     let keys = Keys::generate();
     let server = Server::start(&keys, answers("2.6", 7, &event(7, "a"))).await;
@@ -57,7 +58,8 @@ async fn d31_following_resumes_only_if_the_last_entry_still_exists() {
         answers
     };
     assert_eq!(after_coming_back(with("2.9", &event(7, "a"))).await.unwrap(), 8);
-    // The ledger is shorter; it is as long, without the entry; it is as long, with another entry in its place.
+    // Three kinds of rollback: a shorter ledger, a long enough ledger without the entry, and a ledger with a different
+    // entry in its place.
     for lost in [with("3.5", ""), with("3.9", ""), with("3.9", &event(7, "x"))] {
         let error = after_coming_back(lost).await.unwrap_err();
         assert!(matches!(error, ClientError::Forked { .. }), "{error}");

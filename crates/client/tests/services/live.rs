@@ -1,4 +1,4 @@
-//! A live connection repeats requests, and checks a service that was restarted.
+//! Tests that a `LiveService` retries requests and checks a restarted service.
 
 use std::{
     sync::Arc,
@@ -13,7 +13,7 @@ use crate::common::{Answers, Keys, SILENCE, Server, json as text, profiles, rece
 
 const PATH: &str = "/app/x";
 const UNCERTAIN: &str = r#"{"error":{"code":"TransactionReplicationFailed","message":""}}"#;
-/// Longer than the time after which an open service is asked for its nodes.
+/// Longer than the delay before a `LiveService` first refreshes its node list.
 const LOOK: Duration = Duration::from_millis(1500);
 const BUSY: &str = r#"{"error":{"code":"TooManyRequests","message":""}}"#;
 
@@ -50,12 +50,12 @@ impl World {
         self.live.send(is_repeatable, request).await
     }
 
-    /// Returns how often the request has arrived since the last call. Opening the service causes others.
+    /// Returns how many test requests have arrived since the last call, ignoring the requests sent to open the service.
     fn arrived(&self) -> usize {
         self.server.asked().iter().filter(|path| *path == PATH).count()
     }
 
-    /// Posts, and lets the service answer once it has received the first request.
+    /// Sends a POST request, and makes the server respond successfully once the first attempt has arrived.
     async fn post_until_answered(&self, is_repeatable: bool) -> Result<Answer, ClientError> {
         let recover = async {
             while self.arrived() == 0 {

@@ -1,4 +1,4 @@
-//! Clients of services that a test plays.
+//! Client integration tests against mock services.
 
 #![allow(
     clippy::unwrap_used,

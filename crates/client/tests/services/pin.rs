@@ -1,4 +1,4 @@
-//! D31, D22: reactions of a client to each response to the request for the pinned receipt.
+//! Tests how a client handles each possible response to a request for its pinned receipt (D31, D22).
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use crate::common::{Answers, Keys, Server, json, profiles, receipt, receipt_path
 
 const NETWORK: &str = r#"{"service_status":"Open","service_certificate":""}"#;
 
-/// A directory with a profile pinned to 2.5, by a server that only has this transaction.
+/// Creates a profile directory pinned to transaction 2.5, using a server that has only that transaction.
 async fn pinned(keys: &Keys) -> (tempfile::TempDir, Receipt) {
     let receipt = receipt(keys, 1);
     let directory = tempfile::tempdir().unwrap();
@@ -33,7 +33,7 @@ async fn pinned(keys: &Keys) -> (tempfile::TempDir, Receipt) {
     (directory, receipt)
 }
 
-/// Opens the pinned service again, with this response to the request for the receipt.
+/// Reopens the pinned service, which gives this response to the receipt request.
 async fn reopen(
     keys: &Keys,
     directory: &Path,
@@ -152,7 +152,8 @@ async fn d31_losing_a_transaction_of_the_session_is_detected() {
     assert!(matches!(error, ClientError::Forked { .. }), "{error}");
 }
 
-/// Responses of a service that was seen at 2.9 and has restarted since: it is at 3.4, and has this status for 2.9.
+/// Returns the responses of a service that was seen at 2.9 and has since restarted. It is now at 3.4, and reports
+/// `status_of_2_9` for transaction 2.9.
 fn started_again(receipts: &[(&str, &Receipt)], status_of_2_9: &str) -> Answers {
     let status = |tx_id: &str, status: &str| {
         let body = format!(r#"{{"transaction_id":"{tx_id}","status":"{status}"}}"#);
@@ -170,8 +171,8 @@ fn started_again(receipts: &[(&str, &Receipt)], status_of_2_9: &str) -> Answers 
         .collect()
 }
 
-/// The pin is older than the lost transaction, and the ledger continues in a new view, so only the last seen
-/// transaction reveals the loss.
+/// The pinned receipt predates the lost transaction, and the ledger continues in a new view, so only the last
+/// transaction seen reveals the loss.
 #[tokio::test]
 async fn d31_a_loss_after_the_pin_is_detected_in_the_next_view() {
     let keys = Keys::generate();

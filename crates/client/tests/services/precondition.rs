@@ -1,4 +1,4 @@
-//! Requests that widen access state the transaction that the client has read (D56).
+//! Tests that requests that widen access carry the transaction that the client last read (D56).
 
 use client::{ClientError, Connection, Service, Switch, with_precondition};
 
@@ -10,7 +10,7 @@ const WITHDRAW: &str = "/app/contracts/c/runtimeoptions/execution/disable";
 const GIVE_DOCUMENT: &str = "/app/contracts/c/userdocuments/d/runtimeoptions/telemetry/enable?if_unchanged_since=2.7";
 const PUT: &str = "/app/contracts/c/secrets/s?if_unchanged_since=2.7";
 
-/// Returns the responses of a node at transaction 2.7 that answers all writes with this status line.
+/// Returns the responses of a node at transaction 2.7 that responds to every write with `status`.
 fn answers(status: &'static str) -> Answers {
     let read = ("200 OK", "x-ms-ccf-transaction-id: 2.7\r\n", "{}".to_owned());
     let write = (status, "", r#"{"secretId":"m_s"}"#.to_owned());
@@ -66,7 +66,7 @@ async fn d56_failover_repeats_the_same_precondition() {
     let service = Service::without_pin(connection.also_at([&other.url]).unwrap());
     service.set_consent("c", Switch::Enabled).await.unwrap();
     let mut asked = [silent.asked(), other.asked()].concat();
-    // Under load the client also probes whether a node is alive.
+    // Ignore the liveness probes that the client may send under load.
     asked.retain(|path| path.starts_with("/app/"));
     assert_eq!(asked, [STATUS, GIVE, GIVE]);
 }

@@ -1,4 +1,4 @@
-//! A profile follows a recovered service to its new identity, and no other one.
+//! Tests that a profile switches to a recovered service's new identity, and rejects any other identity.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use crate::common::{
     profiles, receipt, receipt_path,
 };
 
-/// A profile that is pinned to 2.5 of a service, and this service before its recovery.
+/// A profile pinned to transaction 2.5, together with its service before any recovery.
 struct Pinned {
     directory: tempfile::TempDir,
     consortium: Consortium,
@@ -51,7 +51,7 @@ impl Pinned {
         Service::open(&self.profiles, "me", PinPolicy::Enforce).await
     }
 
-    /// Replaces the service by one with another key that shows these recoveries.
+    /// Replaces the service with a service that has the keys `next` and reports the given recoveries.
     fn recover(&self, next: &Keys, all: &[Value]) {
         let receipt = endorsed(&self.receipt, &[&self.keys], next);
         self.recover_with(next, all, self.consortium.answers(&next.service, &receipt));
@@ -66,7 +66,7 @@ impl Pinned {
         ["profile.json", "pin.json", "service.json"].map(|name| read(&self.directory.path().join("me").join(name)))
     }
 
-    /// Opens the service, which must be refused without a change of the profile. Returns the error.
+    /// Asserts that opening the service fails without changing the profile, and returns the error.
     async fn refused(&self) -> ClientError {
         let before = self.files();
         let error = self.open().await.unwrap_err();
@@ -124,7 +124,8 @@ async fn a_new_identity_without_the_signatures_of_known_members_is_refused() {
     let alone = || Opening::proposed(ada, &pinned.keys, &next);
     let mut forged = Opening::proposed(&stranger, &pinned.keys, &next);
     forged.requests[0]["memberId"] = ada.id().into();
-    // A ballot on another proposal, shown as one on this proposal: the ballot names it, or the proposal takes its id.
+    // Pass off a ballot on another proposal as a ballot on this one, either by relabelling the ballot or by giving this
+    // proposal the other's ID.
     let mut renamed = alone();
     renamed.id = "ab".repeat(32);
     renamed.requests[0]["proposalId"] = renamed.id.as_str().into();
@@ -161,7 +162,7 @@ async fn a_new_identity_without_the_signatures_of_known_members_is_refused() {
     );
 }
 
-/// Grace holds a recovery share and has no vote, so Ada decides alone although two shares are needed.
+/// Grace holds a recovery share but cannot vote, so Ada's signature is enough even though the threshold is two.
 #[tokio::test]
 async fn all_members_with_a_vote_are_enough() {
     let pinned = Pinned::new().await;
@@ -212,7 +213,7 @@ async fn a_recovered_ledger_without_the_pinned_transaction_is_refused() {
         "the earlier identity is not endorsed: {error}"
     );
 
-    // With the consent of all members, the older ledger is accepted.
+    // If the members agree to the rollback, discarding the pinned receipt accepts the older ledger.
     pinned.recover_with(&next, &all, older());
     Service::open(&pinned.profiles, "me", PinPolicy::Forget).await.unwrap();
     assert_eq!(
@@ -280,7 +281,7 @@ async fn a_service_that_is_being_recovered_is_not_open_yet() {
     assert!(matches!(error, ClientError::Recovering { .. }), "{error}");
     assert!(error.to_string().contains("`cgs member recover`"), "{error}");
 
-    // A ledger that does not continue the pin is reported before the members open it.
+    // A ledger that does not extend the pinned receipt is reported before the members open the service.
     let unknown = json!({ "error": { "code": "TransactionPendingOrUnknown", "message": "Unknown" } }).to_string();
     answers.insert(
         "/node/service/continuity?transaction_id=2.5".into(),
@@ -294,7 +295,7 @@ async fn a_service_that_is_being_recovered_is_not_open_yet() {
     );
 }
 
-/// Profiles of earlier versions have a pin, and no certificates of members.
+/// Profiles created by older versions have a pinned receipt but no member certificates.
 #[tokio::test]
 async fn the_members_are_read_at_the_next_contact_with_the_trusted_service() {
     let pinned = Pinned::new().await;
@@ -321,7 +322,8 @@ async fn the_members_are_read_at_the_next_contact_with_the_trusted_service() {
     pinned.open().await.unwrap();
 }
 
-/// A host that lets the copy of a living service start, and sends the members there, would get a second service.
+/// Otherwise a host could create a second service by starting a copy of a running service and directing the members to
+/// it.
 #[tokio::test]
 async fn a_profile_stays_while_a_majority_of_the_earlier_service_answers_at_an_address_that_it_has_left() {
     let pinned = Pinned::new().await;
@@ -344,7 +346,7 @@ async fn a_profile_stays_while_a_majority_of_the_earlier_service_answers_at_an_a
         matches!(&error, ClientError::ServiceLives { url } if *url == pinned.server.url),
         "{error}"
     );
-    // One node of several is left.
+    // The original service has now lost its quorum, with only one node left.
     earlier("503 SERVICE_UNAVAILABLE");
     assert_eq!(pinned.open().await.unwrap().recovered().len(), 1);
 }

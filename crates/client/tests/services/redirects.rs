@@ -1,4 +1,4 @@
-//! Nodes that redirect requests to the primary instead of forwarding them.
+//! Tests for nodes that redirect requests to the primary instead of forwarding them.
 
 use client::{Body, ClientError, Connection};
 use http::Method;
@@ -8,7 +8,7 @@ use crate::common::{Answers, Keys, Server};
 
 const DRAFT: &str = "/app/contracts/c?a=%C3%A9&b";
 
-/// A node that redirects the request to another address.
+/// Starts a mock node that redirects the request to `location`.
 async fn redirecting(keys: &Keys, location: String) -> Server {
     let header: &'static str = Box::leak(format!("location: {location}\r\n").into_boxed_str());
     Server::start(
@@ -31,7 +31,7 @@ async fn a_write_follows_a_redirect_to_the_primary() {
     let keys = Keys::generate();
     let primary = primary(&keys).await;
     let backup = redirecting(&keys, format!("{}{DRAFT}", primary.url)).await;
-    // The client does not know the address of the primary yet.
+    // The client does not know the primary's URL yet.
     let connection = Connection::new(&backup.url, keys.service.clone(), None).unwrap();
     for _ in 0..2 {
         assert_eq!(write(&connection).await.unwrap(), 200);
@@ -40,7 +40,7 @@ async fn a_write_follows_a_redirect_to_the_primary() {
             (vec![DRAFT.to_owned()], vec![DRAFT.to_owned()])
         );
     }
-    // It does, and begins with the primary from then on.
+    // Once the client knows the primary's URL, it sends requests there directly after the first redirect.
     let connection = connection.also_at([&primary.url]).unwrap();
     for backup_is_asked in [true, false] {
         assert_eq!(write(&connection).await.unwrap(), 200);

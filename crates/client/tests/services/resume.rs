@@ -1,4 +1,4 @@
-//! D31: a member signs a restart only if the ledger has what it saw before.
+//! Tests that a member signs a restart only if the ledger contains everything that the member saw before (D31).
 
 use std::path::Path;
 
@@ -19,7 +19,8 @@ fn status(nonce: &str, awaited: &[&str]) -> Value {
     })
 }
 
-/// The answers of a service that was restarted after 2.7, and shows these receipts together with its restart.
+/// Returns the responses of a service that restarted after 2.7, and serves these receipts together with its restart
+/// statement.
 fn restarted(me: &Identity, receipts: &[(&str, &Receipt, &str)]) -> Answers {
     let ok = |body: Value| ("200 OK", "", body.to_string());
     let mut answers = Answers::from([(PATH.into(), ok(json!({ "resume": status("aa", &[me.id()]) })))]);
@@ -40,7 +41,7 @@ struct Member {
 }
 
 impl Member {
-    /// A member whose profile has these pins, the earliest first.
+    /// Creates a member whose profile has these pinned receipts, oldest first.
     fn with_pins(pins: &[(&str, &Receipt)]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("ada.pem");
@@ -64,7 +65,7 @@ impl Member {
         self.directory.path()
     }
 
-    /// Opens the service with the key of the member.
+    /// Opens the service with the member's key.
     async fn open(&self, keys: &Keys, url: &str) -> Result<Service, ClientError> {
         let profiles = profiles(self.path(), url, &keys.service);
         let file = self.path().join("ada.pem");
@@ -79,7 +80,7 @@ impl Member {
     }
 }
 
-/// Compares the pins of a member, who is awaited, with a restarted service.
+/// Checks the pinned receipts of a member that has yet to sign against a restarted service.
 async fn check(keys: &Keys, member: &Member, server: &Server) -> Result<(Service, Checked), ClientError> {
     let service = member.open(keys, &server.url).await?;
     let checked = service.check_resume(PinPolicy::Enforce).await?.unwrap();
@@ -116,7 +117,7 @@ async fn d31_a_host_with_two_copies_gets_no_signature() {
     let before = receipt(&keys, 1);
     let after = receipt(&keys, 2);
     let member = Member::with_pins(&[("2.5", &before), ("4.9", &after)]);
-    // The copy that shows the earlier receipt is not the one to be signed.
+    // The copy that serves the older receipt is not the copy whose restart would be signed.
     let server = Server::start(
         &keys,
         restarted(&member.me, &[("2.5", &before, "bb"), ("4.9", &after, "aa")]),

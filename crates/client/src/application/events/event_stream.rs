@@ -13,17 +13,18 @@ use crate::{
     pin::Fork,
 };
 
-/// Time without data after which the connection counts as lost: three keep-alive intervals of the service.
+/// A stream connection is considered lost after this long without data. Equals three of the service's keep-alive
+/// intervals.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Consecutive attempts to reconnect, over about four minutes.
+/// Maximum number of consecutive reconnection attempts, which span about four minutes.
 const MAX_RETRIES: u32 = 30;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
-/// Longest event, in bytes. Recorded data fit into a request of 1 MB.
+/// Maximum size of a server-sent event, in bytes. The recorded data itself fits in a 1 MB request.
 const MAX_EVENT_BYTES: usize = 4 << 20;
 
 const ENTRY: &str = "a stream entry";
@@ -37,15 +38,15 @@ pub enum Update<T> {
     Lost(ClientError),
 }
 
-/// A list whose new entries are received as they are recorded. It reconnects after a lost connection, and checks first
-/// that the service still continues its history.
+/// A live stream of entries, delivered as the service records them. After a lost connection, the stream checks that the
+/// ledger has not been rolled back or forked, and then reconnects.
 #[derive(Debug)]
 pub struct Follow<'a, T> {
     service: &'a Service,
     source: Source,
     /// The first seqno to request after a reconnect.
     next: u64,
-    /// Seqno and JSON text of the last received entry.
+    /// Sequence number and raw JSON of the last entry received.
     last: Option<(u64, String)>,
     stream: Option<Stream>,
     failures: u32,
@@ -68,12 +69,12 @@ enum Source {
 }
 
 impl Source {
-    /// Returns the path of the event stream that starts at a seqno.
+    /// Returns the path of the event stream starting at sequence number `from`.
     fn stream(&self, from: u64) -> Result<String> {
         self.path("/stream", from, None)
     }
 
-    /// Returns the path of the page with the entry at a seqno.
+    /// Returns the path of the list page that contains only the entry at `seqno`.
     fn entry_path(&self, seqno: u64) -> Result<String> {
         self.path("", seqno, Some(seqno))
     }
@@ -94,10 +95,10 @@ impl Source {
 }
 
 impl Service {
-    /// Follows the audit events of a contract, starting at seqno `from` or at the next transaction.
+    /// Streams a contract's audit events, starting at sequence number `from` or, by default, at the next transaction.
     ///
     /// # Errors
-    /// As [`Self::events`].
+    /// See [`Self::events`].
     pub async fn follow_events(
         &self,
         contract: &str,
@@ -116,10 +117,11 @@ impl Service {
         .await
     }
 
-    /// Follows the releases to clean rooms of a contract, starting at seqno `from` or at the next transaction.
+    /// Streams the key releases to a contract's clean rooms, starting at sequence number `from` or, by default, at the
+    /// next transaction.
     ///
     /// # Errors
-    /// As [`Self::events`].
+    /// See [`Self::events`].
     pub async fn follow_releases(&self, contract: &str, from: Option<u64>) -> Result<Follow<'_, Release>> {
         self.follow(
             Source::Releases {
@@ -130,10 +132,11 @@ impl Service {
         .await
     }
 
-    /// Follows the steps of the results of a contract, starting at seqno `from` or at the next transaction.
+    /// Streams the history of a contract's results, starting at sequence number `from` or, by default, at the next
+    /// transaction.
     ///
     /// # Errors
-    /// As [`Self::events`].
+    /// See [`Self::events`].
     pub async fn follow_result_steps(&self, contract: &str, from: Option<u64>) -> Result<Follow<'_, ResultStep>> {
         self.follow(
             Source::ResultSteps {
@@ -145,7 +148,7 @@ impl Service {
     }
 
     async fn follow<T>(&self, source: Source, from: Option<u64>) -> Result<Follow<'_, T>> {
-        // A fixed start seqno keeps entries from being missed if the first connection is lost.
+        // Fix the starting sequence number now, so that no entry is missed if the first connection is lost.
         let next = match from {
             Some(from) => from,
             None => self.commit().await?.seqno + 1,
@@ -167,9 +170,8 @@ impl<T: DeserializeOwned> Follow<'_, T> {
     /// Waits for the next entry. This method is cancel safe.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] if the caller is no longer authorized, [`ClientError::Forked`] if the service no
-    /// longer continues the history that it has shown, and the last connection error after 30 failed attempts to
-    /// reconnect.
+    /// [`ClientError::Refused`] if the caller is no longer authorised, [`ClientError::Forked`] if the ledger no longer
+    /// extends the history seen so far, or the last connection error after 30 failed reconnection attempts.
     pub async fn next(&mut self) -> Result<Update<T>> {
         match self.next_event().await {
             Ok(StreamEvent::Entry { seqno, data }) => {
@@ -206,8 +208,9 @@ impl<T: DeserializeOwned> Follow<'_, T> {
         Stream::open(self.service, &self.source.stream(self.next)?).await
     }
 
-    /// Checks that the last received entry is still in the ledger. Entries carry no view, so this compares the entry
-    /// itself: if it was rolled back, other transactions would take the seqnos up to it and would never be reported.
+    /// Checks that the last received entry is still in the ledger. Entries carry no Raft view, so the entry's content
+    /// is compared instead. After a rollback, new transactions would reuse the sequence numbers up to that entry, and
+    /// the stream would skip them.
     async fn check_last_entry(&self) -> Result<()> {
         let Some((seqno, data)) = &self.last else { return Ok(()) };
         let last: Value = serde_json::from_str(data).map_err(|why| ClientError::malformed(ENTRY, why))?;
@@ -235,7 +238,7 @@ impl<T: DeserializeOwned> Follow<'_, T> {
     }
 }
 
-/// Returns whether a retry can succeed: the node is unreachable or still starting.
+/// Returns whether a retry may succeed because the node is only unreachable or still starting.
 fn is_transient(error: &ClientError) -> bool {
     matches!(
         error,
@@ -243,7 +246,6 @@ fn is_transient(error: &ClientError) -> bool {
     )
 }
 
-/// An event of the stream.
 #[derive(Debug)]
 enum StreamEvent {
     Entry { seqno: u64, data: String },
@@ -286,7 +288,7 @@ impl Stream {
     }
 }
 
-/// Incremental parser of server-sent events.
+/// An incremental parser for server-sent events.
 #[derive(Debug, Default)]
 struct EventParser {
     rest: Vec<u8>,
@@ -340,7 +342,8 @@ impl EventParser {
     }
 }
 
-/// Returns the error that ends a stream. Its data are the body of the equivalent error response.
+/// Converts the data of a stream's final event into an error. The data is the body of the equivalent HTTP error
+/// response.
 fn refusal(data: String) -> ClientError {
     Answer {
         status: 403,
